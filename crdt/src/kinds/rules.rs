@@ -52,8 +52,8 @@ pub type IsPresent = fn(&Row) -> bool;
 pub enum Duplicates {
     /// Both have written the same version into the same row: aliases, of which readers show one.
     Aliases,
-    /// The second application changes nothing. A removal that saw only one of the two leaves the
-    /// other, which may also hold what other operations have written.
+    /// The second application changes nothing that readers see, and may write nothing. If both have
+    /// written, either version may also hold what other operations have.
     Idempotent,
     /// The operation counts twice until one of the two is cancelled.
     Additive,

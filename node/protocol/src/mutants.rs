@@ -49,8 +49,20 @@ pub enum Mutant {
     RecordOutsideBatch,
     /// A duplicate increment is never cancelled.
     DuplicateKept,
-    /// A vnode that finds a duplicate increment cancelled subtracts its amount once more.
+    /// A cancellation subtracts the amount of a duplicate increment twice.
     CancelledTwice,
+    /// An increment counts although a reset has removed its duplicate with a greater dot.
+    ResetSparesDuplicate,
+    /// A maximum, a minimum, a sketch or the end of a window stays when its duplicate is removed.
+    OffersHaveNoAliases,
+    /// A retry that finds nothing to change leaves no record.
+    RetryLeavesNoRecord,
+    /// An attempt that comes late overwrites what its coordinator has.
+    LateAttemptOverwrites,
+    /// A stale owner discards an offer without hearing the others.
+    OfferDiscardedUnheard,
+    /// A read shows what only one owner has, without a doubt.
+    DoubtfulVersionShown,
     /// A context that covers one alias of a version leaves the others.
     AliasForgotten,
     /// A list item that a retry inserted elsewhere counts as an alias of the first one.
@@ -147,6 +159,8 @@ pub enum Mutant {
     CapReleasesRights,
     /// The record of a retry expires after a cut, although an owner may have the first try.
     CapDropsRetryRecord,
+    /// Records expire although a node is away that may hold other attempts.
+    RecordsExpireDuringAbsence,
     /// A vnode in a full sync takes rows from an owner that lacks what the sync brings.
     StaleSenderTrusted,
     /// The summary of a vnode leaves out the adds that are reserved.

@@ -7,7 +7,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, OpId};
 use protocol::keys::KeyPrefix;
-use protocol::messages::{Change, Difference, Pull};
+use protocol::messages::{Change, Pull};
 use protocol::replica::{Input, Past, Replica, ReplicaConfig};
 use protocol::storage::{Stage, Table};
 use protocol::time::{Moment, Time};
@@ -58,35 +58,27 @@ fn a_crash_before_the_first_batch_does_not_end_the_catching_up() {
     assert!(recover().is_catching_up());
 }
 
-/// Every owner held the winning copy before its coordinator could know that. The vnode with the
-/// other copy must wait for that knowledge only.
+/// The only disk with the winning copy may be lost, so a cancellation must bring that copy along.
 #[test]
-fn a_duplicate_increment_is_cancelled_when_the_last_owner_confirms_the_winning_copy() {
+fn a_duplicate_increment_is_cancelled_at_once_and_pulled_with_the_winning_copy() {
     let mut winner = TestVnode::begin(1);
     let mut loser = TestVnode::begin(2);
     let first = winner.write(1, Action::Increment(5), Context::default());
     let duplicate = loser.write(1, Action::Increment(5), Context::default());
     winner.receive(&duplicate);
-    loser.receive(&first);
-    for node in [&mut winner, &mut loser] {
-        node.vnode.handle_synced();
-        node.vnode.set_owners([NodeId(3)]);
-    }
-    assert_eq!(winner.cancel_duplicates(), []);
-    let report = Difference {
+    let mut want = winner.vnode.clock().dots().difference(&dots(&duplicate));
+    want = want.difference(&dots(&first));
+    let cancellation = want.iter().next().expect("it is cancelled at once");
+    let pull = Pull {
         vnode: id(),
-        incarnation: 3,
-        clock: winner.vnode.clock().clone(),
-        durable: winner.vnode.clock().clone(),
-        whole: true,
-        archive: None,
+        incarnation: 2,
+        want: [cancellation].into_iter().collect(),
+        have: loser.vnode.clock().clone(),
     };
-    winner
-        .vnode
-        .handle_difference(Time::default(), NodeId(3), report);
-    let cancelled = winner.cancel_duplicates();
-    assert_eq!(cancelled.len(), 1);
-    assert_eq!(cancelled[0].event.row, duplicate[0].event.row);
+    let stage = Stage::new(&winner.engine);
+    let pulled = winner.vnode.answer_pull(&pull, &Limits::default(), &stage);
+    let events = pulled.expect("the disk has no errors").bundle.events;
+    assert!(events.contains(&first[0].event));
 }
 
 /// A removal that is transferred without its event stays in effect even if the event is lost.
@@ -214,12 +206,6 @@ impl TestVnode {
     fn receive(&mut self, changes: &[Change]) {
         let received = self.commit(|vnode, stage| vnode.receive(Hlc::at(1), changes, stage));
         received.expect("the disk has no errors");
-    }
-
-    fn cancel_duplicates(&mut self) -> Vec<Change> {
-        let cancelled = self
-            .commit(|vnode, stage| vnode.cancel_duplicates(Hlc::at(9), &Limits::default(), stage));
-        cancelled.expect("the disk has no errors")
     }
 
     fn commit<T>(&mut self, work: impl FnOnce(&mut Vnode, &mut Stage<'_>) -> T) -> T {

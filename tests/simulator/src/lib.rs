@@ -12,6 +12,7 @@ pub mod environment;
 pub mod exactly_once;
 pub mod history;
 pub mod invariants;
+mod one_copy;
 pub mod rings;
 pub mod sim;
 pub mod step_cluster;

@@ -24,12 +24,11 @@
 //! *A cancellation is a version without totals* beside the versions that have some. Its writer may
 //! know less of the share than others do, and must not bring back what they have deleted since.
 //!
-//! *A cancellation waits for the winner.* A replica may cancel a duplicate only when it knows that
-//! the winning dot is on as many replicas as an acknowledged write. Otherwise this could happen: a
-//! retry is acknowledged by two replicas, then cancelled in favour of a winner that only one
-//! replica has, and with that replica's disk the increment is lost. Only replicas that also have
-//! the losing dot count: an older report about another replica may be about a disk that it has lost
-//! since. Until then both dots count.
+//! *A cancellation travels with the winner.* Otherwise this could happen: a retry is acknowledged
+//! by two replicas, then cancelled in favour of a winner that only one replica has, and with that
+//! replica's disk the increment is lost.
+//!
+//! *A reset of one application removes all.* A replica that finds one reset cancels the others.
 //!
 //! ## Deleting a share
 //!
@@ -177,6 +176,13 @@ impl Share {
     #[must_use]
     pub fn is_reset(&self) -> bool {
         self.added == self.reset
+    }
+
+    /// Returns whether the share is reset, or what is left of it adds up to cancelled duplicates.
+    /// A counter with only such shares does not exist.
+    #[must_use]
+    pub fn is_void(&self) -> bool {
+        self.is_reset() || (!self.cancelled.is_empty() && self.value() == 0)
     }
 
     /// Returns whether the share has no total and at most cancellations.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{Change, RowsRead, Selection};
+use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
@@ -32,13 +33,17 @@ pub struct Command {
     pub ttl_ms: Option<u64>,
     /// The rows to answer with, as this vnode shows them right after the write.
     pub read_back: Option<Box<Selection>>,
-    /// What the owners had that the coordinator asked before a removal. `None` if it asked none.
+    /// The events of its increments say what the counters were right after them.
+    pub keeps_results: bool,
+    /// Its quorum has other owners, which the coordinator hears if the vnode asks for that.
+    pub can_hear: bool,
+    /// What the owners had that the coordinator has heard. `None` if it asked none.
     pub heard: Option<Box<Heard>>,
     /// The client's finished operations. `None` unless it will report on this one too.
     pub finished: Option<Finished>,
 }
 
-/// The clocks of the owners that a coordinator has heard before a removal, its own included.
+/// The clocks of the owners that a coordinator has heard before a write, its own included.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Heard {
     /// The events that any of them has.
@@ -47,6 +52,14 @@ pub struct Heard {
     pub by_all: DotSet,
     /// Every owner was heard, so an event that none of them has is lost.
     pub is_everyone: bool,
+    /// The events that cannot have followed this write, unless `by_any` has an attempt of it.
+    pub earlier: DotSet,
+    /// This was the second hearing, so others are writing to the key at the same time.
+    pub is_second: bool,
+    /// When the first hearing began.
+    pub begun: Time,
+    /// The milliseconds from then until the replica took the command.
+    pub waited_ms: u64,
 }
 
 /// A key to change.
@@ -150,6 +163,8 @@ impl Command {
             age_ms: 0,
             ttl_ms: None,
             read_back: None,
+            keeps_results: false,
+            can_hear: false,
             heard: None,
             finished: None,
         }
@@ -168,10 +183,22 @@ impl Command {
     }
 
     /// Must its vnode have all that was acknowledged before? Otherwise it could join a window that
-    /// has ended, overlook one, or miss the removal that a fingerprint is to notice.
+    /// has ended, overlook one, check a condition against an old state, or return one.
     pub(crate) fn needs_recent_state(&self) -> bool {
-        let mut targets = self.targets.iter();
-        targets.any(|target| target.expiry.is_some() || target.fingerprint.is_some())
+        let of_target = |target: &Target| {
+            let of_action = |action: &Action| match action {
+                // The new block of a sketch contains the old one, which may have been deleted.
+                Action::Update(Leaf::Sketch, _) => true,
+                // A version that is not overwritten would show again when this one expires.
+                Action::Update(leaf, _) => *leaf != Leaf::Item && self.ttl_ms.is_some(),
+                Action::Put(_) => target.siblings == Siblings::Latest && self.ttl_ms.is_some(),
+                Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => false,
+            };
+            target.expiry.is_some()
+                || target.only_if_current
+                || target.edits.iter().any(|edit| of_action(&edit.action))
+        };
+        self.read_back.is_some() || self.targets.iter().any(of_target)
     }
 
     /// Does it remove what the owners have, and not what a context names?
@@ -189,9 +216,22 @@ impl Command {
         self.targets.iter().filter(has_range)
     }
 
+    /// Notes when the replica takes it. The node may have been paused since the hearing.
+    pub(crate) fn note_start(&mut self, now: Time) {
+        if let Some(heard) = &mut self.heard {
+            heard.waited_ms = u64::try_from(now.since(heard.begun).as_millis()).unwrap_or(u64::MAX);
+        }
+    }
+
+    /// Returns the milliseconds since the first try, with those that this try has waited.
+    pub(crate) fn elapsed_ms(&self) -> u64 {
+        let waited_ms = self.heard.as_ref().map_or(0, |heard| heard.waited_ms);
+        self.age_ms.saturating_add(waited_ms)
+    }
+
     /// What is left of the time to live. A retry expires when its first try would have.
     pub(crate) fn remaining_ttl_ms(&self) -> Option<u64> {
-        self.ttl_ms.map(|ttl| ttl.saturating_sub(self.age_ms))
+        self.ttl_ms.map(|ttl| ttl.saturating_sub(self.elapsed_ms()))
     }
 
     /// Returns the rows in which it writes versions that carry the operation's id.
@@ -251,8 +291,8 @@ impl Target {
         self.context.is_empty() && !self.has_context
     }
 
-    /// Does an action remove what the owners have of this key? A conditional write does not: it is
-    /// checked against this vnode alone.
+    /// Does an action remove what the owners have of this key? A conditional write removes only
+    /// what its condition has seen.
     pub(crate) fn removes_blindly(&self, action: &Action) -> bool {
         let removes = match action {
             Action::Clear(_) => self.is_blind(),
@@ -345,6 +385,8 @@ pub struct Written {
     pub rows: Option<Box<RowsRead>>,
     /// The end of the first key, if that is [reported](TargetExpiry::is_reported) and exists.
     pub end: Option<End>,
+    /// The time at which the rows and the end were read.
+    pub at_ms: u64,
 }
 
 /// What a coordinator sends to the other owners.
@@ -384,6 +426,10 @@ pub enum Rejected {
         /// The retry window in milliseconds.
         window_ms: u64,
     },
+    /// The key has expired since the first try, which may have extended it.
+    ExpiredSinceFirstTry,
+    /// The coordinator has to hear other owners first. No client is told so.
+    Unheard,
     /// A full sync has brought a row of an earlier attempt, and may not have brought the others.
     StillCopying,
     /// The operation id was used for another change.
@@ -398,8 +444,7 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
-    /// The owners differ in a way that the write cannot bridge here. A removal would leave
-    /// something.
+    /// This vnode lacks events of other owners that the write depends on.
     OwnersDiffer,
     /// The kind has no such change.
     NotOfKind,

@@ -27,7 +27,8 @@ pub struct Event {
     /// The client's operation; `None` for housekeeping.
     pub operation: Option<Operation>,
     /// The versions of other operations that this event replaced only because its coordinator had
-    /// them. Another attempt of the same operation may have replaced others.
+    /// them. Another attempt of the same operation may have replaced others. In a sketch it
+    /// also has the event's own dot, which tells it from an event of an earlier release.
     pub covers: DotSet,
 }
 
@@ -40,6 +41,8 @@ pub struct Operation {
     pub digest: u32,
     /// Its effect on the row.
     pub effect: Effect,
+    /// The value of the counter right after an increment, if its client has asked for it.
+    pub result: Option<i64>,
 }
 
 /// The effect of an operation on a row. It decides how a retry is recognised.
@@ -100,8 +103,9 @@ impl Event {
     /// ```text
     ///   u8 format = 2 | u64 hlc | varint dots before in the span | varint dots after
     ///   | u8 operation: 0 none, 1 carried, 2 increment, 3 removal, 4 taken back, 5 carried over
-    ///     others, 6 proposed; [24 B id, varint digest]; [zigzag amount]; [dot, varint before,
-    ///     varint after]; [set of dots, not empty]; [u64 ballot, u8 applied, varint version]
+    ///     others, 6 proposed, 7 increment with its result; [24 B id, varint digest];
+    ///     [zigzag amount]; [zigzag result]; [dot, varint before, varint after];
+    ///     [set of dots, not empty]; [u64 ballot, u8 applied, varint version]
     ///   | row key
     /// ```
     #[must_use]
@@ -174,13 +178,20 @@ impl Event {
 }
 
 fn encode_operation(operation: Option<Operation>, covers: &DotSet, encoder: &mut Encoder) {
-    let Some(Operation { id, digest, effect }) = operation else {
+    let Some(Operation {
+        id,
+        digest,
+        effect,
+        result,
+    }) = operation
+    else {
         return encoder.u8(0);
     };
     encoder.u8(match effect {
         Effect::Carried if covers.is_empty() => 1,
         Effect::Carried => 5,
-        Effect::Increment(_) => 2,
+        Effect::Increment(_) if result.is_none() => 2,
+        Effect::Increment(_) => 7,
         Effect::Removal => 3,
         Effect::TakenBack(_) => 4,
         Effect::Proposed(_) => 6,
@@ -191,7 +202,10 @@ fn encode_operation(operation: Option<Operation>, covers: &DotSet, encoder: &mut
         Effect::Carried if !covers.is_empty() => covers.encode(encoder),
         Effect::Carried | Effect::Removal => {}
         Effect::Proposed(decision) => decision.encode(encoder),
-        Effect::Increment(amount) => encoder.signed(i128::from(amount)),
+        Effect::Increment(amount) => {
+            encoder.signed(i128::from(amount));
+            result.inspect(|&result| encoder.signed(i128::from(result)));
+        }
         Effect::TakenBack(Application { dot, first, last }) => {
             dot.encode(encoder);
             encoder.varint(dot.counter - first);
@@ -223,10 +237,7 @@ fn decode_operation(decoder: &mut Decoder<'_>) -> Result<(Option<Operation>, Dot
         .map_err(|_wide| DecodeError::Invalid { field: "digest" })?;
     let effect = match tag {
         1 => Effect::Carried,
-        2 => {
-            let amount = i64::try_from(decoder.signed("amount")?);
-            Effect::Increment(amount.map_err(|_wide| DecodeError::Invalid { field: "amount" })?)
-        }
+        2 | 7 => Effect::Increment(decode_number(decoder, "amount")?),
         3 => Effect::Removal,
         4 => {
             let dot = Dot::decode(decoder)?;
@@ -244,7 +255,22 @@ fn decode_operation(decoder: &mut Decoder<'_>) -> Result<(Option<Operation>, Dot
             });
         }
     };
-    Ok((Some(Operation { id, digest, effect }), covers))
+    let result = (tag == 7).then(|| decode_number(decoder, "result"));
+    let operation = Operation {
+        id,
+        digest,
+        effect,
+        result: result.transpose()?,
+    };
+    Ok((Some(operation), covers))
+}
+
+/// Decodes the amount or the result of an increment.
+pub(crate) fn decode_number(
+    decoder: &mut Decoder<'_>,
+    field: &'static str,
+) -> Result<i64, DecodeError> {
+    i64::try_from(decoder.signed(field)?).map_err(|_wide| DecodeError::Invalid { field })
 }
 
 /// Decodes the versions that an event replaced. They were siblings in one row, so they are few.
@@ -292,6 +318,7 @@ mod tests {
                 },
                 digest: 0x0304_0506,
                 effect: Effect::Increment(-3),
+                result: None,
             }),
             covers: DotSet::default(),
         }
@@ -307,6 +334,19 @@ mod tests {
         expected.extend_from_slice(&[1, b'k', 0, 1, 0]);
         assert_eq!(bytes, expected);
         assert_eq!(Event::decode_value(event().dot, &bytes), Ok(event()));
+    }
+
+    #[test]
+    fn the_result_of_an_increment_follows_its_amount() {
+        let mut expected = event().encode_value();
+        expected[11] = 7;
+        expected.insert(41, 16);
+        let mut event = event();
+        if let Some(operation) = &mut event.operation {
+            operation.result = Some(8);
+        }
+        assert_eq!(event.encode_value(), expected);
+        assert_eq!(Event::decode_value(event.dot, &expected), Ok(event));
     }
 
     #[test]

@@ -11,15 +11,18 @@ use crdt::kinds::counter::Share;
 use crdt::{Dot, Row};
 
 /// Returns whether a row without its expired versions shows something. The share of a counter that
-/// was reset does not.
+/// was deleted does not, nor does an element that was removed.
 pub(crate) fn shows_something(key: &RowKey, row: &Row) -> bool {
-    let is_reset = || Share::of(row).is_ok_and(|share| share.is_reset());
-    !row.versions().is_empty() && (key.leaf() != Leaf::Share || !is_reset())
+    match key.leaf().rules().rows.presence() {
+        Some(is_present) => is_present(row),
+        None if key.leaf() == Leaf::Share => !Share::of(row).is_ok_and(|share| share.is_void()),
+        None => !row.versions().is_empty(),
+    }
 }
 
 /// Adds a row without its expired versions to a fingerprint. The order of the rows does not matter.
 pub(crate) fn with_row(fingerprint: u64, key: &RowKey, row: &Row) -> u64 {
-    if !shows_something(key, row) {
+    if key.leaf() == Leaf::Share && Share::of(row).is_ok_and(|share| share.is_reset()) {
         return fingerprint;
     }
     let hashes = row.versions().keys().map(|&dot| hash(dot));

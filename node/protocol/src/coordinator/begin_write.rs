@@ -1,11 +1,12 @@
-//! How a write begins: at once, or after a [`Hearing`].
+//! How a write begins: at once, or after a [`Hearing`]. Its vnode may also send it back for one.
 
 use crate::coordinator::hearing::Hearing;
 use crate::coordinator::in_flight::InFlight;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::Routes;
 use crate::coordinator::write::Write;
-use crate::coordinator::{Coordinator, WriteOperation};
+use crate::coordinator::{Coordinator, OperationError, OperationResult, WriteOperation};
+use crate::partition::vnode::Command;
 use common::quorum::LiveOwners;
 use common::time::Time;
 use ring::NodeId;
@@ -16,15 +17,49 @@ impl Coordinator {
         &mut self,
         now: Time,
         ticket: u64,
-        operation: WriteOperation,
+        mut operation: WriteOperation,
         reachable: Vec<NodeId>,
         owners: LiveOwners,
     ) -> InFlight {
         self.admission.handle_write_begun();
+        operation.command.can_hear = Hearing::is_possible(&operation, &owners, self.node);
         if !Hearing::is_needed(&operation, &owners, self.node) {
             let write = self.write(now, ticket, operation, &reachable, owners);
             return InFlight::Write(Box::new(write));
         }
+        self.hearing(now, ticket, operation, reachable, owners)
+    }
+
+    /// Replaces a write that its vnode has sent back by a hearing.
+    pub(super) fn hear_first(&mut self, now: Time, ticket: u64, command: Command) {
+        let Some(InFlight::Write(write)) = self.in_flight.remove(&ticket) else {
+            return;
+        };
+        let operation = write.into_operation(command);
+        let (here, vnode) = (self.node, operation.vnode);
+        let ring = self.ring.as_ref();
+        let owners = ring.and_then(|ring| LiveOwners::in_scope(ring, vnode, here, operation.scope));
+        let Some(owners) = owners.filter(|owners| owners.read().contains(here)) else {
+            self.set_timeout(ticket, None);
+            let result = OperationResult::Written(Err(OperationError::NotOwner));
+            return self.outbox.finish(ticket, result);
+        };
+        let rank = |node| self.outbox.rank(now, node);
+        let reachable = self
+            .peers
+            .sort_owners(here, vnode, owners.all().into_iter(), rank);
+        let hearing = self.hearing(now, ticket, operation, reachable, owners);
+        self.in_flight.insert(ticket, hearing);
+    }
+
+    fn hearing(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        operation: WriteOperation,
+        reachable: Vec<NodeId>,
+        owners: LiveOwners,
+    ) -> InFlight {
         let usual = self.config.ask_next_after;
         let out = &mut self.outbox;
         let patience = match owners.spans_regions() {

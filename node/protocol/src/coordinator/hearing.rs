@@ -1,15 +1,16 @@
-//! The round before a removal, in which the coordinator hears what other owners have. Writes to
-//! keys that expire as a whole have it too, and so do those that demand a fingerprint.
+//! The round before a write, in which the coordinator hears what other owners have.
 //!
 //! ```text
-//!   the clocks of w owners ──> the write, which covers all of them
-//!                          └─> this node pulls what it lacks ──> the write
+//!   the clocks of w owners ──> this node pulls what it lacks ──> the write
 //! ```
 //!
-//! Quorums overlap, so one of these owners has each write that was acknowledged before. A removal
-//! of a named row needs only its dot. The pull is for the other removals: ranges of rows, counters,
-//! and those that also write. If it fails, the vnode decides whether it can do without
-//! (`vnode/plan/clear.rs`).
+//! Quorums overlap, so one of these owners has each write that was acknowledged before, also one of
+//! another attempt of this operation. If the pull fails, the vnode decides whether it can do
+//! without (`vnode/plan/disagreement.rs`).
+//!
+//! Removals begin with it, and so do writes that depend on the state of their key. For others the
+//! vnode may ask for it: retries, offers that it would discard, and writes over a recent one of
+//! another client (`vnode/plan/late_attempts.rs`).
 //!
 //! The removal of a range with a context asks on until it has found all events of the context,
 //! for at most half of its time: they may be only in a region that is cut off.
@@ -34,6 +35,7 @@ use ring::{LayoutId, NodeId};
 pub(crate) struct Hearing {
     ticket: u64,
     here: NodeId,
+    begun: Time,
     operation: WriteOperation,
     owners: LiveOwners,
     /// The reachable owners, best first.
@@ -57,22 +59,30 @@ pub(crate) struct Hearing {
 }
 
 impl Hearing {
-    /// Returns whether a write that `here` coordinates has to hear owners first.
+    /// Returns whether the quorum of a write that `here` coordinates has other owners to hear.
+    pub(super) fn is_possible(
+        operation: &WriteOperation,
+        owners: &LiveOwners,
+        here: NodeId,
+    ) -> bool {
+        mutant!(RemovalIgnoresOwners => return false);
+        mutant!(WindowsUnheard => if operation.command.has_windows() { return false });
+        let required = required(operation);
+        owners.count(Quorum::Read(required), |node| node == here) < required
+            && owners.read().contains(here)
+    }
+
+    /// Returns whether the write has to hear owners first, whatever its vnode holds.
     pub(super) fn is_needed(operation: &WriteOperation, owners: &LiveOwners, here: NodeId) -> bool {
         mutant!(RemovalIgnoresOwners => return false);
         let command = &operation.command;
-        let required = required(operation);
         mutant!(DeleteCoversOnlyRowsHere => if !command.removes_blindly() { return false });
-        mutant!(WindowsUnheard => if command.has_windows() && !command.removes_blindly() {
-            return false;
-        });
         let mut ranges = command.targets_of_ranges().peekable();
         if ranges.peek().is_none() && !command.removes_blindly() && !command.needs_recent_state() {
             return false;
         }
-        let needs_others = owners.count(Quorum::Read(required), |node| node == here) < required;
-        let is_owner = owners.read().contains(here);
-        is_owner && (needs_others || ranges.any(|target| !target.context.is_empty()))
+        command.can_hear
+            || (owners.read().contains(here) && ranges.any(|target| !target.context.is_empty()))
     }
 
     /// Asks the best owners that make up the quorum, and all others at `ask_all_at`.
@@ -95,6 +105,7 @@ impl Hearing {
         let mut hearing = Self {
             ticket,
             here: out.node(),
+            begun: now,
             operation,
             owners,
             reachable,
@@ -118,6 +129,7 @@ impl Hearing {
     }
 
     fn ask_quorum(&mut self, now: Time, out: &mut Outbox) {
+        // The replica takes its inputs in order, so its clock is older than those of the others.
         self.ask(now, self.here, out);
         for owner in self.reachable.clone() {
             let is_asked = |node| self.asked.contains(node);
@@ -186,9 +198,11 @@ impl Hearing {
             self.ask_all(now, out);
         }
         if self.outstanding.is_empty() {
-            // Nobody is left to ask. An owner that is catching up counts for the write, so it has
-            // to do here too.
-            match self.count(|_| true) >= self.required {
+            // Nobody is left to ask. An owner that is catching up counts for a write, but not for
+            // one that depends on what the key holds: it may have lost just that.
+            let command = &self.operation.command;
+            let is_read = command.removes_blindly() || command.needs_recent_state();
+            match self.count(|reply| !is_read || !reply.catching_up) >= self.required {
                 true => self.end_round(out),
                 false => self.fail(self.too_few_answers(false)),
             }
@@ -200,7 +214,7 @@ impl Hearing {
         has_quorum && self.sought.is_empty() && self.replies.contains_key(&self.here)
     }
 
-    /// Stops asking, and begins to pull if that is worth it.
+    /// Stops asking, and begins to pull.
     fn end_round(&mut self, out: &mut Outbox) {
         if !self.outstanding.is_empty() {
             // The write would take a call that fails for one of its own.
@@ -209,17 +223,10 @@ impl Hearing {
         }
         self.ask_all_at = None;
         self.sought_until = None;
-        let command = &self.operation.command;
-        let mut pulls = Vec::new();
-        if command.grows()
-            || command.needs_recent_state()
-            || command.targets_of_ranges().next().is_some()
-        {
-            // The best owner comes last, and so is pulled from first.
-            let owners = self.reachable.iter().rev().copied();
-            pulls.extend(owners.filter(|&owner| !self.lacking_of(owner).is_empty()));
-        }
-        self.pulls = Some(pulls);
+        // The best owner comes last, and so is pulled from first.
+        let owners = self.reachable.iter().rev().copied();
+        let pulls = owners.filter(|&owner| !self.lacking_of(owner).is_empty());
+        self.pulls = Some(pulls.collect());
         self.pull(out);
     }
 
@@ -300,11 +307,35 @@ impl Hearing {
         });
         let has_answered =
             |owner: &NodeId| self.replies.contains_key(owner) || self.owners.is_removed(*owner);
+        let first = self.operation.command.heard.as_ref();
         Heard {
+            earlier: self.earlier(&by_any),
+            is_second: first.is_some(),
+            begun: first.map_or(self.begun, |first| first.begun),
+            waited_ms: 0,
             by_any,
             by_all,
             is_everyone: self.owners.all().iter().all(has_answered),
         }
+    }
+
+    /// Returns the events that were made before each of the other owners answered.
+    fn earlier(&self, by_any: &DotSet) -> DotSet {
+        let others = self.replies.iter().filter(|(node, _)| **node != self.here);
+        let mut earlier = by_any.clone();
+        if others.clone().count() > 1 {
+            earlier = others.fold(earlier, |all, (_, reply)| {
+                all.intersection(reply.clock.dots())
+            });
+            self.replies
+                .get(&self.here)
+                .inspect(|own| earlier.join(own.clock.dots()));
+        }
+        self.operation
+            .session
+            .iter()
+            .for_each(|seen| earlier.join(seen));
+        earlier
     }
 
     /// Returns the events that an owner has reported and this node has not.

@@ -5,6 +5,7 @@
 //!     └──── of a monotonic read ──> Confirmation ── r owners hold what it shows ──> the answer
 //!
 //!   Hearing ── the clocks of w owners ──> Write ── w owners have it ──> the answer
+//!      ↑────── its vnode sends it back ─────┘
 //! ```
 
 use std::time::Duration;
@@ -33,7 +34,7 @@ pub(crate) enum InFlight {
     Read(Box<Read>),
     /// A monotonic read that has its answer and waits for enough owners to hold it.
     Confirmation(Box<Confirmation>),
-    /// A removal that asks what the owners have.
+    /// A write that asks what the owners have.
     Hearing(Box<Hearing>),
     /// A write.
     Write(Box<Write>),
@@ -65,7 +66,8 @@ impl InFlight {
         match self {
             Self::Write(write) => write.handle_ack(from, acked, out),
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
-            Self::ClocksFirst(_) | Self::Read(_) | Self::Hearing(_) | Self::Inspect(_) => {}
+            Self::Read(read) => read.handle_pulled(acked),
+            Self::ClocksFirst(_) | Self::Hearing(_) | Self::Inspect(_) => {}
         }
     }
 
@@ -111,7 +113,8 @@ impl InFlight {
             Self::Write(write) => write.handle_held(now, held, out),
             Self::Hearing(hearing) => hearing.handle_pulled(out),
             Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
-            Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
+            Self::Read(read) => read.handle_pulled(held.is_held),
+            Self::ClocksFirst(_) | Self::Inspect(_) => {}
         }
     }
 
@@ -159,12 +162,13 @@ impl InFlight {
         let Self::Read(read) = self else {
             return;
         };
+        let is_answered = read.is_answered() && read.resolve_doubts(now, ticket, out);
         while let Some(owner) = read.poll_transmit() {
             out.values_fetched += u64::from(read.is_asked_for_values(owner));
             let request = read.request(owner);
             out.read(now.time, ticket, owner, request, read.deadline());
         }
-        if !read.is_answered() {
+        if !is_answered {
             return;
         }
         if let Some(answer) = read.poll_unconfirmed() {

@@ -5,7 +5,7 @@
 //! it lacks from here, and acknowledges that.
 //!
 //! The increments of a busy counter also overtake each other. A client would just repeat such a
-//! write, but then gets a later value. So a write that returns its value asks again too.
+//! write, but may then get a later state. So a write that returns its value asks again too.
 
 use std::time::Duration;
 

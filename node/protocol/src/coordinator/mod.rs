@@ -15,6 +15,7 @@ mod answer;
 mod begin_write;
 mod clocks_first;
 mod config;
+mod doubts;
 mod hearing;
 mod in_flight;
 mod inspect;
@@ -394,6 +395,10 @@ impl Coordinator {
                 self.update(now, ticket, |operation, out| {
                     operation.handle_written(result, out);
                 });
+            }
+            Output::Unheard { ticket, command } => {
+                self.hear_first(now.time, ticket, *command);
+                self.advance(now, ticket);
             }
             Output::RowsRead { ticket, result } => {
                 let rows = result.map_err(OperationError::Refused);

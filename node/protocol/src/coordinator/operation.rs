@@ -289,6 +289,8 @@ pub struct WriteDone {
     pub rows: Option<BTreeMap<RowKey, Row>>,
     /// The end of the first key, if the client asked for it and the key exists.
     pub end: Option<End>,
+    /// The time at which the rows and the end were read.
+    pub at_ms: u64,
     /// The operation had been entered before, so this was a retry.
     pub repeated: bool,
     /// The events that the session has seen after this write. Empty outside of a session.

@@ -9,6 +9,9 @@
 //! would look deleted. Only one owner sends a value above 4 KiB; the others name its version
 //! (`large_values.rs`). One owner counts a collection alone, and reads a row that is not in its
 //! cache alone, if the clocks of the others show nothing new (`clocks_first.rs`).
+//!
+//! If the rows differ, the answer may have to wait until the owners have compared them
+//! (`doubts.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -17,14 +20,16 @@ use std::time::Duration;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{ReadRows, RowsRead};
 use crate::coordinator::answer::answer;
+use crate::coordinator::doubts::{Doubts, doubtful};
 use crate::coordinator::monotonic::Unconfirmed;
 use crate::coordinator::node_set::NodeSet;
+use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read_repair::{Stale, repairs};
 use crate::coordinator::session::MissingEvents;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation, large_values};
 use crate::mutants::mutant;
 use common::quorum::{LiveOwners, Quorum};
-use common::time::Time;
+use common::time::{Moment, Time};
 use ring::latency::LatencyTracker;
 use ring::{LayoutId, NodeId, VnodeId};
 
@@ -65,6 +70,8 @@ pub(crate) struct Read {
     /// The reachable owners of all live layouts, which confirm what a monotonic read shows. `None`
     /// for other reads.
     confirmed_by: Option<Vec<NodeId>>,
+    /// `None` unless the answer waits for the owners to compare their versions.
+    doubts: Option<Box<Doubts>>,
     refused: Option<OperationError>,
     timed_out: bool,
 }
@@ -149,6 +156,7 @@ impl Read {
             wants_all_values: false,
             asked_for_values: BTreeSet::new(),
             confirmed_by,
+            doubts: None,
             refused,
             timed_out: false,
         }
@@ -245,6 +253,9 @@ impl Read {
 
     /// Handles the time that [`Read::poll_timeout`] named.
     pub(crate) fn handle_timeout(&mut self, now: Time) {
+        self.doubts
+            .iter_mut()
+            .for_each(|doubts| doubts.handle_timeout(now));
         if now >= self.operation.deadline {
             self.timed_out = true;
         } else if self.session.as_mut().is_some_and(|s| s.handle_timeout(now)) {
@@ -311,6 +322,58 @@ impl Read {
             && large_values::missing_values(&self.replies).is_empty()
     }
 
+    /// Takes the next step against doubts about an answer. Returns whether none are left.
+    pub(crate) fn resolve_doubts(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
+        // Regions differ all the time.
+        if self.live.spans_regions() {
+            return true;
+        }
+        let doubtful = doubtful(&self.operation, &self.replies, now.wall_ms);
+        if doubtful.is_empty()
+            || self
+                .doubts
+                .as_ref()
+                .is_some_and(|doubts| doubts.is_hopeless())
+        {
+            self.doubts = None;
+            return true;
+        }
+        if self.doubts.is_none() {
+            (self.asked..self.owners.len()).for_each(|_| self.ask_next());
+        }
+        let patience = self.ask_next_after;
+        let doubts = self
+            .doubts
+            .get_or_insert_with(|| Box::new(Doubts::new(now.time, patience)));
+        if self.timed_out || doubts.is_waiting(!self.outstanding.is_empty()) {
+            return false;
+        }
+        // A call that fails does not say whether it was a read or a pull.
+        out.ignore_replies(ticket);
+        if doubts.is_pulling() {
+            doubts.wait_for_rows(now.time);
+            self.to_ask = self.owners.iter().copied().collect();
+        } else {
+            self.to_ask.clear();
+            doubts.pull(
+                now.time,
+                ticket,
+                &self.operation,
+                (doubtful, &self.replies),
+                out,
+            );
+        }
+        self.outstanding = self.to_ask.iter().copied().collect();
+        false
+    }
+
+    /// Handles the end of a pull that a doubt has caused.
+    pub(crate) fn handle_pulled(&mut self, has_succeeded: bool) {
+        self.doubts
+            .iter_mut()
+            .for_each(|doubts| doubts.handle_pulled(has_succeeded));
+    }
+
     fn has_session_events(&self) -> bool {
         self.session
             .as_ref()
@@ -338,8 +401,10 @@ impl Read {
     pub(crate) fn poll_event(&mut self) -> Option<Result<ReadDone, OperationError>> {
         let answered = self.counted;
         let required = self.operation.r;
-        if self.is_answered() {
-            return Some(Ok(self.join_replies(answered)));
+        match self.is_answered() {
+            true if self.doubts.is_none() => return Some(Ok(self.join_replies(answered))),
+            true if !self.timed_out => return None,
+            true | false => {}
         }
         if answered >= required
             && let Some(session) = self.session.as_ref().filter(|session| !session.is_empty())
@@ -351,7 +416,7 @@ impl Read {
             return None;
         }
         let too_few = OperationError::TooFewAnswers {
-            // If enough owners answered, one of them has not sent the values that it left out.
+            // If enough owners answered, one has not sent its values or pulled what it lacks.
             answered: answered.min(required.saturating_sub(1)),
             required,
             timed_out: self.timed_out,
@@ -370,7 +435,13 @@ impl Read {
                 .unwrap_or(self.ask_next_at)
                 .min(self.ask_next_at)
         });
-        let earlier = next_round_at.into_iter().chain(next_owner_at);
+        let doubts_at = self
+            .doubts
+            .as_ref()
+            .and_then(|doubts| doubts.poll_timeout());
+        let earlier = [next_round_at, next_owner_at, doubts_at]
+            .into_iter()
+            .flatten();
         earlier.fold(self.operation.deadline, Time::min)
     }
 

@@ -65,6 +65,7 @@ struct Entered {
     repeated: bool,
     rows: Option<Box<RowsRead>>,
     end: Option<End>,
+    at_ms: u64,
 }
 
 impl Write {
@@ -164,6 +165,18 @@ impl Write {
         });
     }
 
+    /// Returns the operation with the command that the replica has sent back.
+    pub(super) fn into_operation(self, command: Command) -> WriteOperation {
+        debug_assert!(
+            self.entered.is_none(),
+            "a write that was entered is not sent back"
+        );
+        WriteOperation {
+            command,
+            ..self.operation
+        }
+    }
+
     /// Asks this node's replica to hold what the session has seen, and to pull the rest from a
     /// peer.
     fn hold(&self, from: Option<NodeId>, out: &mut Outbox) {
@@ -199,6 +212,7 @@ impl Write {
             repeated,
             rows,
             end,
+            at_ms,
         } = match result {
             Ok(written) => written,
             Err(WriteError::Rejected(rejected)) => {
@@ -221,6 +235,7 @@ impl Write {
             repeated,
             rows,
             end,
+            at_ms,
         });
         if self.stands_in {
             self.stand_ins.ack(self.here);
@@ -397,6 +412,7 @@ impl Write {
             owners: self.owners,
             rows,
             end: entered.end,
+            at_ms: entered.at_ms,
             repeated: entered.repeated,
             seen: self.operation.session.take().unwrap_or_default(),
         }))

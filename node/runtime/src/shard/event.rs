@@ -108,6 +108,7 @@ impl Outlets {
         match output {
             Output::Written { ticket, .. }
             | Output::RowsRead { ticket, .. }
+            | Output::Unheard { ticket, .. }
             | Output::Held { ticket, .. }
             | Output::Decided { ticket, .. }
             | Output::Polled { ticket, .. } => of(*ticket),

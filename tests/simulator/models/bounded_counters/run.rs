@@ -295,6 +295,7 @@ impl CounterRun {
                 Output::Written { ticket, result } => self.written(node, ticket, result),
                 Output::RowsRead { .. }
                 | Output::Held { .. }
+                | Output::Unheard { .. }
                 | Output::Decided { .. }
                 | Output::Polled { .. }
                 | Output::Behind { .. }

@@ -7,8 +7,9 @@ use protocol::keys::ALL_BUCKETS;
 use protocol::messages::{ChangePage, Poll, PollAnswer, PollScope, Shape, Start};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::replica::ReplicaConfig;
+use protocol::vnode::Action;
 use ring::NodeId;
-use simulator::step_cluster::{StepCluster, increment};
+use simulator::step_cluster::{StepCluster, command};
 
 fn three_owners() -> (StepCluster, [NodeId; 3]) {
     let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
@@ -68,7 +69,7 @@ fn an_owner_that_lacks_what_another_had_does_not_answer() {
 }
 
 #[test]
-fn a_retry_that_waits_for_its_cancellation_counts_once() {
+fn a_retry_that_waits_to_be_taken_back_counts_once() {
     assert_catches(Mutant::DuplicateBackedUp, || {
         let (mut cluster, [a, b, c]) = three_owners();
         let twice = |cluster: &mut StepCluster| {
@@ -77,7 +78,9 @@ fn a_retry_that_waits_for_its_cancellation_counts_once() {
         };
         cluster.cut(c);
         for node in [a, b] {
-            cluster.write_at(node, increment(1), false).unwrap();
+            cluster
+                .write_at(node, command(1, Action::Bounded(1)), false)
+                .unwrap();
         }
         cluster.advance(10);
         let open = twice(&mut cluster);

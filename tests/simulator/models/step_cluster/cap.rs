@@ -11,7 +11,7 @@ use protocol::retries::RetryWindow;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Command};
 use ring::NodeId;
-use simulator::step_cluster::{StepCluster, command, increment};
+use simulator::step_cluster::{StepCluster, command, dots_of, increment};
 use store::Engine;
 
 /// The cap: about 100 entries.
@@ -102,8 +102,7 @@ fn an_increment_that_the_owner_applied_before_it_died_counts_once() {
         cluster.restart(a);
         cluster.advance(20);
         heal(&mut cluster, &[a, b, c]);
-        let rows = cluster.read(c, "k").unwrap().rows;
-        counter::value(rows.iter().map(|keyed| &keyed.row)) == Ok(1)
+        counts_once(&mut cluster, c)
     });
 }
 
@@ -120,6 +119,53 @@ fn a_value_that_the_owner_applied_before_it_died_stays_deleted() {
         fill(&mut cluster, &[a], 10);
         heal(&mut cluster, &[a, b, c]);
         cluster.read(b, "k").unwrap().rows.is_empty()
+    });
+}
+
+#[test]
+fn a_retry_that_a_stand_in_delivers_late_counts_once() {
+    assert_catches(Mutant::RecordsExpireDuringAbsence, || {
+        let mut cluster = StepCluster::new(5, 3, config());
+        let [a, _, _, stand_in, _] = cluster.nodes();
+        cluster.advance(5);
+        cluster.cut(stand_in);
+        cluster.advance(10);
+        cluster.write_at(a, increment(1), false).unwrap();
+        let written = cluster.write_at(stand_in, retry(increment(1)), true);
+        let dot = dots_of(&written.unwrap())[0];
+        cluster.advance(60);
+        cluster.heal();
+        cluster.advance(40);
+        assert!(cluster.has_seen(a, dot));
+        assert_eq!(cluster.engine(a).statistics().rows_of(Table::Records), 0);
+        counts_once(&mut cluster, a)
+    });
+}
+
+#[test]
+fn a_retry_at_an_isolated_owner_counts_once_after_the_log_was_cut() {
+    assert_catches(Mutant::RecordsExpireDuringAbsence, || {
+        let mut cluster = capped(3);
+        let [a, b, c] = cluster.nodes();
+        cluster.cut(c);
+        cluster.advance(10);
+        cluster.write_at(a, increment(1), false).unwrap();
+        cluster.write_at(c, retry(increment(1)), false).unwrap();
+        // These fill the log, and leave few records.
+        for sequence in 2..12 {
+            let elements = (0..50_u8).map(|element| Bytes::from(vec![sequence, element]));
+            let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
+            let mut add = command(sequence.into(), add);
+            add.targets[0].prefix = cluster.prefix("set");
+            cluster.write_at(a, add.clone(), false).unwrap();
+            add.operation.client += 1;
+            cluster.write_at(c, add, false).unwrap();
+            cluster.advance(2);
+        }
+        assert_eq!(cluster.replica(a).log_usage().cut_vnodes, 1);
+        cluster.advance(20);
+        heal(&mut cluster, &[a, b, c]);
+        counts_once(&mut cluster, c)
     });
 }
 
@@ -162,6 +208,11 @@ fn a_large_set_that_was_cleared_stays_empty() {
     fill(&mut cluster, &[a], 10);
     heal(&mut cluster, &[a, b, c]);
     assert!(cluster.read(c, "k").unwrap().rows.is_empty());
+}
+
+fn counts_once(cluster: &mut StepCluster, owner: NodeId) -> bool {
+    let rows = cluster.read(owner, "k").unwrap().rows;
+    counter::value(rows.iter().map(|keyed| &keyed.row)) == Ok(1)
 }
 
 fn config() -> ReplicaConfig {

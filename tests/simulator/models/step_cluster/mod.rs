@@ -12,6 +12,7 @@ mod gaps;
 mod health;
 mod hints;
 mod housekeeping;
+mod one_copy;
 mod quiet_vnodes;
 mod read_back;
 mod regions;

@@ -49,6 +49,7 @@ fn add_sibling(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
 #[test]
 fn concurrent_increments_each_return_the_count_after_their_own() {
     let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    cluster.advance(3);
     let [first, ..] = cluster.nodes::<3>();
     let increment = |sequence| {
         (
@@ -72,6 +73,7 @@ fn a_write_succeeds_at_once_without_a_state_that_is_too_large() {
     let mut config = ReplicaConfig::default();
     config.limits.message_bytes = MESSAGE_BYTES;
     let mut cluster = StepCluster::new(3, 3, config);
+    cluster.advance(3);
     assert!(add_sibling(&mut cluster, 1).rows.is_some());
     let done = add_sibling(&mut cluster, 2);
     assert_eq!((done.acks, done.rows), (3, None));

@@ -228,13 +228,20 @@ fn a_removal_is_not_acknowledged_for_an_earlier_one_that_only_its_coordinator_ha
 }
 
 #[test]
-fn an_owner_far_behind_deletes_a_large_set_with_one_event() {
+fn an_owner_far_behind_leaves_a_delete_to_one_that_needs_one_event() {
     let (mut cluster, [first, second, lagging]) = three();
     let elements = (0..5_000).map(|number: u32| Bytes::from(number.to_string()));
     let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
     write_without(&mut cluster, first, lagging, command(1, add));
     let delete = command(2, Action::Clear(Some(Leaf::Element)));
-    write_without(&mut cluster, lagging, first, delete);
+    cluster.cut(first);
+    // What it lacks may be another attempt of this delete, and a later write.
+    let refused = cluster.coordinate(lagging, delete.clone(), 2, 0, false);
+    assert_eq!(
+        refused,
+        Err(OperationError::Rejected(Rejected::OwnersDiffer))
+    );
+    write_without(&mut cluster, second, first, delete);
     assert_eq!(cluster.clock(lagging).unwrap().dots().len(), 1);
     assert!(read_without(&mut cluster, second).rows.is_empty());
     cluster.advance(30);

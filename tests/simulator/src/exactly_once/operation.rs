@@ -49,6 +49,8 @@ impl RetriedOperation {
             age_ms: 0,
             ttl_ms: None,
             read_back: None,
+            keeps_results: false,
+            can_hear: false,
             heard: None,
             finished: None,
         };

@@ -143,8 +143,7 @@ impl RetryOracle {
         }
     }
 
-    /// Returns how often an increment may count. If a reset saw only one of its duplicates, both
-    /// never and once are right.
+    /// Returns how often an increment may count. A reset of one duplicate removes all.
     fn expected(&self, id: OpId, key: u8, path: &Path, clock: &Clock) -> &'static [i128] {
         let prefix = prefix(key);
         let here = |(dot, recorded): &(&Dot, &RecordedEvent)| {
@@ -163,8 +162,7 @@ impl RetryOracle {
         match own.iter().filter(|&&dot| is_reset(dot)).count() {
             0 if own.is_empty() => &[0],
             0 => &[1],
-            reset if reset == own.len() => &[0],
-            _ => &[0, 1],
+            _ => &[0],
         }
     }
 }

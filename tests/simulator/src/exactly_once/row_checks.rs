@@ -93,7 +93,7 @@ impl RowEvents<'_> {
             return Expectation::Hidden;
         }
         let covered: Vec<&&RecordedEvent> = self
-            .aliases(recorded)
+            .tries(recorded)
             .filter(|(alias, _)| self.is_covered(**alias))
             .map(|(_, alias)| alias)
             .collect();
@@ -118,13 +118,6 @@ impl RowEvents<'_> {
         self.events
             .values()
             .any(|recorded| recorded.covers.contains(dot))
-    }
-
-    /// Returns the events of an operation in this row if its versions are aliases. Those of a
-    /// maximum or minimum are not: all copies have the same effect.
-    fn aliases(&self, of: &RecordedEvent) -> impl Iterator<Item = (&Dot, &&RecordedEvent)> {
-        let has_aliases = !matches!(self.row.leaf(), Leaf::Max | Leaf::Min);
-        self.tries(of).filter(move |_| has_aliases)
     }
 
     /// Returns the events of an operation in this row, one for each coordinator that applied it.
@@ -190,7 +183,7 @@ impl RowEvents<'_> {
             let is_other = self.is_unexpired(other) && other.operation != recorded.operation;
             is_other
                 && self
-                    .aliases(recorded)
+                    .tries(recorded)
                     .any(|(dot, _)| other.covers.contains(*dot))
         };
         let is_gone_by_others = |other: &RecordedEvent| {

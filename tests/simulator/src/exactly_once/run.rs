@@ -277,7 +277,10 @@ impl RetryRun {
                 self.owners[to].apply_pulled(hlc, from, pulled)
             }
         };
-        self.send_internal_events(to, answers);
+        // What undoes a duplicate is pulled, as between nodes.
+        answers
+            .iter()
+            .for_each(|change| self.oracle.record(change, None));
     }
 
     /// Lets one owner pull from another. The answer arrives at once or later.

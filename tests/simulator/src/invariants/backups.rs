@@ -22,7 +22,6 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         } => {
             has_acknowledged(vnode, began, &shown.clock, ledger)?;
             for (subject, read) in &shown.contents {
-                let subject = &ledger.subjects[*subject];
                 // A backup leaves out the duplicates that a read shows until they are cancelled.
                 let counts =
                     [Kind::Counter, Kind::BoundedCounter, Kind::Map].contains(&subject.kind);
@@ -80,7 +79,8 @@ fn compare(
 ) -> Result<(), String> {
     // Each of the two hides what has expired at its own time. It may be the latest value of a
     // register, so the whole key is left out.
-    let expires = |content: &Content| content.expires_ms.is_some();
+    let soon_ms = ledger.wall_ms + 600_000;
+    let expires = |content: &Content| content.expires_ms.is_some_and(|at_ms| at_ms < soon_ms);
     let difference = KeyRestore::new(
         &described(subject),
         saved.to_vec(),

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::{Observation, RestingNode};
-use crate::sim::bits;
 use crate::sim::ledger::Ledger;
+use crate::sim::{bits, expiring_clients};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
@@ -27,7 +27,7 @@ use protocol::keys::{RowKey, StrongRow, data_range, vnode_end, vnode_prefix};
 use protocol::proposals::has_value;
 use protocol::storage::{Table, decode_row};
 use protocol::vnode::Vnode;
-use ring::VnodeId;
+use ring::{BucketId, VnodeId};
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Converged(nodes) = observation else {
@@ -148,7 +148,8 @@ pub(crate) fn no_windows(resting: &RestingNode<'_>) -> Result<(), String> {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         let key = RowKey::decode(&key).map_err(|error| error.to_string())?;
         let is_window = key.window().is_some() && !row.versions().is_empty();
-        if is_window || row.versions().windows().next().is_some() {
+        let may_last = key.bucket() != Some(BucketId::of_name(expiring_clients::BUCKET));
+        if !may_last && (is_window || row.versions().windows().next().is_some()) {
             return Err(format!("node {} still stores {key}: {row:?}", resting.node));
         }
     }

@@ -8,7 +8,7 @@
 //! | owners hold some of them | once |
 //! | owners hold none: a crash exceeded their durability level | never or once |
 //! | a reset that the owners hold covers all that they hold | never |
-//! | such a reset covers some of them | never or once: the reset may have seen only a duplicate |
+//! | such a reset covers some of them | never, unless its record was lost or has expired |
 //! | a reset of them was lost with disks | never or once: the next increment may include it |
 //! | an event was lost with every disk that held it | once more: as above, without its record |
 
@@ -161,7 +161,7 @@ impl Counter<'_> {
             (_, 0) if dots.iter().any(|dot| is_reset_by(&lost, dot)) => 0..=1 + carried,
             (_, 0) => 1..=1 + carried,
             (all, reset) if all == reset => 0..=carried,
-            _ => 0..=1 + carried,
+            _ => 0..=i128::from(ledger.has_loss) + carried,
         }
     }
 

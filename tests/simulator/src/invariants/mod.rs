@@ -22,6 +22,7 @@
 //! | `marks` | the marks for length estimates and clears match the stored rows | the end |
 //! | `monotonic_reads` | a monotonic read returns no older state than an earlier one | every read |
 //! | `naming` | a dot names one row and one operation, for ever | every commit |
+//! | `one_copy` | a key that is used in turns behaves as one copy would | every answer |
 //! | `outcomes` | a write reported as *not applied* is not applied | the end |
 //! | `progress` | requests succeed beside faults that last | the standstill |
 //! | `quorum_reads` | a read sees each write whose quorum overlaps its own | every read |
@@ -60,6 +61,7 @@ mod leases;
 mod marks;
 pub(crate) mod monotonic_reads;
 mod naming;
+mod one_copy;
 mod outcomes;
 mod progress;
 pub(crate) mod quorum_reads;
@@ -78,6 +80,7 @@ mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::one_copy::{OneCopy, Turn};
 use crate::sim::backups::Backup;
 use crate::sim::expiring_clients::ExpiringOperation;
 use crate::sim::ledger::{Acked, Ledger, SimOperation, TestKey};
@@ -143,6 +146,12 @@ pub(crate) enum Observation<'a> {
     Heard(&'a SimOperation, &'a State),
     /// A read of a key that expires as a whole has shown these additions.
     ExpiringRead(&'a ExpiringOperation, &'a BTreeSet<u32>),
+    /// A request has succeeded for a key that is used in turns.
+    TurnTaken {
+        key: &'a str,
+        before: &'a OneCopy,
+        turn: &'a Turn,
+    },
     /// A client heard that its read or write has failed.
     Refused(&'a Failure),
     /// A client heard that its session is lost.
@@ -317,6 +326,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     aliases,
     retries,
     outcomes,
+    one_copy,
     counters,
     agreed_state,
     buckets,

@@ -77,14 +77,15 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
 }
 
 /// Returns whether the actor of an increment later removed its share because all of it was reset.
-/// No other event of a vnode covers its own dot.
+/// No other single event of a vnode covers its own dot.
 fn was_collected(increment: Dot, share: &RowKey, ledger: &Ledger) -> bool {
     let prefix = share.prefix();
     let of_key = ledger.entries_of(&prefix);
     let mut of_row = of_key.filter(|entry| entry.event.row == *share);
     of_row.any(|entry| {
         let dot = entry.event.dot;
-        let is_removal = entry.operation.is_none() && entry.covers.contains(dot);
+        let is_alone = entry.event.first == entry.event.last;
+        let is_removal = entry.operation.is_none() && is_alone && entry.covers.contains(dot);
         is_removal && dot.actor == increment.actor && dot.counter > increment.counter
     })
 }

@@ -9,7 +9,6 @@
 use super::quorum_reads::must_see;
 use super::{AnsweredRead, Observation};
 use crate::sim::ledger::{Acked, KeyChange, Ledger};
-use crate::sim::open_faults::OpenFault;
 use crdt::Dot;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
@@ -65,7 +64,8 @@ fn survivor<'a>(
         true => was_acknowledged(dot),
         false => change.context.contains(dot),
     };
-    let may_be_swept = OpenFault::SweepLeavesNoEvent.is_possible(&ledger.plan);
+    // The manual lets a node whose clock is minutes behind show a version that has expired.
+    let may_be_swept = ledger.plan.has_wrong_clocks();
     let rows = read.done.rows.iter();
     let removed = rows.filter(|(key, _)| change.edits.iter().any(|edit| removes(edit, key)));
     removed

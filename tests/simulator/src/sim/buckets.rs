@@ -12,6 +12,7 @@ use super::plan::Plan;
 use super::queue::SECOND;
 use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
+use super::turns::TurnBucket;
 use super::{bits, expiring_clients, leases, probes, strong_clients};
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, RowKey, data_range};
@@ -42,20 +43,11 @@ impl Simulation {
     /// Adds the keys of a generation to the ledger. They are spread over the partitions.
     fn add_subjects(&mut self, record: &BucketRecord) {
         let kind = record.kind;
-        let n = record.n;
-        let generation = record.storage_id();
         let keys = (record.name == bucket_of(kind)).then(|| keys_of(&self.plan, kind));
         for (index, key) in keys.into_iter().flatten().enumerate() {
-            let vnode = vnode_of(&record.name, n, &key);
-            let token = Token::of(CLUSTER, record.id, &key.partition);
             self.ledger.subjects.push(TestKey {
-                kind,
-                generation,
-                prefix: KeyPrefix::new(n.into(), token, generation, &key.partition, &key.sort),
-                key,
-                vnode,
                 is_reset: kind == Kind::Counter && index % 2 == 1,
-                is_dropped: false,
+                ..test_key(record, key)
             });
         }
     }
@@ -156,6 +148,22 @@ impl Simulation {
     }
 }
 
+/// Describes a key of a generation.
+pub(crate) fn test_key(record: &BucketRecord, key: Key) -> TestKey {
+    let (n, generation) = (record.n, record.storage_id());
+    let token = Token::of(CLUSTER, record.id, &key.partition);
+    TestKey {
+        bucket: record.name.clone(),
+        kind: record.kind,
+        generation,
+        prefix: KeyPrefix::new(n.into(), token, generation, &key.partition, &key.sort),
+        vnode: vnode_of(&record.name, n, &key),
+        key,
+        is_reset: false,
+        is_dropped: false,
+    }
+}
+
 /// Returns the buckets that the programs of a run use.
 pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     let of_ledger = plan.buckets.iter();
@@ -171,7 +179,10 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     let mut expiring = BucketProperties::new(Kind::Map, plan.n);
     expiring.defaults.key_expiry = Some(KeyExpiry::Fixed);
     let expiring = (expiring_clients::BUCKET.to_owned(), expiring);
+    let turns = TurnBucket::all(plan).into_iter().enumerate();
+    let turns = turns.map(|(index, bucket)| (TurnBucket::name(index), bucket.properties(plan)));
     of_ledger
+        .chain(turns)
         .chain(plan.has(Feature::KeyExpiry).then_some(expiring))
         .chain(copies)
         .chain(plan.has(Feature::LastingFaults).then_some(probes))

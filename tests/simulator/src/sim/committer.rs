@@ -265,6 +265,7 @@ impl Simulation {
         match &output {
             Output::Written { ticket, result } => {
                 if let Ok(written) = result {
+                    self.note_attempt(*ticket);
                     self.promise_written(node, *ticket, &written.sending);
                 }
                 self.pass_to_coordinator(node, output);
@@ -282,7 +283,7 @@ impl Simulation {
                 }
                 self.pass_to_coordinator(node, output);
             }
-            Output::Decided { .. } | Output::Polled { .. } => {
+            Output::Decided { .. } | Output::Polled { .. } | Output::Unheard { .. } => {
                 self.pass_to_coordinator(node, output)
             }
             Output::Answer { .. } => self.send_answer(node, output),

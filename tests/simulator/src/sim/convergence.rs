@@ -129,7 +129,9 @@ impl Simulation {
 
     fn is_any_node_paused(&self) -> bool {
         let now = self.queue.now();
-        self.nodes.iter().any(|node| node.paused_until > now)
+        self.nodes
+            .iter()
+            .any(|node| node.paused_until.max(node.stalled_until) > now)
     }
 
     fn is_at_rest(&self) -> Result<(), String> {

@@ -14,7 +14,7 @@ use wire::{
 };
 
 /// The name of the bucket.
-pub(super) const BUCKET: &str = "expiring";
+pub(crate) const BUCKET: &str = "expiring";
 
 const CLIENTS: usize = 2;
 

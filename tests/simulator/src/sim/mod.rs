@@ -19,7 +19,6 @@
 //! | module | contents |
 //! |---|---|
 //! | `features`, `plan` | everything that a seed decides before the first event |
-//! | `open_faults` | the known faults of the product, and the checks that they switch off |
 //! | `queue`, `simulation` | virtual time, and the event loop |
 //! | `node`, `disk` | a node: clocks, process, disk |
 //! | `replicas`, `committer` | a replica for each shard, and its way from inputs to outputs |
@@ -30,6 +29,7 @@
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
 //! | `expiring_clients` | keys that expire as a whole |
+//! | `turns` | keys that are used in turns, and faults that are aimed at their attempts |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
 //! | `nemesis`, `damage` | fault injection; damaged and lost rows |
@@ -67,7 +67,6 @@ mod nemesis;
 mod network;
 mod node;
 mod observations;
-pub(crate) mod open_faults;
 mod operators;
 mod owners;
 mod plan;
@@ -88,6 +87,7 @@ pub(crate) mod strong_clients;
 mod summaries;
 mod trace;
 mod trims;
+mod turns;
 mod voters;
 mod watchers;
 mod wire;

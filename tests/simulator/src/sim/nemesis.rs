@@ -65,6 +65,10 @@ impl Simulation {
     fn pause(&mut self, node: usize) {
         let longest = if self.chance(0.7) { SECOND } else { 8 * SECOND };
         let until = self.queue.now() + self.up_to(longest);
+        self.pause_until(node, until);
+    }
+
+    pub(super) fn pause_until(&mut self, node: usize, until: Instant) {
         self.nodes[node].paused_until = until;
         if let Some(wire) = &mut self.wire {
             wire.pause(node, until);

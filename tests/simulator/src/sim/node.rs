@@ -39,6 +39,8 @@ pub(crate) struct SimNode {
     /// How far the wall clock is ahead, in milliseconds.
     pub(crate) wall_ahead: i64,
     pub(crate) paused_until: Instant,
+    /// Until then its disk writes nothing.
+    pub(crate) stalled_until: Instant,
     /// It does not start before all faults are healed.
     pub(crate) is_held_down: bool,
     /// The last known state of the clock, which a real node stores on its disk.
@@ -118,6 +120,7 @@ impl SimNode {
             started_at: 0,
             wall_ahead: 0,
             paused_until: 0,
+            stalled_until: 0,
             is_held_down: false,
             past: Past::default(),
             copies: Vec::new(),

@@ -134,7 +134,7 @@ impl Plan {
     /// Returns each n that the ledger's keys have.
     pub(crate) fn counts(&self) -> Vec<ReplicaCount> {
         let mut counts = BTreeSet::from_iter(self.buckets.iter().map(|(_, n)| *n));
-        counts.extend((self.has_votes() || self.has(Feature::KeyExpiry)).then_some(self.n));
+        counts.insert(self.n);
         counts.into_iter().collect()
     }
 

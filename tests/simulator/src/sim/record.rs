@@ -86,13 +86,16 @@ impl Simulation {
         (events, rows)
     }
 
-    /// Records an event that no client of the ledger asked for, if its vnode has no
-    /// other owner to send to.
+    /// Records an event that no client of the ledger asked for, if its vnode sends it to nobody.
     fn record_lone_event(&mut self, node: usize, id: VnodeId, event: &Event, batch: &WriteBatch) {
         let process = self.nodes[node].process.as_ref();
         let vnode = process.and_then(|process| process.replica.vnode(id));
-        let is_lone =
-            |vnode: &&Vnode| vnode.actor() == event.dot.actor && vnode.peers().next().is_none();
+        let is_new = self.ledger.entry(event.dot).is_none();
+        let is_lone = |vnode: &&Vnode| {
+            vnode.actor() == event.dot.actor
+                && is_new
+                && (event.operation.is_none() || vnode.peers().next().is_none())
+        };
         let Some(vnode) = vnode.filter(is_lone) else {
             return;
         };
@@ -104,7 +107,9 @@ impl Simulation {
         let visible = row.iter().flat_map(|row| row.versions().keys().copied());
         let gone = vnode.clock().dots().difference(&visible.collect());
         let event = event.clone();
-        let delta = Row::delete(Context::of(gone));
+        let own = row.map(|row| row.only(event.dot)).unwrap_or_default();
+        let mut delta = Row::delete(Context::of(gone));
+        delta.join(&own);
         self.record_internal_event(&Change { event, delta });
     }
 
@@ -241,11 +246,14 @@ impl Simulation {
                 self.queue.now(),
                 format_args!("created {}", EventSummary(&change.event)),
             );
+            let version = change.delta.versions().get(&change.event.dot);
             self.ledger.enter(LedgerEntry {
                 event: change.event.clone(),
                 operation: None,
                 body: None,
-                expires_ms: None,
+                expires_ms: version
+                    .and_then(|version| version.expires_ms)
+                    .filter(|_| is_operators),
                 // Owners that know of a drop discard what its writes overwrite, so one that has not
                 // heard of it may show such a version until it does.
                 covers: if is_operators {

@@ -20,6 +20,7 @@ pub(crate) enum Caller {
     Client(usize),
     Strong(usize),
     Expiring(usize),
+    Turn(usize),
     Lease(usize),
     Watcher(usize),
     /// Without a request of its feed, it reads a strong key.
@@ -98,6 +99,7 @@ impl Simulation {
             Caller::Client(client) => self.wake_client(client),
             Caller::Strong(client) => self.wake_strong_client(client),
             Caller::Expiring(client) => self.wake_expiring_client(client),
+            Caller::Turn(key) => self.wake_turn(key),
             Caller::Lease(client) => self.wake_contender(client),
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
             Caller::Backup(_) => self.wake_backup(),
@@ -254,6 +256,7 @@ impl Simulation {
             Caller::Expiring(client) => {
                 self.end_expiring_attempt(client, reply.map(|reply| reply.response))
             }
+            Caller::Turn(key) => self.end_turn_attempt(key, reply.map(|reply| reply.response)),
             Caller::Lease(client) => {
                 self.end_lease_request(client, reply.map(|reply| reply.response))
             }

@@ -310,11 +310,11 @@ pub(crate) fn copy_of(kind: Kind) -> String {
 pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
     Arc::new(BackupBucket {
         id: subject.generation.0,
-        name: bucket_of(subject.kind),
+        name: subject.bucket.clone(),
         kind: subject.kind,
         n: subject.vnode.n.into(),
         is_strong: false,
         settings: Vec::new(),
-        key_expiry: None,
+        key_expiry: (subject.bucket != bucket_of(subject.kind)).then_some(wire::KeyExpiry::Fixed),
     })
 }

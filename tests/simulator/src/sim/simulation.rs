@@ -24,6 +24,7 @@ use super::requests::{Caller, Reply, Sent};
 use super::restores::Restores;
 use super::strong_clients::StrongClients;
 use super::trace::Trace;
+use super::turns::Turns;
 use super::watchers::Watcher;
 use super::wire::Wire;
 use super::{Report, RunFailure, RunResult, bits};
@@ -52,6 +53,7 @@ pub(crate) struct Simulation {
     pub(crate) clients: Vec<Client>,
     pub(crate) strong: StrongClients,
     pub(crate) expiring: ExpiringClients,
+    pub(crate) turns: Turns,
     pub(crate) contenders: Vec<Contender>,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) backups: Backups,
@@ -130,6 +132,10 @@ pub(crate) enum SimEvent {
     },
     /// A fault or an operator's command recurs.
     Recurs { feature: Feature, mean: Instant },
+    /// A fault that was aimed at an attempt happens.
+    FaultStrikes { fault: Feature, node: usize },
+    /// The callers that take turns ask whether their keys are still promised anything.
+    LossesAreChecked,
     /// The nemesis looks for a disk whose loss leaves a gap.
     WipeIsDue { tries: u32 },
     /// A node's disk is copied.
@@ -185,6 +191,7 @@ impl Simulation {
             recovering: (0..plan.nodes).collect(),
             strong: StrongClients::default(),
             expiring: ExpiringClients::default(),
+            turns: Turns::default(),
             contenders: Vec::new(),
             watchers: Vec::new(),
             backups: Backups::default(),
@@ -225,6 +232,7 @@ impl Simulation {
         self.start_backups();
         self.start_strong_clients();
         self.start_expiring_clients();
+        self.start_turns();
         self.start_contenders();
         self.queue.at(SECOND, SimEvent::ProgramStarts);
         for (feature, mean) in self.ledger.plan.recurring() {
@@ -299,6 +307,7 @@ impl Simulation {
         self.wait_for_convergence()?;
         self.read_strong_keys()?;
         self.phase = RunPhase::Converged;
+        self.finish_turns()?;
         self.finish_watchers()?;
         self.finish_backups()?;
         self.ledger.take_violation()
@@ -339,6 +348,11 @@ impl Simulation {
                 here if here.paused_until > self.queue.now() => {
                     self.queue.at(here.paused_until, event);
                 }
+                here if here.stalled_until > self.queue.now()
+                    && matches!(step, Step::WriteBatch | Step::SyncBatch) =>
+                {
+                    self.queue.at(here.stalled_until, event);
+                }
                 _ => self.step(node, step),
             },
             SimEvent::MessageArrives(message) => self.deliver(message),
@@ -368,6 +382,8 @@ impl Simulation {
                 }
             }
             SimEvent::Recurs { feature, mean } => self.recur(feature, mean),
+            SimEvent::FaultStrikes { fault, node } => self.strike(fault, node),
+            SimEvent::LossesAreChecked => self.check_losses(),
             SimEvent::WipeIsDue { tries } => self.wipe_last_copy(tries),
             SimEvent::DiskIsCopied { node } => self.copy_disk(node),
         }

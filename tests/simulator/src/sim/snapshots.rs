@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use super::access::operator;
-use super::buckets::bucket_of;
 use super::ledger::TestKey;
 use super::requests::encode;
 use super::simulation::Simulation;
@@ -15,8 +14,9 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use protocol::api::Accepted;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
-use protocol::messages::PollAnswer;
+use protocol::messages::{PollAnswer, Selection};
 use protocol::vnode::{Limits, read_rows};
+use protocol::windows::apply_windows;
 use ring::{BucketId, VnodeId};
 use wire::{Content, ContentsRequest, Key, Part, ReadRequest, Request, Response, Scope, State};
 
@@ -27,8 +27,8 @@ pub(crate) struct Shown {
     pub(crate) clock: DotSet,
     /// For a watcher: the keys of its bucket, if the owner still had that clock.
     pub(crate) states: Option<BTreeMap<Key, State>>,
-    /// For a backup: the contents of the ledger's keys that could be read at that clock.
-    pub(crate) contents: Vec<(usize, Vec<Content>)>,
+    /// For a backup: the contents of the keys that could be read at that clock.
+    pub(crate) contents: Vec<(TestKey, Vec<Content>)>,
 }
 
 impl Simulation {
@@ -43,13 +43,12 @@ impl Simulation {
             return None;
         };
         let clock = page.position.shown.clone();
-        let subjects = self.ledger.subjects.iter();
-        let subjects =
-            subjects.filter(|subject| (subject.generation, subject.vnode) == (generation, vnode));
+        let subjects = self.compared_keys(node, vnode);
+        let subjects = subjects.filter(|subject| subject.generation == generation);
         let states = subjects.map(|subject| {
-            let request = Request::Read(whole_read(&bucket_of(subject.kind), subject));
-            match self.read_locally(node, subject, &clock, &request)? {
-                Response::Read(read) => Some((subject.key.clone(), read.state)),
+            let request = Request::Read(whole_read(&subject.bucket, &subject));
+            match self.read_locally(node, &subject, &clock, &request)? {
+                Response::Read(read) => Some((subject.key, read.state)),
                 _ => None,
             }
         });
@@ -75,12 +74,10 @@ impl Simulation {
             .position
             .is_caught_up()
             .then(|| page.position.shown.clone())?;
-        let subjects = self.ledger.subjects.iter().enumerate();
-        let subjects = subjects.filter(|(_, subject)| subject.vnode == vnode);
-        let contents = subjects.filter_map(|(index, subject)| {
-            let request = contents_read(&bucket_of(subject.kind), subject, None);
-            match self.read_locally(node, subject, &clock, &request)? {
-                Response::Contents(page) if page.next.is_none() => Some((index, page.contents)),
+        let contents = self.compared_keys(node, vnode).filter_map(|subject| {
+            let request = contents_read(&subject.bucket, &subject, None);
+            match self.read_locally(node, &subject, &clock, &request)? {
+                Response::Contents(page) if page.next.is_none() => Some((subject, page.contents)),
                 _ => None,
             }
         });
@@ -89,6 +86,13 @@ impl Simulation {
             contents: contents.collect(),
             clock,
         })
+    }
+
+    /// Returns the keys of a vnode that watchers and backups must have as reads show them.
+    fn compared_keys(&self, node: usize, vnode: VnodeId) -> impl Iterator<Item = TestKey> {
+        let all = self.ledger.subjects.iter().cloned();
+        let all = all.chain(self.expiring_turn_keys(node));
+        all.filter(move |subject| subject.vnode == vnode)
     }
 
     /// Answers a read from the rows of one node, if they are those of this clock.
@@ -102,8 +106,7 @@ impl Simulation {
         let here = &self.nodes[node];
         let api = &self.stack(node)?.api;
         let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
-        let is_known =
-            self.generation_at(node, &bucket_of(subject.kind)) == Some(subject.generation);
+        let is_known = self.generation_at(node, &subject.bucket) == Some(subject.generation);
         let vnode = vnode
             .filter(|vnode| vnode.clock().dots() == clock && is_known && !subject.is_dropped)?;
         let now = here.moment(self.queue.now());
@@ -115,11 +118,22 @@ impl Simulation {
             return None;
         };
         let limits = Limits::default();
-        let read = read_rows(&here.engine, &read.selection, vnode.clears(), &limits);
-        let rows = read.ok()?.ok()?.rows.into_iter();
+        let select = |selection| {
+            let read = read_rows(&here.engine, selection, vnode.clears(), &limits);
+            Some(read.ok()?.ok()?.rows.into_iter())
+        };
+        let whole = Selection::Key(subject.prefix.clone());
+        let windows = match read.with_windows {
+            true => select(&whole)?,
+            false => Vec::new().into_iter(),
+        };
+        let windows = windows.filter(|row| row.key.window().is_some());
+        let rows = select(&read.selection)?.chain(windows);
         let rows = rows.filter(|row| row.key.leaf() != Leaf::Cleared);
+        let mut rows = rows.map(|row| (row.key, row.row)).collect();
+        apply_windows(&mut rows);
         let done = ReadDone {
-            rows: rows.map(|row| (row.key, row.row)).collect(),
+            rows,
             until: None,
             sampled: None,
             bases: Context::default(),

@@ -265,9 +265,12 @@ impl Simulation {
             let near = probes
                 .clone()
                 .filter(|probe| region_of(&self.plan, probe.node) == region);
+            // An owner without a majority gets through only while it happens to know the proposer,
+            // and `status` does not count on that.
+            let counts = |probe: &Probe| is_said || !is_strong || self.is_promised(probe);
             let has = |wish: &Wish| {
                 near.clone()
-                    .any(|probe| probe.wish == *wish && probe.has_succeeded)
+                    .any(|probe| probe.wish == *wish && probe.has_succeeded && counts(probe))
             };
             wishes.iter().all(has)
         });

@@ -13,6 +13,7 @@ use super::requests::{Caller, Reply, milliseconds};
 use super::simulation::{RunPhase, Simulation};
 use super::snapshots::Shown;
 use super::strong_clients::{self, StrongValues, note_value};
+use super::turns::TurnBucket;
 use crate::invariants::{Observation, Violation};
 use crdt::dots::DotSet;
 use protocol::quorum::majority;
@@ -89,6 +90,7 @@ impl Simulation {
         }
         let plan = &self.ledger.plan;
         let buckets = plan.buckets.iter().map(|&(kind, n)| (bucket_of(kind), n));
+        let buckets = buckets.chain(TurnBucket::expiring(plan).map(|name| (name, plan.n)));
         let strong = plan.has(Feature::StrongKeys);
         let strong = strong.then(|| (strong_clients::BUCKET.to_owned(), plan.n));
         let keep = match plan.has(Feature::ShortJournals) {
@@ -263,7 +265,9 @@ impl Simulation {
         // Until the end, some versions have expired whose removals are still to come. And while
         // most clocks were ahead, a version may have been hidden that has yet to expire.
         let has_all_expiries = is_last && !self.plan.has_wrong_clocks();
-        let states = states.filter(|_| has_all_expiries || !self.plan.has(Feature::Expiry));
+        let expires = self.plan.has(Feature::Expiry)
+            || TurnBucket::expiring(&self.plan).any(|name| name == state.bucket);
+        let states = states.filter(|_| has_all_expiries || !expires);
         // One that has resumed from an older cursor may keep a write that has lost all its copies.
         let mut states = states.filter(|_| state.ever_shown == shown.clock);
         if let Some(states) = &mut states {

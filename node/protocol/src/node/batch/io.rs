@@ -230,6 +230,13 @@ pub enum Output {
         /// The result.
         result: Result<Written, WriteError>,
     },
+    /// The answer to [`Input::Write`] if other owners have to be heard first. Nothing has changed.
+    Unheard {
+        /// The ticket of the write.
+        ticket: u64,
+        /// The write.
+        command: Box<Command>,
+    },
     /// The answer to [`Input::Read`].
     RowsRead {
         /// The ticket of the read.

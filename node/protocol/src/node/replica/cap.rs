@@ -4,7 +4,9 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::time::Duration;
 
+use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::partition::vnode::Vnode;
@@ -39,6 +41,23 @@ impl Replica {
         let limits = &mut self.config.limits;
         limits.may_defer_records = deferred < limits.deferred_records;
         self.reports.forget_silent(now);
+    }
+
+    /// Lets records outlive their time while a node is away that may hold other attempts of their
+    /// operations, as an owner or as a stand-in. They may take half as much as the event logs.
+    pub(super) fn keep_records_for_absent_nodes(&mut self, now: Time) {
+        mutant!(RecordsExpireDuringAbsence => return);
+        let usage = self.log_usage();
+        let is_silent = |(peer, _)| self.peers.is_silent(peer);
+        if usage.cut_vnodes > 0 || self.peers.iter().any(is_silent) {
+            // It needs some time after its return to deliver what it holds.
+            let window_ms = self.config.limits.retry_window.milliseconds();
+            self.keeps_records_until = now.after(Duration::from_millis(window_ms));
+        }
+        self.config.limits.spare_records = match now < self.keeps_records_until {
+            true => usage.limit / 2 / RECORD_BYTES / self.vnodes.values().count().max(1) as u64,
+            false => 0,
+        };
     }
 
     /// Cuts the largest journals until they fit beside the event logs.
@@ -94,3 +113,6 @@ impl Replica {
         has_begun
     }
 }
+
+/// About how much a stored record takes.
+const RECORD_BYTES: u64 = 150;

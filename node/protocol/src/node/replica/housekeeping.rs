@@ -25,6 +25,7 @@ use crate::partition::retries::{FinishedReports, RECORDS_PER_SWEEP};
 use crate::partition::vnode::{Limits, Trimmed, Vnode};
 use common::time::Time;
 use crdt::Hlc;
+use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
@@ -144,6 +145,7 @@ impl Replica {
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
         self.cap_deferred_records(now);
+        self.keep_records_for_absent_nodes(now);
         self.cap_journals(batch);
         self.housekeeping.has_more |= self.cap_logs(now);
         self.housekeeping.end_round(now);
@@ -200,7 +202,7 @@ impl Replica {
             self.housekeeping.has_more |= cleaned.has_more;
             if cleaned.is_changed {
                 batch.touched.push(id);
-                made.push((id, cleaned.made));
+                made.push((id, cleaned.made, cleaned.cancellations));
             }
             if cleaned.copies_journals {
                 self.watches.copy_soon(id);
@@ -212,7 +214,8 @@ impl Replica {
                 break;
             }
         }
-        for (id, changes) in made {
+        for (id, changes, cancellations) in made {
+            self.replication().announce(id, &cancellations, batch);
             log_rights(&changes, batch);
             self.replication().spread(id, &changes, batch);
         }
@@ -289,6 +292,8 @@ struct Cleaned {
     freed_records: usize,
     /// The events that the vnode has made.
     made: Vec<Change>,
+    /// Those that cancel duplicate increments, which are not among them.
+    cancellations: Vec<Change>,
 }
 
 impl Cleaned {
@@ -310,7 +315,9 @@ fn clean(
     limits: &Limits,
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
-    let mut made = vnode.cancel_duplicates(hlc, limits, stage)?;
+    let undone = vnode.cancel_duplicates(hlc, limits, stage)?.into_iter();
+    let (cancellations, mut made): (Vec<_>, Vec<_>) =
+        undone.partition(|change| change.event.row.leaf() == Leaf::Share);
     let purged = vnode.purger().purge_cleared(hlc, limits, stage)?;
     made.extend(purged.own_changes);
     let mut freed_records = 0;
@@ -352,7 +359,7 @@ fn clean(
     let settled = vnode.settle_rows(limits, stage)? + vnode.add_contexts(limits, stage)?;
     let has_no_op = vnode.resolve_missing_causes(stage);
     vnode.update_summary(limits, stage);
-    let changed = trimmed.entries + cut + expired + settled + made.len();
+    let changed = trimmed.entries + cut + expired + settled + made.len() + cancellations.len();
     let is_changed = has_no_op || purged.is_changed || vnode.has_new_archives() || changed > 0;
     Ok(Cleaned {
         entries: purged.rows + trimmed.entries + cut + swept + settled + made.len(),
@@ -366,6 +373,7 @@ fn clean(
         freed_records,
         copies_journals: vnode.copies_journals(),
         made,
+        cancellations,
     })
 }
 

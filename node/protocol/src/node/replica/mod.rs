@@ -78,6 +78,8 @@ pub struct Replica {
     free_bytes: u64,
     /// How often a journal was cut at the cap.
     journal_cuts: u64,
+    /// Until when records are kept for a node that was away.
+    keeps_records_until: Time,
     /// Which operations their clients will not send again.
     reports: FinishedReports,
     /// Records that were forgotten because their operations were finished.
@@ -120,6 +122,7 @@ impl Replica {
             syncs: Syncs::default(),
             free_bytes: u64::MAX,
             journal_cuts: 0,
+            keeps_records_until: Time::default(),
             reports: FinishedReports::default(),
             freed_records: 0,
             last_tick: Time::default(),
@@ -322,16 +325,17 @@ impl Replica {
         }
     }
 
-    /// Stores a client's write and answers it, unless it has to wait for rights.
+    /// Stores a client's write and answers it, unless it has to wait for rights or a hearing.
     fn handle_write(
         &mut self,
         ticket: u64,
         id: VnodeId,
-        command: Command,
+        mut command: Command,
         durability: Durability,
         until: Time,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
+        command.note_start(batch.now.time);
         if let Some(report) = command.finished {
             self.reports
                 .handle_report(command.operation, report, batch.now.time);
@@ -347,7 +351,13 @@ impl Replica {
             let mut rights = self.rights();
             return rights.handle_refused_spend(id, spend, refusal, batch);
         }
-        batch.outputs.push(Output::Written { ticket, result });
+        batch.outputs.push(match result {
+            Err(WriteError::Rejected(Rejected::Unheard)) => Output::Unheard {
+                ticket,
+                command: Box::new(command),
+            },
+            result => Output::Written { ticket, result },
+        });
         Ok(())
     }
 

@@ -9,6 +9,8 @@ mod relay;
 mod stamps;
 mod wall_clock;
 
+use std::collections::BTreeSet;
+
 use crate::base::command::{Command, Sending, Written};
 use crate::base::event::Event;
 use crate::base::keys::KeyPrefix;
@@ -70,8 +72,9 @@ impl Replication<'_> {
                     let mut written = vnode.write(hlc, command, limits, stage)?;
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
-                        written.rows = vnode.read_back(command, limits, stage);
-                        written.end = vnode.reported_end(command, hlc.milliseconds(), stage)?;
+                        written.rows = vnode.read_back(command, written.repeated, limits, stage);
+                        written.at_ms = hlc.milliseconds();
+                        written.end = vnode.reported_end(command, written.at_ms, stage)?;
                     }
                     Ok(written)
                 })?;
@@ -244,7 +247,27 @@ impl Replication<'_> {
     ) {
         batch.barrier = batch.barrier.max(durability);
         batch.touched.push(id);
-        self.spread(id, answers, batch);
+        self.announce(id, answers, batch);
+    }
+
+    /// Has the other owners in this region pull the keys of events that undo duplicates. As deltas,
+    /// these could overtake what they depend on.
+    pub(crate) fn announce(&mut self, id: VnodeId, changes: &[Change], batch: &mut Batch<'_>) {
+        let keys = changes.iter().map(|change| change.event.row.prefix());
+        for prefix in keys.collect::<BTreeSet<KeyPrefix>>() {
+            for peer in self.neighbours(id) {
+                let prefix = prefix.clone();
+                self.peers
+                    .notify(peer, PeerRequest::Repair { vnode: id, prefix }, batch);
+            }
+        }
+    }
+
+    /// Returns the other owners in this region.
+    fn neighbours(&self, id: VnodeId) -> Vec<NodeId> {
+        let mut neighbours = self.vnodes.other_owners(id);
+        neighbours.retain(|owner| !self.vnodes.topology.is_distant(*owner));
+        neighbours
     }
 
     /// Sends events that no client asked for to the other owners, once. If they are lost, the other
@@ -260,9 +283,7 @@ impl Replication<'_> {
             archives: Vec::new(),
             finished: None,
         };
-        let mut neighbours = self.vnodes.other_owners(id);
-        neighbours.retain(|owner| !self.vnodes.topology.is_distant(*owner));
-        for peer in neighbours {
+        for peer in self.neighbours(id) {
             let request = PeerRequest::Replicate(replicate());
             self.peers.call(peer, Purpose::Spread, request, batch);
         }

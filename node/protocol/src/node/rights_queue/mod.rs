@@ -370,8 +370,9 @@ impl RightsHandler<'_> {
             Err(refusal) => return Ok(PeerReply::Refused(refusal)),
         };
         log_rights(granted.as_slice(), batch);
+        batch.touched.push(grant.vnode);
         self.replication()
-            .entered(grant.vnode, Durability::Memory, granted.as_slice(), batch);
+            .spread(grant.vnode, granted.as_slice(), batch);
         Ok(PeerReply::Acked)
     }
 

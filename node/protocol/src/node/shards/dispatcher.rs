@@ -133,6 +133,7 @@ impl Dispatcher {
             }
             Output::Written { .. }
             | Output::RowsRead { .. }
+            | Output::Unheard { .. }
             | Output::Held { .. }
             | Output::Decided { .. }
             | Output::Polled { .. }

@@ -109,6 +109,7 @@ impl Owner<'_, '_> {
             id,
             digest,
             effect: Effect::Proposed(decision),
+            result: None,
         });
         let change = draft.is_new.then(|| {
             let body = Some(draft.proposal.encode());

@@ -336,6 +336,7 @@ impl Owner<'_, '_> {
                 id,
                 digest: 0,
                 effect: Effect::Removal,
+                result: None,
             };
             vnode
                 .state_mut()

@@ -367,6 +367,16 @@ impl Owners {
         self.durable.contains(dot) && self.peers.values().all(|view| view.durable.contains(dot))
     }
 
+    /// Has this vnode all that a majority of its region had at some time after an event was made?
+    pub(crate) fn is_settled(&self, dot: Dot, clock: &Clock) -> bool {
+        let near = self.peers.values().filter(|view| !view.is_distant);
+        let needed = near.clone().count().div_ceil(2);
+        let knows = |view: &&PeerView| {
+            view.is_fully_synced && view.clock.contains(dot) && clock.covers(&view.clock)
+        };
+        near.filter(knows).take(needed).count() == needed
+    }
+
     /// Is every owner known to hold all versions of a row durably?
     pub(crate) fn hold_durably(&self, row: &Row) -> bool {
         let mut shown = row.versions().keys();

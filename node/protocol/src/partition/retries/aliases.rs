@@ -2,14 +2,21 @@
 //!
 //! Readers see one of them, and a context that covers one alias covers all. So where one alias is
 //! gone from a row and another still stands there, the vnode removes the one that stands, by an
-//! event of its own: the delete had not seen it only because it was on its way.
+//! event of its own: the delete had not seen it only because it was on its way. That holds for
+//! maxima, minima, sketches and the ends of windows, too.
 //!
 //! *Unless that alias alone overwrote something.* An add or an assignment overwrites what its
 //! coordinator has, so an alias may stand for versions of other operations too, which those who
 //! removed another alias had not seen. Such an alias stays, unless what it overwrote is gone
-//! without it: another alias that is gone overwrote the same, or the overwritten version was gone
-//! here before this alias came. So nothing is lost that nobody removed; at worst the operation
-//! counts again. That is rare, since a retry leaves what others wrote standing (`siblings`).
+//! without it:
+//!
+//! - another alias that is gone overwrote the same,
+//! - the write that removes the other alias covers it too,
+//! - it was gone here before this alias came, or
+//! - one of these holds for an alias of it.
+//!
+//! So nothing is lost that nobody removed; at worst the operation counts again. For the third case,
+//! the removal of an alias must not overtake its cause. So other owners pull it with its row.
 //!
 //! *Only in one row.* A retry that has read a list anew may insert its items between other
 //! neighbours, which is into other rows. No alias is gone there, since there never was one. The
@@ -23,6 +30,7 @@ use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::retries::{Record, Records};
 use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
 use crdt::kinds::rules::Duplicates;
 use crdt::{Clock, Context, Dot, OpId, Row};
 
@@ -31,16 +39,24 @@ use crdt::{Clock, Context, Dot, OpId, Row};
 pub(crate) struct RowChange<'a> {
     pub key: &'a RowKey,
     pub before: &'a Row,
-    pub after: &'a Row,
     /// The events that another node made, and that this vnode has entered.
     pub events: &'a [&'a Event],
+    /// A client's operation and what it covers in the row, if the change is its delta.
+    pub write: Option<(OpId, &'a Context)>,
+}
+
+/// Do the versions of this leaf have aliases? Two clears are two removals.
+pub(crate) fn has_aliases(leaf: Leaf) -> bool {
+    let duplicates = leaf.rules().duplicates;
+    mutant!(OffersHaveNoAliases => return duplicates == Duplicates::Aliases);
+    duplicates != Duplicates::Additive && leaf != Leaf::Cleared
 }
 
 impl Records {
     /// May a row hold aliases?
     pub(crate) fn may_have_aliases(&self, key: &RowKey) -> bool {
         mutant!(AliasForgotten => return false);
-        !self.duplicates.is_empty() && key.leaf().rules().duplicates == Duplicates::Aliases
+        !self.duplicates.is_empty() && has_aliases(key.leaf())
     }
 
     /// Returns the versions in a row that have to go, since the change has removed an alias of
@@ -51,16 +67,31 @@ impl Records {
         seen: &Clock,
         stage: &Stage<'_>,
     ) -> Result<Context, SourceError> {
+        let after = stage.row(change.key)?;
         let mut outdated = Context::default();
-        let operations = change.operations().into_iter();
+        let operations = change.operations(&after).into_iter();
         for id in operations.filter(|id| self.duplicates.contains(*id)) {
             let Some(record) = self.get(id, stage)? else {
                 continue;
             };
-            let versions = change.after.versions().iter();
-            let of_operation = versions.filter(|(_, version)| version.op == Some(id));
-            for (&dot, _) in of_operation {
-                if self.is_outdated(dot, &record, change, seen) {
+            let versions = after.versions().iter();
+            for (&dot, _) in versions.filter(|(_, version)| version.op == Some(id)) {
+                let others = record.aliases_of(dot, change.key).into_iter();
+                let others = others.filter(|&alias| alias != dot && seen.contains(alias));
+                let (visible, gone): (Vec<Dot>, Vec<Dot>) =
+                    others.partition(|alias| after.versions().contains_key(alias));
+                if gone.is_empty() {
+                    continue;
+                }
+                let alias = Alias {
+                    dot,
+                    id,
+                    covered_by_visible: covered_by(&record, &visible),
+                    covered_by_gone: covered_by(&record, &gone),
+                    change,
+                    seen,
+                };
+                if !self.has_overwritten_alone(&alias, &covered_by(&record, &[dot]), stage)? {
                     outdated.insert(dot);
                 }
             }
@@ -68,70 +99,85 @@ impl Records {
         Ok(outdated)
     }
 
-    /// Does a version have to go? It does if an alias of it is gone, unless it stands for versions
-    /// of others.
-    fn is_outdated(&self, dot: Dot, record: &Record, change: &RowChange<'_>, seen: &Clock) -> bool {
-        let others = record.aliases_of(dot, change.key);
-        let others = others.filter(|&alias| alias != dot && seen.contains(alias));
-        let (visible, gone) = others.partition(|alias| change.after.versions().contains_key(alias));
-        let aliases = Aliases {
-            dot,
-            record,
-            visible,
-            gone,
-        };
-        !aliases.gone.is_empty() && !self.has_overwritten_alone(&aliases, change, seen)
-    }
-
-    /// Did a version overwrite another one that is not gone without it?
+    /// Does an alias stand for one of the `overwritten` versions, which is not gone without it?
     fn has_overwritten_alone(
         &self,
-        aliases: &Aliases<'_>,
-        change: &RowChange<'_>,
-        seen: &Clock,
-    ) -> bool {
-        mutant!(AliasTakesAll => return false);
-        let overwritten = aliases.record.covered_by(aliases.dot);
-        let mut overwritten = overwritten.into_iter().flat_map(DotSet::iter);
-        overwritten.any(|other| {
-            // A version that has aliases may have gone with them, and they because of what this
-            // version overwrote. That such a version is gone proves nothing.
-            let was_gone = seen.contains(other)
-                && change.lacked(aliases.dot, other)
-                && !self.duplicates.contains_dot(other)
-                && !aliases.have_overwritten(&aliases.visible, other);
-            !was_gone && !aliases.have_overwritten(&aliases.gone, other)
-        })
+        alias: &Alias<'_>,
+        overwritten: &DotSet,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        mutant!(AliasTakesAll => return Ok(false));
+        let mut left: Vec<Dot> = overwritten.iter().collect();
+        let mut visited = BTreeSet::from([alias.dot]);
+        while let Some(dot) = left.pop() {
+            if !visited.insert(dot) || alias.is_not_needed_for(dot) {
+                continue;
+            }
+            let id = self.duplicates.of_dot(dot);
+            let Some(record) = id.map_or(Ok(None), |id| self.get(id, stage))? else {
+                return Ok(true);
+            };
+            let mut gone = record.aliases_of(dot, alias.change.key);
+            gone.retain(|&other| alias.is_not_needed_for(other));
+            if gone.is_empty() {
+                return Ok(true);
+            }
+            // That version would go with its alias, unless it stands for others in turn.
+            let alone = covered_by(&record, &[dot]).difference(&covered_by(&record, &gone));
+            left.extend(alone.iter());
+        }
+        Ok(false)
     }
 }
 
-/// The other aliases of a version in its row: those that still stand there, and those that are
-/// gone.
-struct Aliases<'a> {
-    dot: Dot,
-    record: &'a Record,
-    visible: Vec<Dot>,
-    gone: Vec<Dot>,
+/// Returns what these applications of an operation have overwritten.
+fn covered_by(record: &Record, applications: &[Dot]) -> DotSet {
+    let mut all = DotSet::default();
+    let covers = applications
+        .iter()
+        .filter_map(|&dot| record.covered_by(dot));
+    covers.for_each(|covers| all.join(covers));
+    all
 }
 
-impl Aliases<'_> {
-    /// Did one of these applications overwrite a version?
-    fn have_overwritten(&self, applications: &[Dot], version: Dot) -> bool {
-        let mut covers = applications
-            .iter()
-            .filter_map(|&dot| self.record.covered_by(dot));
-        covers.any(|covers| covers.contains(version))
+/// A version that stands in its row, although an alias of it is gone.
+struct Alias<'a> {
+    dot: Dot,
+    id: OpId,
+    /// What its other aliases have overwritten: those that still stand, and those that are gone.
+    covered_by_visible: DotSet,
+    covered_by_gone: DotSet,
+    change: &'a RowChange<'a>,
+    seen: &'a Clock,
+}
+
+impl Alias<'_> {
+    /// Is another version of the row gone without this one?
+    fn is_not_needed_for(&self, other: Dot) -> bool {
+        let is_removed = |(id, covered): (OpId, &Context)| id != self.id && covered.contains(other);
+        let was_gone = self.seen.contains(other)
+            && self.change.lacked(self.dot, other)
+            && !self.covered_by_visible.contains(other);
+        was_gone
+            || self.covered_by_gone.contains(other)
+            || self.change.write.is_some_and(is_removed)
     }
 }
 
 impl RowChange<'_> {
-    /// Returns the operations whose versions are gone from the row, and those of the events.
-    fn operations(&self) -> BTreeSet<OpId> {
-        let before = self.before.versions().iter();
-        let gone = before.filter(|(dot, _)| !self.after.versions().contains_key(dot));
-        let gone = gone.filter_map(|(_, version)| version.op);
+    /// Returns the operations whose versions have come or gone, and those of the events. If only
+    /// the clock has changed, it returns those of all versions.
+    fn operations(&self, after: &Row) -> BTreeSet<OpId> {
+        let (before, after) = (self.before.versions(), after.versions());
+        let both = before.iter().chain(after);
+        let is_unchanged = self.events.is_empty() && before == after;
+        let changed = both
+            .filter(|(dot, _)| is_unchanged || before.contains_key(dot) != after.contains_key(dot));
+        let changed = changed.filter_map(|(_, version)| version.op);
         let entered = self.events.iter().filter_map(|event| event.operation);
-        gone.chain(entered.map(|operation| operation.id)).collect()
+        changed
+            .chain(entered.map(|operation| operation.id))
+            .collect()
     }
 
     /// Did `dot` come with this change, while `other` neither was in the row nor came too?

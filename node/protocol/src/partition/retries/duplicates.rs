@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crdt::dots::DotSet;
 use crdt::{Applications, Dot, OpId};
 
 /// The operations that were applied more than once, as the records of a vnode tell.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Duplicates {
     operations: BTreeMap<OpId, State>,
-    /// The dots of all of their applications.
-    dots: DotSet,
+    /// Their applications by the last dot of each, with the counter of the first.
+    spans: BTreeMap<Dot, (u64, OpId)>,
     /// The operation that was checked last.
     last_checked: Option<OpId>,
 }
@@ -27,7 +26,10 @@ impl Duplicates {
     /// Adds an operation. What was resolved of it is checked anew: another application has come.
     pub(super) fn insert(&mut self, id: OpId, applied: &Applications) {
         self.operations.insert(id, State::Open);
-        self.dots.join(&dots_of(applied));
+        for (first, last) in applied.spans() {
+            self.spans
+                .insert(Dot::new(first.actor, last), (first.counter, id));
+        }
     }
 
     /// Notes that everything in an operation counts once.
@@ -37,14 +39,12 @@ impl Duplicates {
 
     /// Removes operations whose records are removed.
     pub(super) fn remove(&mut self, gone: &[(OpId, Applications)]) {
-        let mut dots = DotSet::default();
         for (id, applied) in gone {
             if self.operations.remove(id).is_some() {
-                dots.join(&dots_of(applied));
+                for (first, last) in applied.spans() {
+                    self.spans.remove(&Dot::new(first.actor, last));
+                }
             }
-        }
-        if !dots.is_empty() {
-            self.dots = self.dots.difference(&dots);
         }
     }
 
@@ -63,9 +63,17 @@ impl Duplicates {
         self.operations.contains_key(&id)
     }
 
-    /// Does this dot belong to one of them?
-    pub(super) fn contains_dot(&self, dot: Dot) -> bool {
-        self.dots.contains(dot)
+    /// Returns those with an event of one actor from this dot up to the counter `last`.
+    pub(crate) fn between(&self, first: Dot, last: u64) -> impl Iterator<Item = OpId> + '_ {
+        let later = self.spans.range(first..);
+        later
+            .take_while(move |(end, (start, _))| end.actor == first.actor && *start <= last)
+            .map(|(_, &(_, id))| id)
+    }
+
+    /// Returns the one that this dot belongs to.
+    pub(super) fn of_dot(&self, dot: Dot) -> Option<OpId> {
+        self.between(dot, dot.counter).next()
     }
 
     /// May an increment of this operation still count twice?
@@ -104,15 +112,6 @@ impl Duplicates {
         self.last_checked = open.last().copied().or(self.last_checked);
         open
     }
-}
-
-/// The dots of all applications of an operation.
-fn dots_of(applied: &Applications) -> DotSet {
-    let mut dots = DotSet::default();
-    for (first, last) in applied.spans() {
-        dots.insert_range(first.actor, first.counter, last);
-    }
-    dots
 }
 
 /// Operations that one pass checks.
@@ -159,11 +158,15 @@ mod tests {
         duplicates.insert(id(2), &second);
         duplicates.remove(&[(id(1), first.clone())]);
         let dots = |applied: &Applications| applied.dots().collect::<Vec<_>>();
-        assert!(!dots(&first).iter().any(|&dot| duplicates.contains_dot(dot)));
+        assert!(
+            !dots(&first)
+                .iter()
+                .any(|&dot| duplicates.of_dot(dot).is_some())
+        );
         assert!(
             dots(&second)
                 .iter()
-                .all(|&dot| duplicates.contains_dot(dot))
+                .all(|&dot| duplicates.of_dot(dot).is_some())
         );
         assert!(!duplicates.contains(id(1)) && duplicates.contains(id(2)));
     }

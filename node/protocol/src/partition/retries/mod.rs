@@ -29,8 +29,8 @@ mod reports;
 mod siblings;
 mod window;
 
-pub(crate) use aliases::RowChange;
-pub(crate) use increments::{Cancellation, duplicate_increments, may_cancel};
+pub(crate) use aliases::{RowChange, has_aliases};
+pub(crate) use increments::{Cancellation, cancellations, may_cancel};
 #[cfg(feature = "fixtures")]
 pub use record::reencode_record;
 pub(crate) use record::{Increment, Record};

@@ -7,19 +7,21 @@
 //!   | set of the dots of items and of increments in windows | each: u64 hash of its row, or window
 //!   | set of the dots that were written over others | each: set of dots, not empty
 //!   format 7: format 2 | varint decisions | each: u64 ballot, u8 applied, varint version
+//!   format 8: format 6 | varint results | each: varint place, zigzag result
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::base::event::{Application, Effect, Event, decode_covers};
+use crate::base::event::{Application, Effect, Event, decode_covers, decode_number};
 use crate::base::keys::RowKey;
 use crate::base::proposals::Decision;
 use crate::mutants::mutant;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
-use crdt::kinds::rules::RowLayout;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::{Duplicates, RowLayout};
 use crdt::window::WindowId;
 use crdt::{Applications, Dot, Hlc};
 
@@ -35,10 +37,13 @@ pub(crate) struct Record {
     /// The increments among its events, in the order of their places. They follow from the request,
     /// so they are the same in every span.
     pub(crate) increments: Vec<Increment>,
+    /// What the counters were right after the increments at these places.
+    results: BTreeMap<u64, i64>,
     /// The increments of bounded counters that the nodes which made them took back.
     pub(crate) taken_back: BTreeSet<Dot>,
     /// For each inserted list item a hash of its row. The row depends on what the client had read
     /// of the list, so two applications may insert an item into different rows.
+    /// The same for maxima, minima and sketches, which an application may find no need to write.
     /// For each increment in a window, that window.
     items: BTreeMap<Dot, u64>,
     /// The versions of other operations that each application overwrote unseen
@@ -69,6 +74,7 @@ impl Record {
             hlc: event.hlc,
             applied: Applications::new(first, last),
             increments: Vec::new(),
+            results: BTreeMap::new(),
             taken_back: BTreeSet::new(),
             items: BTreeMap::new(),
             covers: BTreeMap::new(),
@@ -87,7 +93,9 @@ impl Record {
         self.hlc = self.hlc.min(event.hlc);
         match effect {
             Effect::Carried => {
-                let item = hash_of_item(&event.row);
+                // An earlier release does not say what the block of a sketch stands for.
+                let is_known = event.row.leaf() != Leaf::Sketch || !event.covers.is_empty();
+                let item = hash_of_item(&event.row).filter(|_| is_known);
                 self.items.extend(item.map(|row| (event.dot, row)));
                 if !event.covers.is_empty() {
                     self.covers.insert(event.dot, event.covers.clone());
@@ -98,8 +106,12 @@ impl Record {
             Effect::Increment(amount) => {
                 let window = event.row.window_of_share();
                 self.items.extend(window.map(|id| (event.dot, id.get())));
+                let place = event.dot.counter - event.first;
+                if let Some(result) = operation.result {
+                    self.insert_result(place, result);
+                }
                 self.insert(Increment {
-                    place: event.dot.counter - event.first,
+                    place,
                     row: event.row.clone(),
                     amount,
                 });
@@ -115,6 +127,19 @@ impl Record {
         if let Err(at) = places.binary_search_by_key(&increment.place, |known| known.place) {
             self.increments.insert(at, increment);
         }
+    }
+
+    /// Of two applications, the one that found less counts: somebody must be told of the first.
+    fn insert_result(&mut self, place: u64, result: i64) {
+        let known = self.results.entry(place).or_insert(result);
+        *known = std::cmp::min_by_key(*known, result, |&result| (result.unsigned_abs(), result));
+    }
+
+    /// Returns a share of each counter whose value after the operation is known, with that value.
+    pub(crate) fn results(&self) -> impl Iterator<Item = (&RowKey, i64)> {
+        let increments = self.increments.iter();
+        increments
+            .filter_map(|increment| Some((&increment.row, *self.results.get(&increment.place)?)))
     }
 
     fn insert_decision(&mut self, decision: Decision) {
@@ -134,6 +159,9 @@ impl Record {
         self.applied.join(&other.applied);
         self.hlc = self.hlc.min(other.hlc);
         other.increments.into_iter().for_each(|i| self.insert(i));
+        for (place, result) in other.results {
+            self.insert_result(place, result);
+        }
         self.taken_back.extend(other.taken_back);
         self.items.extend(other.items);
         self.covers.extend(other.covers);
@@ -157,13 +185,20 @@ impl Record {
     /// Returns the aliases of a version in a row, itself included: the dots at its place of every
     /// span.
     ///
-    /// An item that another application inserted into another row is another item.
-    pub(super) fn aliases_of(&self, dot: Dot, row: &RowKey) -> impl Iterator<Item = Dot> {
+    /// An item that another application inserted into another row is another item. The place of a
+    /// maximum, a minimum or a sketch says nothing, so its row alone decides.
+    pub(super) fn aliases_of(&self, dot: Dot, row: &RowKey) -> Vec<Dot> {
+        if row.leaf().rules().duplicates == Duplicates::Idempotent {
+            let hash = hash_of_item(row);
+            let is_in_row = |dot: &Dot| self.items.get(dot).copied() == hash;
+            let dots = self.items.keys().copied().filter(is_in_row);
+            return dots.filter(|_| is_in_row(&dot)).collect();
+        }
         let place = self.applied.offset_of(dot);
         let dots = place
             .into_iter()
             .flat_map(|place| self.applied.at_offset(place));
-        dots.filter(move |&dot| self.is_in_row(dot, row))
+        dots.filter(|&dot| self.is_in_row(dot, row)).collect()
     }
 
     /// Did the application with this dot write into this row? Of an item without a known row the
@@ -178,6 +213,7 @@ impl Record {
         let mut encoder = Encoder::with_capacity(128);
         let format = match (self.decisions.is_empty(), self.has_more()) {
             (false, _) => FORMAT_STRONG,
+            (true, _) if !self.results.is_empty() => FORMAT_RESULTS,
             (true, true) => FORMAT_MORE,
             (true, false) => FORMAT,
         };
@@ -196,7 +232,7 @@ impl Record {
             self.decisions
                 .iter()
                 .for_each(|decision| decision.encode(&mut encoder));
-        } else if format == FORMAT_MORE {
+        } else if format != FORMAT {
             encoder.varint(self.taken_back.len() as u64);
             self.taken_back
                 .iter()
@@ -206,6 +242,13 @@ impl Record {
             dots_of(&self.covers).encode(&mut encoder);
             let covers = self.covers.values();
             covers.for_each(|covered| covered.encode(&mut encoder));
+        }
+        if format == FORMAT_RESULTS {
+            encoder.varint(self.results.len() as u64);
+            for (&place, &result) in &self.results {
+                encoder.varint(place);
+                encoder.signed(i128::from(result));
+            }
         }
         encoder.finish()
     }
@@ -218,7 +261,7 @@ impl Record {
         let mut decoder = Decoder::new(bytes);
         let format = decoder.u8("record's format")?;
         match format {
-            FORMAT | FORMAT_MORE | FORMAT_STRONG => {}
+            FORMAT | FORMAT_MORE | FORMAT_STRONG | FORMAT_RESULTS => {}
             found => {
                 return Err(DecodeError::UnknownFormat {
                     field: "record",
@@ -233,6 +276,7 @@ impl Record {
             hlc: Hlc::from_bits(decoder.u64("record's stamp")?),
             applied: Applications::decode(&mut decoder)?,
             increments: Vec::new(),
+            results: BTreeMap::new(),
             taken_back: BTreeSet::new(),
             items: BTreeMap::new(),
             covers: BTreeMap::new(),
@@ -241,8 +285,7 @@ impl Record {
         for _ in 0..decoder.count("record's increments")? {
             let place = decoder.varint("record's place")?;
             let row = RowKey::decode(decoder.bytes("record's row")?)?;
-            let amount = i64::try_from(decoder.signed("record's amount")?);
-            let amount = amount.map_err(invalid("record's amount"))?;
+            let amount = decode_number(&mut decoder, "record's amount")?;
             if record
                 .increments
                 .last()
@@ -254,16 +297,16 @@ impl Record {
             }
             record.increments.push(Increment { place, row, amount });
         }
-        if format == FORMAT_MORE {
-            record.decode_more(&mut decoder)?;
-        } else if format == FORMAT_STRONG {
+        if format == FORMAT_STRONG {
             record.decisions = decode_decisions(&mut decoder)?;
+        } else if format != FORMAT {
+            record.decode_more(format, &mut decoder)?;
         }
         decoder.finish()?;
         Ok(record)
     }
 
-    fn decode_more(&mut self, decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {
+    fn decode_more(&mut self, format: u8, decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {
         self.taken_back = decode_taken_back(decoder)?;
         for dot in DotSet::decode(decoder)?.iter() {
             self.items.insert(dot, decoder.u64("items")?);
@@ -271,7 +314,9 @@ impl Record {
         for dot in DotSet::decode(decoder)?.iter() {
             self.covers.insert(dot, decode_covers(decoder)?);
         }
-        if !self.has_more() {
+        if format == FORMAT_RESULTS {
+            self.results = decode_results(decoder)?;
+        } else if !self.has_more() {
             let field = "record's format";
             return Err(DecodeError::Invalid { field });
         }
@@ -308,6 +353,17 @@ fn decode_decisions(decoder: &mut Decoder<'_>) -> Result<Vec<Decision>, DecodeEr
         .ok_or(DecodeError::Invalid { field })
 }
 
+fn decode_results(decoder: &mut Decoder<'_>) -> Result<BTreeMap<u64, i64>, DecodeError> {
+    let field = "record's results";
+    let results = (0..decoder.count(field)?)
+        .map(|_| Ok((decoder.varint(field)?, decode_number(decoder, field)?)));
+    let results: Vec<(u64, i64)> = results.collect::<Result<_, DecodeError>>()?;
+    let is_canonical = !results.is_empty() && results.is_sorted_by(|a, b| a.0 < b.0);
+    is_canonical
+        .then(|| results.into_iter().collect())
+        .ok_or(DecodeError::Invalid { field })
+}
+
 fn decode_taken_back(decoder: &mut Decoder<'_>) -> Result<BTreeSet<Dot>, DecodeError> {
     let field = "applications taken back";
     let mut taken_back = BTreeSet::new();
@@ -327,10 +383,11 @@ fn dots_of<T>(keyed: &BTreeMap<Dot, T>) -> DotSet {
     dots
 }
 
-/// Hashes the key of a row if it holds a list item.
+/// Hashes the key of a row if not every application of an operation writes it.
 fn hash_of_item(row: &RowKey) -> Option<u64> {
     let is_item = matches!(row.leaf().rules().rows, RowLayout::Items(_));
-    is_item.then(|| xxh3_64(row.as_bytes()))
+    let is_offer = matches!(row.leaf(), Leaf::Max | Leaf::Min | Leaf::Sketch);
+    (is_item || is_offer).then(|| xxh3_64(row.as_bytes()))
 }
 
 const FORMAT: u8 = 2;
@@ -338,6 +395,8 @@ const FORMAT: u8 = 2;
 const FORMAT_MORE: u8 = 6;
 /// The format of the records of strong writes.
 const FORMAT_STRONG: u8 = 7;
+/// The format of records with the results of increments.
+const FORMAT_RESULTS: u8 = 8;
 
 #[cfg(test)]
 mod tests {
@@ -371,6 +430,11 @@ mod tests {
                 row: prefix.share(&Path::root(), dot(1).actor),
                 amount: -5,
             }],
+            results: covers
+                .iter()
+                .map(|&at| (at, -7))
+                .take(items.len())
+                .collect(),
             taken_back: taken_back.iter().map(|&counter| dot(counter)).collect(),
             items: items.iter().map(|&at| (dot(at), u64::MAX - at)).collect(),
             covers: covers.iter().map(|&at| (dot(at), dots(&[1, 3]))).collect(),
@@ -415,9 +479,8 @@ mod tests {
         let mut record = record(&[], &[], &[]);
         record.applied.insert(dot(15), 19);
         let value = prefix.row(Leaf::Value, b"");
-        let aliases: Vec<Dot> = record.aliases_of(dot(16), &value).collect();
-        assert_eq!(aliases, [dot(6), dot(16)]);
+        assert_eq!(record.aliases_of(dot(16), &value), [dot(6), dot(16)]);
         let item = prefix.row(Leaf::Item, b"x");
-        assert_eq!(record.aliases_of(dot(16), &item).next(), None);
+        assert_eq!(record.aliases_of(dot(16), &item), []);
     }
 }

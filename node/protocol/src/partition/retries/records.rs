@@ -4,8 +4,8 @@
 //! ([`crdt::Applications`]). It is written in the batch of the effect and travels with the dots, so
 //! every replica that has the effect has the record.
 //!
-//! A write that finds nothing to change leaves no record, and its id stays unused. Sent again, it
-//! is carried out if there is something to change by then.
+//! A first try that finds nothing to change leaves no record, and its id stays unused. A retry
+//! always leaves one, because the first try may still arrive.
 //!
 //! A record is kept for two retry windows, counted from when this vnode learnt of it or started,
 //! and then until a pass over the records finds it. It is kept longer while an increment of the
@@ -463,6 +463,10 @@ impl Records {
         let gone = expired.into_iter().map(|(id, record)| (id, record.applied));
         let gone: Vec<_> = gone.collect();
         for (id, _) in &gone {
+            debug_assert!(
+                !self.duplicates.is_open(*id),
+                "a record stays while its operation may count twice"
+            );
             stage.delete(Table::Records, record_key(self.vnode, *id));
             if self.are_duplicates_marked && self.duplicates.contains(*id) {
                 stage.delete(Table::Meta, duplicate_key(self.vnode, *id));

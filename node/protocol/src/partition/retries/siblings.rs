@@ -3,6 +3,9 @@
 //! An assignment or an add overwrites what its coordinator has. A retry leaves what others wrote
 //! standing beside it: they may have written over its first try, which is not here, or the first
 //! try may have been made without them. The next write covers both.
+//!
+//! A retry that has heard a quorum knows more. It leaves only what was written since its first try
+//! over something that is not here, and nothing that could veto it.
 
 use crate::base::command::{Command, PENDING};
 use crate::base::keys::RowKey;
@@ -19,6 +22,7 @@ pub(crate) struct Retry {
     first_tried_ms: u64,
     /// What it writes expires.
     expires: bool,
+    has_heard: bool,
 }
 
 /// The versions in a row that a retry does not overwrite.
@@ -32,11 +36,14 @@ pub(crate) struct RetrySiblings {
 impl Retry {
     /// Returns how a command is a retry; `None` if it is a first try.
     pub(crate) fn of(command: &Command, now_ms: u64) -> Option<Self> {
-        let age_ms = command.age_ms.saturating_add(CLOCKS_DIFFER_MS);
+        let has_heard = command.can_hear;
+        let margin_ms = if has_heard { 0 } else { CLOCKS_DIFFER_MS };
+        let age_ms = command.elapsed_ms().saturating_add(margin_ms);
         (command.age_ms > 0).then(|| Self {
             operation: command.operation,
             first_tried_ms: now_ms.saturating_sub(age_ms),
             expires: command.ttl_ms.is_some(),
+            has_heard,
         })
     }
 
@@ -50,16 +57,18 @@ impl Retry {
     pub(crate) fn siblings(&self, key: &RowKey, row: &Row, seen: &Context) -> RetrySiblings {
         mutant!(RetryCovers => return RetrySiblings::default());
         let rules = key.leaf().rules();
-        let may_leave = !rules.vetoes || !row.context().is_empty();
+        let is_strict = rules.vetoes || self.has_heard;
+        let may_leave = !is_strict || !row.context().is_empty();
         let mut siblings = RetrySiblings::default();
-        if !may_leave || rules.duplicates != Duplicates::Aliases {
+        if !may_leave || (rules.vetoes && self.has_heard) || rules.duplicates != Duplicates::Aliases
+        {
             return siblings;
         }
         let mut bytes = 0;
         for (&dot, version) in row.versions() {
             let is_newer = version.hlc.milliseconds() >= self.first_tried_ms;
             let is_other = dot != PENDING && version.op != Some(self.operation);
-            if is_other && !seen.contains(dot) && (is_newer || !(rules.vetoes || self.expires)) {
+            if is_other && !seen.contains(dot) && (is_newer || !(is_strict || self.expires)) {
                 bytes += version.body.len();
                 siblings.all.insert(dot);
                 if !is_newer {
@@ -96,6 +105,7 @@ mod tests {
             operation: operation(0),
             first_tried_ms: FIRST_TRY_MS - CLOCKS_DIFFER_MS,
             expires,
+            has_heard: false,
         }
     }
 

@@ -38,9 +38,26 @@ pub(crate) struct FullSync {
     /// Rows may have been stored with contexts that no entry of the event log settles.
     has_contexts: bool,
     settle_pass: SettlePass,
+    /// Rows with a version that the source lacks. The source may have removed an alias of it.
+    unshared: Vec<RowKey>,
 }
 
+/// The most such rows that a sync remembers. The source checks the others when it gets them.
+const MOST_UNSHARED: usize = 4_096;
+
 impl FullSync {
+    /// Notes a row with a version that the source lacks.
+    pub(crate) fn note_unshared(&mut self, key: &RowKey) {
+        if self.unshared.len() < MOST_UNSHARED {
+            self.unshared.push(key.clone());
+        }
+    }
+
+    /// Returns those rows, and forgets them.
+    pub(crate) fn take_unshared(&mut self) -> Vec<RowKey> {
+        std::mem::take(&mut self.unshared)
+    }
+
     /// Reads how far the sync of a vnode with this clock was when its process ended.
     pub(crate) fn recover(
         vnode: VnodeId,

@@ -8,6 +8,7 @@ use crate::base::log_entry::EntryFlags;
 use crate::base::messages::{Bundle, Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
+use crate::partition::retries::RowChange;
 use crate::partition::transfer::{FullSync, MissingCauses};
 use crate::partition::vnode::clears::purge::kept_clear;
 use crate::partition::vnode::{State, Vnode};
@@ -16,7 +17,7 @@ use crdt::{Context, Hlc, Row};
 
 impl Vnode {
     /// Joins the rows of a bundle and then adds their events to the clock: the end of every pull.
-    /// Returns the events that this vnode makes itself in consequence: removals of aliases.
+    /// Returns the events that this vnode makes itself in consequence, because of duplicates.
     ///
     /// A row that brings nothing new is skipped. All its events that this vnode may lack come with
     /// it, so it has nothing else to say. Joined all the same, it would leave a context behind that
@@ -153,10 +154,14 @@ impl Absorber<'_> {
             if has_context && of_row.is_empty() {
                 self.full_sync.note_context();
             }
-            own_changes.extend(
-                self.state
-                    .remove_aliases(hlc, key, before, &of_row, stage)?,
-            );
+            let change = RowChange {
+                key,
+                before,
+                events: &of_row,
+                write: None,
+            };
+            own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
+            own_changes.extend(self.state.cancel_duplicates_in(hlc, &change, stage)?);
         }
         Ok(own_changes)
     }

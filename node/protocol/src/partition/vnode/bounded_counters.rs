@@ -143,6 +143,7 @@ impl RightsWriter<'_> {
                 id,
                 digest: record.digest,
                 effect: Effect::TakenBack(duplicate.application),
+                result: None,
             };
             let counter = &duplicate.counter;
             changes.push(self.write_rights(hlc, counter, &rights, Some(operation), stage)?);

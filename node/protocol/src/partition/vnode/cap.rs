@@ -8,12 +8,13 @@
 //! |---|---|
 //! | entries of adds to bounded counters | an add and its retry would both make rights |
 //! | one entry of each unsettled row | its context would stay for ever |
-//! | records of the retries that this vnode applied | the first try would count as well |
+//! | records of the retries that this vnode answered | another attempt would count as well |
 //!
 //! The entry of a clear may go: its row stays until every owner holds it (`clears/purge`).
 
 use std::collections::BTreeMap;
 
+use crate::base::command::Rejected;
 use crate::base::event::{Effect, Event};
 use crate::base::keys::RowKey;
 use crate::base::log_entry::LogEntry;
@@ -39,8 +40,9 @@ pub(super) struct Cuts {
     /// The unsettled rows among them.
     unsettled: BTreeMap<RowKey, Dot>,
     /// The events that were cut since the vnode started, and that some owner may lack.
-    cut: DotSet,
-    /// The events of retries that were cut. Their records stay until every owner has them.
+    pub(super) cut: DotSet,
+    /// The events of retries that were cut or repeated. Their records stay until every owner has
+    /// them.
     pub(super) retries: DotSet,
 }
 
@@ -56,6 +58,16 @@ impl Cuts {
     /// Is there nothing to cut, and does no owner lack what was cut?
     pub(super) fn are_over(&self) -> bool {
         self.due.is_empty() && self.cut.is_empty() && self.retries.is_empty()
+    }
+
+    /// Refuses a retry whose record could not be kept until the missing owner returns.
+    pub(super) fn check_room_for_retry(&self) -> Result<(), Rejected> {
+        match self.cut.is_empty() || self.retries.len() < MOST_RETRIES {
+            true => Ok(()),
+            false => Err(Rejected::TooManyRecords {
+                limit: MOST_RETRIES,
+            }),
+        }
     }
 
     /// Each entry that stays leaves a gap in the checkpoint. A full sync may store these gaps in
@@ -170,7 +182,7 @@ impl LogCutter<'_> {
     /// Keeps the record of an entry that is cut, if it is that of a retry.
     fn keep_record(&mut self, entry: &LogEntry) {
         mutant!(CapDropsRetryRecord => return);
-        if entry.flags.is_retry && self.cuts.retries.len() < MOST_RETRIES {
+        if entry.flags.is_retry {
             self.cuts.retries.insert(entry.event.dot);
         }
     }
@@ -196,5 +208,5 @@ fn makes_rights(event: &Event) -> bool {
 
 /// Runs of entries that stay in the log of one vnode.
 const MOST_GAPS: usize = 256;
-/// Retries whose records one vnode keeps after a cut.
-const MOST_RETRIES: u64 = 4_096;
+/// Retries whose records one vnode keeps after a cut, before it refuses further ones.
+const MOST_RETRIES: u64 = 65_536;

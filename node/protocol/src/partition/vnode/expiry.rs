@@ -25,6 +25,7 @@ use crate::base::storage::{SourceError, Stage, Table, decode_row};
 use crate::base::windows::is_in_window;
 use crate::mutants::mutant;
 use crate::partition::journal::Journals;
+use crate::partition::retries::RowChange;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::journals::JournalWriter;
 use crate::partition::vnode::{Limits, Vnode};
@@ -245,9 +246,13 @@ impl JournalWriter<'_> {
                 let removal = self
                     .state
                     .own_change(hlc, &key, Row::delete(expired), stage)?;
-                let aliases =
-                    self.state
-                        .remove_aliases(hlc, &key, &before, &[&removal.event], stage)?;
+                let change = RowChange {
+                    key: &key,
+                    before: &before,
+                    events: &[&removal.event],
+                    write: None,
+                };
+                let aliases = self.state.remove_aliases(hlc, &change, stage)?;
                 made.push(removal);
                 made.extend(aliases);
             }

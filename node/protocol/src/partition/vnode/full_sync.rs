@@ -7,6 +7,7 @@ use serde_bytes::ByteBuf;
 use crate::base::keys::{RowKey, successor};
 use crate::base::messages::{Bundle, Change, Cursor, KeyedRow, Page, Sync};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
+use crate::partition::retries::RowChange;
 use crate::partition::transfer::{FullSync, Unexplained, with_more_context};
 use crate::partition::vnode::absorb::Absorber;
 use crate::partition::vnode::{Limits, Vnode};
@@ -167,7 +168,7 @@ impl Absorber<'_> {
             return Ok(Vec::new());
         }
         let mut next = page.next.clone();
-        let own_changes = match &page.from {
+        let mut own_changes = match &page.from {
             Cursor::Rows | Cursor::RowsAfter(_) => {
                 self.missing_causes
                     .add(&page.bundle.missing_causes, &self.state.clock, stage);
@@ -193,6 +194,16 @@ impl Absorber<'_> {
             progress.continue_at(next, self.state.id, &self.state.clock, stage);
         } else {
             self.end_sync(stage);
+            // Only now does the vnode have the records, and the clock the removed aliases.
+            for key in &self.full_sync.take_unshared() {
+                let change = RowChange {
+                    key,
+                    before: &stage.row(key)?,
+                    events: &[],
+                    write: None,
+                };
+                own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
+            }
         }
         self.state.owners.catch_up_with(source, &self.state.clock);
         Ok(own_changes)
@@ -316,6 +327,13 @@ impl Absorber<'_> {
         let step = stage.read_ahead(Table::Data, from..to, ROWS_PER_STEP)?;
         for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row: here } = decode_keyed(key, stored)?;
+            if !here
+                .versions()
+                .keys()
+                .all(|&dot| page.bundle.bases.contains(dot))
+            {
+                self.full_sync.note_unshared(&key);
+            }
             if !sent.contains(&key) {
                 let mut joined = self.joined(&key, &absent, &page.bundle, trimmed, stage)?;
                 joined.strip(&self.state.clock);

@@ -41,6 +41,9 @@ pub struct Limits {
     /// records expire. A record takes about 150 bytes; if the write inserted list items, 20 more
     /// and 8 for each item. Default 4,194,304.
     pub records: u64,
+    /// A vnode with fewer records keeps the expired ones too: a node that is away may hold other
+    /// attempts of their operations. Default 0.
+    pub spare_records: u64,
     /// Deferred records of one shard. Each takes about 120 bytes of memory. Beyond this limit
     /// records are stored at once. Default 262,144.
     pub deferred_records: usize,
@@ -76,6 +79,7 @@ impl Default for Limits {
             events_per_range: 16,
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
+            spare_records: 0,
             deferred_records: 262_144,
             may_defer_records: true,
             event_log_bytes: 1 << 30,

@@ -1,21 +1,25 @@
 //! How a vnode keeps the records of operations, and sees to it that each operation counts once
 //! ([`crate::retries`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::event::Event;
+use crate::base::keys::RowKey;
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
 use crate::partition::retries::{
-    Cancellation, FinishedReports, Increment, Record, duplicate_increments,
+    Cancellation, FinishedReports, Increment, Record, RowChange, cancellations,
 };
+use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::write::share_of;
 use crate::partition::vnode::{Limits, State, Vnode};
 use common::time::Time;
+use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, counter};
-use crdt::{Dot, Hlc, Row};
+use crdt::{Context, Dot, Hlc, OpId, Row};
 
 impl Vnode {
     /// How many operation records the vnode has.
@@ -40,8 +44,8 @@ impl Vnode {
         self.state.records.forget_finished(&durable, reports)
     }
 
-    /// Cancels increments that count twice, as far as every owner holds both. Checks a bounded
-    /// number of operations; the next call continues. Returns the events that it made.
+    /// Takes back duplicates in bounded counters, and cancels those that came without their events.
+    /// Checks a bounded number of operations; the next call continues. Returns its events.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -72,35 +76,15 @@ impl Vnode {
                 stage,
                 &mut changes,
             )?;
-            if self.cancel_increments(hlc, &record, stage, &mut changes)? && taken_back {
+            if self
+                .state
+                .cancel_increments(hlc, &record, stage, &mut changes)?
+                && taken_back
+            {
                 self.state.records.duplicates.resolve(id);
             }
         }
         Ok(changes)
-    }
-
-    /// Cancels the duplicate increments of one operation. Returns whether all of them are done
-    /// with.
-    fn cancel_increments(
-        &mut self,
-        hlc: Hlc,
-        record: &Record,
-        stage: &mut Stage<'_>,
-        changes: &mut Vec<Change>,
-    ) -> Result<bool, SourceError> {
-        let mut is_done = true;
-        for duplicate in duplicate_increments(record) {
-            match duplicate.cancel(hlc.milliseconds(), self.state.clocks(), stage)? {
-                Cancellation::Done => {}
-                Cancellation::Wait => is_done = false,
-                Cancellation::Write { row, share, over } => {
-                    let version = counter::version(&share, hlc, None);
-                    let delta = Row::write(self.state.next_dot(), version, over);
-                    changes.push(self.state.own_change(hlc, &row, delta, stage)?);
-                }
-            }
-        }
-        Ok(is_done)
     }
 
     /// Notes that the vnode has its events at this time. Their records age from then on.
@@ -135,8 +119,9 @@ impl Vnode {
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
-    /// count it twice. It goes all the same beyond half of the limit for records, and after a cut.
-    /// Returns how many it removed.
+    /// count it twice. It goes all the same beyond half of the limit for records. After a cut, only
+    /// those of retries and the [spare](Limits::spare_records) ones stay. Returns how many it
+    /// removed.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -153,6 +138,9 @@ impl Vnode {
                 .next_expired(self.state.clock.dots(), now, window, stage)?;
         let clocks = self.state.clocks();
         let has_room = self.state.records.count() < limits.records / 2;
+        if self.state.records.count() < limits.spare_records {
+            expired.clear();
+        }
         expired.retain(|(_, record)| {
             let is_awaited = |dot| clocks.is_logged(dot) || self.cuts.retries.contains(dot);
             let is_logged = record.applied.dots().any(is_awaited);
@@ -167,8 +155,103 @@ impl Vnode {
 }
 
 impl State {
+    /// May a row be a share with an increment that was applied twice?
+    pub(super) fn may_count_twice(&self, key: &RowKey) -> bool {
+        mutant!(DuplicateKept => return false);
+        let duplicates = &self.records.duplicates;
+        let has_some = |actor| {
+            duplicates
+                .between(Dot::new(actor, 1), u64::MAX)
+                .next()
+                .is_some()
+        };
+        key.leaf() == Leaf::Share && key.actor().is_some_and(has_some)
+    }
+
+    /// Cancels what counts twice since a share has got increments or a reset. Returns the events.
+    pub(super) fn cancel_duplicates_in(
+        &mut self,
+        hlc: Hlc,
+        change: &RowChange<'_>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let key = change.key;
+        let mut changes = Vec::new();
+        let Some(actor) = self.may_count_twice(key).then(|| key.actor()).flatten() else {
+            return Ok(changes);
+        };
+        let before = share_of(key, change.before)?;
+        let after = share_of(key, &stage.row(key)?)?;
+        let unchanged = match before.reset_part() == after.reset_part() {
+            true => before.added().upto,
+            false => before.reset_part().upto,
+        };
+        let duplicates = &self.records.duplicates;
+        let first = Dot::new(actor, unchanged.saturating_add(1));
+        let mut operations: BTreeSet<OpId> =
+            duplicates.between(first, after.added().upto).collect();
+        let entered = change.events.iter().filter_map(|event| event.operation);
+        operations.extend(
+            entered
+                .map(|entered| entered.id)
+                .filter(|&id| duplicates.contains(id)),
+        );
+        for id in operations {
+            if let Some(record) = self.records.get(id, stage)? {
+                self.cancel_increments(hlc, &record, stage, &mut changes)?;
+            }
+        }
+        Ok(changes)
+    }
+
+    /// Cancels the duplicate increments of one operation. Returns whether all of them are here.
+    fn cancel_increments(
+        &mut self,
+        hlc: Hlc,
+        record: &Record,
+        stage: &mut Stage<'_>,
+        changes: &mut Vec<Change>,
+    ) -> Result<bool, SourceError> {
+        let mut is_done = true;
+        for increment in &record.increments {
+            let now_ms = hlc.milliseconds();
+            for cancellation in cancellations(record, increment, now_ms, &self.clock, stage)? {
+                let Cancellation::Write {
+                    row,
+                    share,
+                    over,
+                    cause,
+                } = cancellation
+                else {
+                    is_done = false;
+                    continue;
+                };
+                let first = self.next_dot();
+                let last = Dot::new(first.actor, first.counter + 1);
+                let cancelled = Row::write(first, counter::version(&share, hlc, None), over);
+                // The event of a share is expected to show in its row, unless it covers itself.
+                let unchanged = Row::delete(Context::of(DotSet::from_iter([last])));
+                for (dot, row, delta) in [(first, row, cancelled), (last, cause, unchanged)] {
+                    let before = stage.row(&row)?;
+                    let event = Event {
+                        dot,
+                        row,
+                        first: first.counter,
+                        last: last.counter,
+                        hlc,
+                        operation: None,
+                        covers: DotSet::default(),
+                    };
+                    self.apply(&event, before, &delta, EventOrigin::Other, stage);
+                    changes.push(Change { event, delta });
+                }
+            }
+        }
+        Ok(is_done)
+    }
+
     /// Returns what the duplicates that are not cancelled yet add to each counter, by the head of
-    /// its rows. A cancellation waits for every owner, and a backup must not.
+    /// its rows. A bounded counter waits for every owner, and a backup must not.
     pub(super) fn counted_twice(
         &self,
         now_ms: u64,

@@ -5,6 +5,7 @@ use crate::base::keys::{KeyPrefix, StrongRow};
 use crate::base::messages::Change;
 use crate::base::storage::{Source, SourceError, Stage};
 use crate::mutants::mutant;
+use crate::partition::retries::RowChange;
 use crate::partition::vnode::Vnode;
 use crate::partition::vnode::state::EventOrigin;
 use crdt::dots::DotSet;
@@ -12,7 +13,7 @@ use crdt::{Dot, Hlc, OpId};
 
 impl Vnode {
     /// Applies the deltas that are new here and ignores the others. Returns the events that this
-    /// vnode makes itself in consequence: removals of aliases.
+    /// vnode makes itself in consequence, because of duplicates.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -46,26 +47,42 @@ impl Vnode {
             }
         };
         let mut own_changes = Vec::new();
+        let mut shares = Vec::new();
         for change @ Change { event, delta } in changes {
             // One message may hold an event twice.
             if self.is_new(event) {
-                let outline =
-                    stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
-                let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
-                if !self.state.records.may_have_aliases(&event.row) {
+                let key = &event.row;
+                if self.state.may_count_twice(key) {
+                    shares.push((event, stage.row(key)?));
+                }
+                let outline = stage.overwritten(key.as_bytes(), &|dot| change.overwrites(dot));
+                let before = outline.map_or_else(|| stage.row(key), Ok)?;
+                if !self.state.records.may_have_aliases(key) {
                     self.state.apply(event, before, delta, origin, stage);
                     continue;
                 }
                 self.state
                     .apply(event, before.clone(), delta, origin, stage);
-                own_changes.extend(self.state.remove_aliases(
-                    hlc,
-                    &event.row,
-                    &before,
-                    &[event],
-                    stage,
-                )?);
+                let change = RowChange {
+                    key,
+                    before: &before,
+                    events: &[event],
+                    write: event
+                        .operation
+                        .map(|operation| (operation.id, delta.context())),
+                };
+                own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }
+        }
+        // This comes last, since one message may reset all applications of an increment.
+        for (event, before) in shares {
+            let change = RowChange {
+                key: &event.row,
+                before: &before,
+                events: &[event],
+                write: None,
+            };
+            own_changes.extend(self.state.cancel_duplicates_in(hlc, &change, stage)?);
         }
         self.absorber().add_held_back(stage);
         Ok(own_changes)

@@ -62,6 +62,14 @@ impl State {
         origin: EventOrigin,
         stage: &mut Stage<'_>,
     ) {
+        debug_assert!(
+            !self.clock.contains(event.dot),
+            "{event:?} is applied twice"
+        );
+        debug_assert!(
+            (event.first..=event.last).contains(&event.dot.counter),
+            "{event:?} lies outside of its span"
+        );
         row.join(delta);
         self.clock.insert(event.dot);
         row.strip(&self.clock);
@@ -232,27 +240,19 @@ impl State {
         records.for_each(|record| self.counters.reserve_duplicates(record));
     }
 
-    /// Removes the versions that stand in a row although an alias of them is gone. `before` is the
-    /// row before `events` changed it. Returns the removal, if there is one.
+    /// Removes the versions that stand in a row although an alias of them is gone. Returns the
+    /// removal, if there is one.
     pub(crate) fn remove_aliases(
         &mut self,
         hlc: Hlc,
-        key: &RowKey,
-        before: &Row,
-        events: &[&Event],
+        change: &RowChange<'_>,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Change>, SourceError> {
+        let key = change.key;
         if !self.records.may_have_aliases(key) {
             return Ok(None);
         }
-        let after = stage.row(key)?;
-        let change = RowChange {
-            key,
-            before,
-            after: &after,
-            events,
-        };
-        let outdated = self.records.outdated_aliases(&change, &self.clock, stage)?;
+        let outdated = self.records.outdated_aliases(change, &self.clock, stage)?;
         if outdated.is_empty() {
             return Ok(None);
         }

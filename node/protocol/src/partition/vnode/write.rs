@@ -1,17 +1,18 @@
 //! Coordinating a write: the vnode gives it dots, applies it, and returns what the other owners
 //! must store.
 
-use crate::base::command::{Action, Command, FieldEdit, Rejected, Sending, Written};
+use crate::base::command::{Action, Command, FieldEdit, Heard, Rejected, Sending, Written};
 use crate::base::event::{Event, Operation};
 use crate::base::keys::RowKey;
-use crate::base::messages::{Change, ReadRows, RowsRead};
+use crate::base::messages::{Change, KeyedRow, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
+use crate::partition::retries::{Record, RowChange};
 use crate::partition::vnode::plan::{Body, Plan, Planner};
 use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
-use crdt::kinds::counter::Share;
+use crdt::kinds::counter::{self, Share};
 use crdt::window::Window;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
@@ -53,6 +54,7 @@ impl Vnode {
     pub(crate) fn read_back(
         &self,
         command: &Command,
+        is_repeated: bool,
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Option<Box<RowsRead>> {
@@ -66,7 +68,13 @@ impl Vnode {
             archive: None,
             with_windows: command.has_windows(),
         };
-        self.read(&read, limits, stage).ok()?.ok().map(Box::new)
+        let mut read = self.read(&read, limits, stage).ok()?.ok()?;
+        if is_repeated
+            && let Some(record) = self.state.records.get(command.operation, stage).ok()?
+        {
+            show_results(&record, &mut read.rows);
+        }
+        Some(Box::new(read))
     }
 
     /// Applies a client's write.
@@ -80,7 +88,40 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
-        self.writer().write(hlc, command, limits, stage)
+        if command.age_ms == 0 {
+            return self.writer().write(hlc, command, limits, stage);
+        }
+        if let Err(rejected) = self.cuts.check_room_for_retry() {
+            return Ok(Err(rejected));
+        }
+        let written = self.writer().write(hlc, command, limits, stage)?;
+        if written.as_ref().is_ok_and(|written| written.repeated)
+            && let Some(record) = self.state.records.get(command.operation, stage)?
+        {
+            // An attempt in between may have reached an owner that has been missing since.
+            let firsts = record.applied.spans().map(|(first, _)| first);
+            self.cuts.retries.join(&firsts.collect());
+        }
+        Ok(written)
+    }
+}
+
+/// Replaces the counters that an operation has incremented by their values right after it.
+fn show_results(record: &Record, rows: &mut Vec<KeyedRow>) {
+    for ((key, result), dot) in record.results().zip(record.applied.dots()) {
+        rows.retain(|other| other.key.head() != key.head());
+        let mut share = Share::default();
+        share.add(1, result);
+        let version = counter::version(&share, record.hlc, None);
+        let row = Row::write(dot, version, Context::default());
+        let at = rows.partition_point(|other| other.key < *key);
+        rows.insert(
+            at,
+            KeyedRow {
+                key: key.clone(),
+                row,
+            },
+        );
     }
 }
 
@@ -97,7 +138,7 @@ impl Writer<'_> {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
-        if limits.retry_window.has_passed(command.age_ms) {
+        if limits.retry_window.has_passed(command.elapsed_ms()) {
             return Ok(Err(Rejected::TooLate {
                 window_ms: limits.retry_window.milliseconds(),
             }));
@@ -112,6 +153,11 @@ impl Writer<'_> {
             Err(rejected) => return Ok(Err(rejected)),
         };
         if !earlier.dots.is_empty() {
+            // The answer would show a state that lacks an acknowledged write.
+            let is_behind = |heard: &Heard| !self.state.clock.dots().covers(&heard.by_any);
+            if command.needs_recent_state() && command.heard.as_deref().is_some_and(is_behind) {
+                return Ok(Err(Rejected::OwnersDiffer));
+            }
             return self.repeat(command, &earlier.dots, stage).map(Ok);
         }
         if !limits.room.takes(command.grows()) {
@@ -225,6 +271,7 @@ impl Writer<'_> {
             repeated: true,
             rows: None,
             end: None,
+            at_ms: 0,
         })
     }
 
@@ -244,9 +291,11 @@ impl Writer<'_> {
         let first = self.state.next_dot().counter;
         let last = first + (plans.len() as u64).saturating_sub(1);
         for plan in plans {
+            let dot = Dot::new(self.state.actor, first + changes.len() as u64);
+            debug_assert_eq!(dot, self.state.next_dot(), "the own dots have no gaps");
             let event = Event {
-                dot: Dot::new(self.state.actor, first + changes.len() as u64),
-                covers: plan.covers(command),
+                dot,
+                covers: plan.covers(dot, command),
                 row: plan.row,
                 first,
                 last,
@@ -255,6 +304,7 @@ impl Writer<'_> {
                     id: command.operation,
                     digest: command.digest,
                     effect: plan.body.effect(),
+                    result: plan.result,
                 }),
             };
             if let Some(context) = contexts.get_mut(plan.target) {
@@ -265,7 +315,8 @@ impl Writer<'_> {
             let delta = delta(plan.body, &event, plan.context, ttl_ms, plan.window);
             if recording == Recording::Again || self.state.records.may_have_aliases(&event.row) {
                 // The plan does not show cleared versions, but these may have aliases here, too.
-                changed_rows.push((event.row.clone(), stage.row(&event.row)?));
+                let covered = delta.context().clone();
+                changed_rows.push((event.row.clone(), stage.row(&event.row)?, covered));
             }
             let origin = if recording == Recording::Deferred {
                 EventOrigin::Deferred
@@ -285,8 +336,14 @@ impl Writer<'_> {
             Recording::Deferred => self.state.defer_record(id, &events),
         }
         // This comes last, since removals of aliases take further dots of this vnode.
-        for (row, before) in changed_rows {
-            changes.extend(self.state.remove_aliases(hlc, &row, &before, &[], stage)?);
+        for (key, before, covered) in &changed_rows {
+            let change = RowChange {
+                key,
+                before,
+                events: &[],
+                write: Some((id, covered)),
+            };
+            changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
         }
         Ok(Written {
             sending: if changes.is_empty() {
@@ -298,6 +355,7 @@ impl Writer<'_> {
             repeated: false,
             rows: None,
             end: None,
+            at_ms: 0,
         })
     }
 }

@@ -22,8 +22,8 @@ use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::kinds::{Detail, StateQuery, state, visible_rows};
 use super::selection::FieldCursor;
+use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey, successor};
-use crate::base::marks::in_maps;
 use crate::base::messages::Range;
 use crate::coordinator::{OperationError, ReadDone};
 use crdt::Row;
@@ -118,7 +118,7 @@ impl FieldPage {
     fn cursor_within(&self, done: &ReadDone) -> Option<ByteBuf> {
         let now_ms = self.query.now_ms;
         let shows = |(key, row): &(&RowKey, &Row)| {
-            let is_reset = key.leaf() == Leaf::Share && !in_maps::is_marked(row);
+            let is_reset = key.leaf() == Leaf::Share && !shows_something(key, row);
             !is_reset && row.expiries_ms().any(|at_ms| now_ms < at_ms)
         };
         let mut showing = done.rows.iter().filter(shows);

@@ -258,11 +258,11 @@ pub(super) fn exists(state: &State, rows: &[VisibleRow<'_>]) -> Result<bool, Fai
     }
 }
 
-/// Returns whether all rows of a counter are reset.
+/// Returns whether all increments of a counter are reset or cancelled.
 pub(super) fn is_reset(rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
     let shares = all(rows).map(counter::Share::of);
     let shares = shares.collect::<Result<Vec<_>, _>>().map_err(damaged)?;
-    Ok(shares.iter().all(counter::Share::is_reset))
+    Ok(shares.iter().all(counter::Share::is_void))
 }
 
 /// Returns whether the state differs from that of a key which was never written. An empty set or

@@ -210,6 +210,8 @@ fn write_notes(
             age_ms: 0,
             ttl_ms: Some(change.ttl_ms),
             read_back: None,
+            keeps_results: false,
+            can_hear: false,
             heard: None,
             finished: None,
         },

@@ -58,7 +58,7 @@ pub(super) fn sample(
 ) -> Result<Response, Failure> {
     let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
     let own = done.rows.iter().filter(|(key, row)| {
-        let is_reset = || Share::of(row).is_ok_and(|share| share.is_reset());
+        let is_reset = || Share::of(row).is_ok_and(|share| share.is_void());
         let has_value =
             || Top::of(row).is_ok_and(|top| top.is_some_and(|top| top.proposal.value().is_some()));
         (key.strong().is_none() || has_value())

@@ -109,6 +109,9 @@ impl ClientApi {
                 age_ms: write.age_ms,
                 ttl_ms: ttls_ms.pop_first().flatten(),
                 read_back: read_back.transpose()?.map(Box::new),
+                keeps_results: returns_value
+                    && location.cluster.gate.has(Feature::IncrementResults),
+                can_hear: false,
                 heard: None,
                 finished: write.finished.filter(|_| may_defer),
             },
@@ -174,6 +177,9 @@ impl ClientApi {
         done: Result<WriteDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Write))?;
+        // The key may have expired while the write was waiting.
+        let now_ms = query.now_ms.max(done.at_ms);
+        let query = StateQuery { now_ms, ..query };
         let tokens = &self.cluster()?.tokens;
         let sealed = subjects.iter().zip(&done.contexts);
         let sealed =
@@ -186,7 +192,7 @@ impl ClientApi {
             repeated: done.repeated,
             stand_ins: done.stand_ins,
             owners: done.owners,
-            ttl_ms: reports_ttl.then(|| reported_ttl(done.end, query.now_ms)),
+            ttl_ms: reports_ttl.then(|| reported_ttl(done.end, now_ms)),
         }))
     }
 }

@@ -67,6 +67,7 @@ impl RequestHandler {
         match output {
             Output::Written { ticket, .. }
             | Output::RowsRead { ticket, .. }
+            | Output::Unheard { ticket, .. }
             | Output::Held { ticket, .. }
             | Output::Decided { ticket, .. } => {
                 self.trace_end(ticket, None);

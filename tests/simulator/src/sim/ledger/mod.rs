@@ -96,6 +96,7 @@ pub(crate) struct Ledger {
 /// A key that clients use.
 #[derive(Debug, Clone)]
 pub(crate) struct TestKey {
+    pub(crate) bucket: String,
     pub(crate) kind: Kind,
     pub(crate) key: Key,
     pub(crate) prefix: KeyPrefix,

@@ -51,6 +51,7 @@ fn change() -> Change {
         id,
         digest: 7,
         effect: Effect::Carried,
+        result: None,
     });
     let row = prefix().row(Leaf::Value, b"");
     let event = Event {

@@ -14,6 +14,7 @@ use crate::base::keys::{Bounds, RowKey, cleared_key};
 use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed, versions_of};
 use crate::mutants::mutant;
+use crate::partition::retries::RowChange;
 use crate::partition::transfer::SettlePass;
 use crate::partition::vnode::clears::{Clears, remove_versions};
 use crate::partition::vnode::rows::Rows;
@@ -88,7 +89,13 @@ impl Purger<'_> {
         let rows = purged.before.len();
         let mut own_changes = Vec::new();
         for KeyedRow { key, row: before } in purged.before {
-            own_changes.extend(self.state.remove_aliases(hlc, &key, &before, &[], stage)?);
+            let change = RowChange {
+                key: &key,
+                before: &before,
+                events: &[],
+                write: None,
+            };
+            own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
         }
         Ok(Purged {
             is_changed: true,

@@ -9,7 +9,8 @@
 //! - with a row in a cleared range the row of the clear.
 //!
 //! A full sync sends all records after the rows. So only those of increments go along there: a
-//! retry of an increment without a record would count once more.
+//! retry of an increment without a record would count once more. So do those of events that were
+//! cut from the log, because the receiver may have removed an alias of their versions.
 //!
 //! What the receiver has is left out. Rows and spans lead from one operation to nearly all others
 //! that have changed the same rows, so one missing operation would otherwise bring them all.
@@ -179,7 +180,9 @@ impl<'a> BundleBuilder<'a> {
         for (&dot, version) in lacked.filter(|(dot, _)| !self.have.contains(**dot)) {
             match self.donor.log.event(dot, self.stage)? {
                 Some(event) => events.push(event),
-                None if self.records_follow && !key.leaf().is_total() => {}
+                None if self.records_follow
+                    && !key.leaf().is_total()
+                    && !self.donor.cut.contains(dot) => {}
                 None => self.add_record(version.op)?,
             }
         }

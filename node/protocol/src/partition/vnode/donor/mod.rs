@@ -25,6 +25,8 @@ pub(super) struct Donor<'a> {
     pub(super) clock: &'a Clock,
     pub(super) rows: &'a Rows,
     pub(super) log: &'a EventLog,
+    /// The events that were cut from the log.
+    pub(super) cut: &'a DotSet,
     pub(super) records: &'a Records,
     pub(super) full_sync: &'a FullSync,
     pub(super) missing_causes: &'a MissingCauses,

@@ -58,7 +58,7 @@ impl Planner<'_> {
             Some(leaf) => target.prefix.leaf_range(path, leaf),
             None => target.prefix.field_range(path),
         };
-        let covered = self.covered_by(target);
+        let mut covered = self.covered_by(target);
         let lacking = covered.difference(self.vnode.clock.dots());
         let may_have_counters = leaf.is_none_or(|leaf| leaf == Leaf::Share);
         if may_have_counters && !self.are_lost(&lacking) {
@@ -79,6 +79,16 @@ impl Planner<'_> {
                 true => Ok(Err(Rejected::OwnersDiffer)),
                 false => self.erase_all(target, step, to),
             };
+        }
+        if let Some((heard, earlier)) = self.heard.zip(self.earlier)
+            && target.is_blind()
+            && !target.only_if_current
+        {
+            // A clear does not look at the versions that it covers.
+            if !earlier.covers(&heard.by_any) {
+                return Ok(Err(Rejected::Unheard));
+            }
+            covered = covered.intersection(earlier);
         }
         self.write_clear(target, path, leaf, &covered)?;
         if leaf.is_some() {

@@ -36,9 +36,10 @@ impl<'a> Disagreement<'a> {
         })
     }
 
-    /// Must the command be left to an owner that has more?
-    pub(super) fn prevents(&self, command: &Command) -> bool {
-        if command.needs_recent_state() {
+    /// Must the command be left to an owner that has more? What is missing here may be another
+    /// attempt of it, and later writes. Only on a full disk does a removal go on without them.
+    pub(super) fn prevents(&self, command: &Command, can_pull: bool) -> bool {
+        if command.needs_recent_state() || (command.can_hear && can_pull) {
             return !self.lacking_here.is_empty();
         }
         if self.lacking_here.is_empty() || !command.removes_blindly() {

@@ -11,6 +11,8 @@ mod bounded;
 mod clear;
 mod conditions;
 mod disagreement;
+mod late_attempts;
+mod results;
 mod size;
 mod windows;
 #[cfg(feature = "mutants")]
@@ -26,7 +28,7 @@ use crate::base::event::Effect;
 use crate::base::keys::RowKey;
 use crate::base::storage::{Source, SourceError, Stage, versions_of};
 use crate::mutants::mutant;
-use crate::partition::retries::{Retry, RetrySiblings};
+use crate::partition::retries::{Retry, RetrySiblings, has_aliases};
 use crate::partition::vnode::Limits;
 use crate::partition::vnode::state::State;
 use crate::partition::vnode::write::share_of;
@@ -36,7 +38,7 @@ use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update, UpdateError};
 use crdt::kinds::{Edit, Leaf};
 use crdt::window::Window;
-use crdt::{Context, Hlc, Row, Version};
+use crdt::{Context, Dot, Hlc, Row, Version};
 use disagreement::Disagreement;
 use windows::KeyWindows;
 use wire::Siblings;
@@ -56,6 +58,8 @@ pub(crate) struct Plan {
     pub(super) beside: DotSet,
     /// The window of the version that it writes.
     pub(super) window: Option<Window>,
+    /// The value of the counter after an increment, if its event is to keep that.
+    pub(super) result: Option<i64>,
 }
 
 /// The version that a change writes.
@@ -83,6 +87,10 @@ pub(crate) struct Planner<'a> {
     /// `None` for a first try.
     retry: Option<Retry>,
     heard: Option<&'a Heard>,
+    /// The coordinator can hear other owners, and has not yet.
+    is_unheard: bool,
+    /// What a clear may cover at most. `None` for all that this vnode has.
+    earlier: Option<&'a DotSet>,
     /// `None` unless the command removes something while the owners differ.
     disagreement: Option<Disagreement<'a>>,
     /// The time by the wall clock.
@@ -99,15 +107,18 @@ pub(crate) struct Planner<'a> {
 
 impl Plan {
     /// Returns the versions of other operations that the change overwrites although the client has
-    /// not seen them.
-    pub(super) fn covers(&self, command: &Command) -> DotSet {
+    /// not seen them. `dot` is that of its event.
+    pub(super) fn covers(&self, dot: Dot, command: &Command) -> DotSet {
         let mut covers = DotSet::default();
-        let may_have_aliases = self.row.leaf().rules().duplicates == Duplicates::Aliases;
+        let leaf = self.row.leaf();
         let target = command.targets.get(self.target);
-        let is_written = may_have_aliases && matches!(self.body, Body::Bytes(_));
+        let is_written = has_aliases(leaf) && matches!(self.body, Body::Bytes(_));
         let Some(target) = target.filter(|_| is_written) else {
             return covers;
         };
+        if leaf == Leaf::Sketch {
+            covers.insert(dot);
+        }
         let others = self.before.versions().iter();
         let others = others.filter(|(_, version)| version.op != Some(command.operation));
         others
@@ -146,6 +157,8 @@ impl<'a> Planner<'a> {
             stage,
             retry: None,
             heard: None,
+            is_unheard: false,
+            earlier: None,
             disagreement: None,
             now_ms: 0,
             target: 0,
@@ -161,8 +174,14 @@ impl<'a> Planner<'a> {
         self.now_ms = now_ms;
         self.retry = Retry::of(command, now_ms);
         self.heard = command.heard.as_deref();
+        self.is_unheard = command.can_hear && self.heard.is_none();
+        self.earlier = late_attempts::earlier_events(command);
+        if self.is_unheard && self.retry.is_some() {
+            return Ok(Err(Rejected::Unheard));
+        }
         self.disagreement = Disagreement::of(command, &self.vnode.clock);
-        let prevents = |disagreement: &Disagreement<'_>| disagreement.prevents(command);
+        let can_pull = self.limits.room.takes_growth();
+        let prevents = |disagreement: &Disagreement<'_>| disagreement.prevents(command, can_pull);
         if self.disagreement.as_ref().is_some_and(prevents) {
             return Ok(Err(Rejected::OwnersDiffer));
         }
@@ -170,6 +189,9 @@ impl<'a> Planner<'a> {
             self.target = index;
             if let Some(expiry) = target.expiry {
                 self.windows = self.choose_windows(command, target, expiry)?;
+                if self.windows.may_have_been_extended(command, expiry, now_ms) {
+                    return Ok(Err(Rejected::ExpiredSinceFirstTry));
+                }
             }
             if target.only_if_current && !self.is_current(target)? {
                 return Ok(Err(Rejected::NotCurrent));
@@ -179,10 +201,17 @@ impl<'a> Planner<'a> {
                     return Ok(Err(rejected));
                 }
             }
+            if command.keeps_results {
+                self.add_results(target)?;
+            }
             if target.expiry.is_some() {
                 self.write_windows(&target.prefix)?;
             }
         }
+        if self.may_overwrite_later_write(command) {
+            return Ok(Err(Rejected::Unheard));
+        }
+        self.leave_record(command)?;
         self.plans.sort_by_key(Plan::depends_on_rows);
         Ok(Ok(self.plans))
     }
@@ -271,9 +300,10 @@ impl<'a> Planner<'a> {
         Ok(Ok(()))
     }
 
-    /// Plans an update of a row as the rules of its kind say. An update that changes nothing is not
+    /// Plans an update of a row as the rules of its kind say. An offer that changes nothing is not
     /// written if every owner holds the row durably. Otherwise it is written once more, so that the
-    /// owners can acknowledge it.
+    /// owners can acknowledge it. A retry writes it too: its first try may have done so, and needs
+    /// an alias.
     fn update(
         &mut self,
         target: &Target,
@@ -293,7 +323,11 @@ impl<'a> Planner<'a> {
             }
         }
         let made = match apply(&compared, update) {
-            Ok(None) if !self.vnode.owners.hold_durably(&row) => apply(&planned(&row), update),
+            // What makes the offer needless may have been deleted.
+            Ok(None) if self.must_hear_before_discarding() => return Ok(Err(Rejected::Unheard)),
+            Ok(None) if self.retry.is_some() || !self.vnode.owners.hold_durably(&row) => {
+                apply(&planned(&row), update)
+            }
             made => made,
         };
         let Edit { body, context } = match made {
@@ -318,6 +352,11 @@ impl<'a> Planner<'a> {
         self.push(key.clone(), row, body, context);
         self.leave_beside(key, &siblings);
         Ok(Ok(()))
+    }
+
+    fn must_hear_before_discarding(&self) -> bool {
+        mutant!(OfferDiscardedUnheard => return false);
+        self.is_unheard
     }
 
     /// Returns what an action covers in a row, where it would cover `shown` if all owners agreed.
@@ -388,6 +427,7 @@ impl<'a> Planner<'a> {
             context,
             beside: DotSet::default(),
             window: self.windows.joined,
+            result: None,
         });
     }
 

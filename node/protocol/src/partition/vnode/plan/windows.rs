@@ -45,6 +45,25 @@ impl KeyWindows {
         others.map(|(dot, _)| dot).collect()
     }
 
+    /// May the first try of a command have extended a window that has ended here since? This try
+    /// would leave that extension to bring the key back.
+    pub(super) fn may_have_been_extended(
+        &self,
+        command: &Command,
+        expiry: TargetExpiry,
+        now_ms: u64,
+    ) -> bool {
+        let began_ms = now_ms.saturating_sub(command.elapsed_ms());
+        let mut ends_ms = self.before.iter().filter_map(|window| window.end.time_ms());
+        ends_ms.any(|end_ms| {
+            command.age_ms > 0
+                && began_ms < end_ms
+                && end_ms <= now_ms
+                && !changed_end(End::at(end_ms), None, expiry.if_present, began_ms)
+                    .has_passed(now_ms)
+        })
+    }
+
     /// Returns the versions of a row whose windows have ended.
     pub(super) fn ended(&self, row: &Row, now_ms: u64) -> DotSet {
         let ended = row.versions().windows();
@@ -75,15 +94,16 @@ impl Planner<'_> {
         let orphan = shown.filter(|window| !windows.before.contains(window.id));
         let (ended, mut open): (Vec<Window>, Vec<Window>) =
             (windows.before.iter().chain(orphan)).partition(|window| window.end.has_passed(now_ms));
-        let began_ms = now_ms.saturating_sub(command.age_ms);
+        let began_ms = now_ms.saturating_sub(command.elapsed_ms());
         if shown.is_some() {
             let last = open.iter().filter_map(|window| window.end.time_ms()).max();
             for window in &mut open {
                 let end = changed_end(window.end, last, expiry.if_present, began_ms);
-                // The other owners must acknowledge an end that stays, if they lack it.
+                // The other owners must acknowledge an end that stays, if they lack it. And the end
+                // that a first try may have written needs an alias.
                 let is_unconfirmed = || -> Result<bool, SourceError> {
                     let row = self.stage.row(&target.prefix.window(window.id))?;
-                    Ok(self.is_lacking_there(&row))
+                    Ok(self.is_lacking_there(&row) || self.retry.is_some())
                 };
                 let is_asked = expiry.if_present != Expiry::Default;
                 if end != window.end || Some(*window) == orphan || (is_asked && is_unconfirmed()?) {
@@ -111,6 +131,10 @@ impl Planner<'_> {
             });
             windows.changed.extend(closed);
         }
+        debug_assert!(
+            open.iter().all(|window| !window.end.is_closed()),
+            "a closed window is neither joined nor extended"
+        );
         windows.joined = open
             .into_iter()
             .max_by_key(|window| window.end.hidden_from_ms());

@@ -72,7 +72,7 @@ pub(super) fn read(
 /// Returns when the last version of a row expires, [`u64::MAX`] for never; `None` if the row shows
 /// nothing. The share of a counter that was reset shows nothing: a deleted counter leaves it.
 pub(super) fn expiry_of(KeyedRow { key, row }: &KeyedRow) -> Result<Option<u64>, SourceError> {
-    if key.leaf() == Leaf::Share && share_of(key, row)?.is_reset() {
+    if key.leaf() == Leaf::Share && share_of(key, row)?.is_void() {
         return Ok(None);
     }
     Ok(row.expiries_ms().max())

@@ -1,12 +1,14 @@
-//! An operation of several rows that two coordinators applied counts once, and no increment is
-//! cancelled before every owner holds the one that counts.
+//! An operation of several rows that two coordinators applied counts once, as soon as an owner has
+//! both. No owner gets a cancellation without the increment that counts.
 
+use crate::base::command::Heard;
+use crate::base::messages::Selection;
 use crate::partition::vnode::tests::{
     NODES, Owner, batch, changes, command, edit, exchange_clocks, key, key_of, path, pull_all,
-    tell_clocks,
 };
-use crate::partition::vnode::{Action, Command};
+use crate::partition::vnode::{Action, Command, Rejected};
 use crdt::Context;
+use crdt::dots::DotSet;
 use crdt::kinds::counter::Share;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, set};
@@ -43,16 +45,9 @@ fn each_increment_of_a_duplicate_operation_is_cancelled_once() {
         assert_eq!(changes(&owner.run(&of_a_map(1)).unwrap()).len(), 3);
     }
     pull_all(&mut owners);
-    assert!(owners.iter().all(|owner| counts(owner) == (15, 21)));
-    exchange_clocks(&mut owners);
     for owner in &mut owners {
-        // Two increments, and nothing for the element.
-        assert_eq!(owner.cancel_duplicates().len(), 2);
-        assert!(owner.cancel_duplicates().is_empty());
-    }
-    pull_all(&mut owners);
-    for owner in &owners {
         assert_eq!(counts(owner), (10, 14));
+        assert!(owner.cancel_duplicates().is_empty());
         let element = key().row_at(&path(&["tags"]), Leaf::Element, b"x");
         assert!(set::contains(&owner.row(&element)));
     }
@@ -68,57 +63,38 @@ fn a_batch_of_keys_that_was_applied_twice_counts_once_in_each() {
     owners[0].run(&command).unwrap();
     let once = |owner: &Owner| [b"1", b"2"].map(|sort| owner.counter_at(&key_of(sort), &[]));
     pull_all(&mut owners);
-    assert!(owners.iter().all(|owner| once(owner) == [6, 8]));
-    exchange_clocks(&mut owners);
-    assert_eq!(owners[1].cancel_duplicates().len(), 2);
-    (0..2).for_each(|_| pull_all(&mut owners));
     assert!(owners.iter().all(|owner| once(owner) == [3, 4]));
 }
 
-#[test]
-fn nothing_is_cancelled_before_every_owner_holds_the_counting_increment_durably() {
+/// The first two owners have applied the same increment of 5.
+fn applied_twice() -> [Owner; 3] {
     let mut owners = NODES.map(Owner::new);
     for owner in &mut owners[..2] {
         let increment = Action::Increment(5);
         owner.write(1, &Context::default(), increment).unwrap();
     }
-    // Not before all owners have it.
-    exchange_clocks(&mut owners);
-    assert!(
-        owners
-            .iter_mut()
-            .all(|owner| owner.cancel_duplicates().is_empty())
-    );
-    pull_all(&mut owners);
-    assert!(owners.iter().all(|owner| owner.counter() == 10));
-    // Not before all owners have it on their disks.
-    owners[..2]
-        .iter_mut()
-        .for_each(|owner| owner.vnode.handle_synced());
-    tell_clocks(&mut owners);
-    assert!(
-        owners
-            .iter_mut()
-            .all(|owner| owner.cancel_duplicates().is_empty())
-    );
-    // Not before the others have heard that.
-    owners[2].vnode.handle_synced();
-    assert!(
-        owners[..2]
-            .iter_mut()
-            .all(|owner| owner.cancel_duplicates().is_empty())
-    );
-    tell_clocks(&mut owners);
-    assert!(
-        owners
-            .iter_mut()
-            .all(|owner| owner.cancel_duplicates().len() == 1)
-    );
-    assert!(owners.iter().all(|owner| owner.counter() == 5));
+    owners
 }
 
 #[test]
-fn what_an_owner_held_on_a_lost_disk_does_not_lead_to_a_cancellation() {
+fn a_cancellation_brings_the_increment_that_counts() {
+    let [first, mut second, mut third] = applied_twice();
+    third.pull(&first);
+    third.pull(&second);
+    assert_eq!(third.counter(), 5);
+    // The other two disks may be lost right after this.
+    let actor = third.vnode.actor();
+    let events = third.vnode.clock().dots().iter();
+    let cancellation: DotSet = events.filter(|dot| dot.actor == actor).collect();
+    assert!(!cancellation.is_empty());
+    second.pull_only(&third, cancellation);
+    let duplicate = key().share(&path(&[]), second.vnode.actor());
+    assert_eq!(Share::of(&second.row(&duplicate)).unwrap().value(), 0);
+    assert_eq!(second.counter(), 5);
+}
+
+#[test]
+fn a_retry_on_a_new_disk_counts_once() {
     let mut owners = NODES.map(Owner::new);
     let increment = |owner: &mut Owner| {
         let written = owner.write(1, &Context::default(), Action::Increment(5));
@@ -127,53 +103,42 @@ fn what_an_owner_held_on_a_lost_disk_does_not_lead_to_a_cancellation() {
     increment(&mut owners[0]);
     pull_all(&mut owners);
     exchange_clocks(&mut owners);
-    // The third owner loses its disk and applies the retry. The others have not heard from it
-    // since.
     owners[2].disk = Default::default();
     owners[2].restart(8);
     let copy = increment(&mut owners[2]);
-    for owner in &mut owners[..2] {
-        owner.receive(&copy);
-        owner.vnode.handle_synced();
-        assert!(owner.cancel_duplicates().is_empty());
-    }
-    tell_clocks(&mut owners);
-    assert!(
-        owners
-            .iter_mut()
-            .all(|owner| owner.cancel_duplicates().is_empty())
-    );
+    owners[..2]
+        .iter_mut()
+        .for_each(|owner| drop(owner.receive(&copy)));
+    assert!(owners.iter().all(|owner| owner.counter() == 5));
     pull_all(&mut owners);
-    exchange_clocks(&mut owners);
-    assert!(
-        owners
-            .iter_mut()
-            .all(|owner| owner.cancel_duplicates().len() == 1)
-    );
     assert!(owners.iter().all(|owner| owner.counter() == 5));
 }
 
 #[test]
 fn a_duplicate_is_cancelled_after_a_restart_too() {
-    let mut owners = NODES.map(Owner::new);
-    for owner in &mut owners[..2] {
-        let increment = Action::Increment(5);
-        owner.write(1, &Context::default(), increment).unwrap();
-    }
-    pull_all(&mut owners);
-    owners[1].restart(8);
-    exchange_clocks(&mut owners);
-    assert_eq!(owners[1].cancel_duplicates().len(), 1);
-    assert_eq!(owners[1].counter(), 5);
+    let [first, mut second, _] = applied_twice();
+    second.restart(8);
+    second.pull(&first);
+    assert_eq!(second.counter(), 5);
 }
 
 #[test]
-fn after_a_reset_of_the_duplicate_there_is_nothing_to_cancel() {
-    let mut owners = NODES.map(Owner::new);
-    for owner in &mut owners[..2] {
-        let increment = Action::Increment(5);
-        owner.write(1, &Context::default(), increment).unwrap();
-    }
+fn a_repeated_write_returns_no_state_that_lacks_what_was_heard() {
+    let [mut first, second, _] = applied_twice();
+    let mut repeated = command(1, vec![edit(&[], Action::Increment(5))]);
+    repeated.read_back = Some(Box::new(Selection::Key(key())));
+    repeated.heard = Some(Box::new(Heard {
+        by_any: second.vnode.clock().dots().clone(),
+        ..Heard::default()
+    }));
+    assert_eq!(first.run(&repeated), Err(Rejected::OwnersDiffer));
+    first.pull(&second);
+    assert!(first.run(&repeated).unwrap().repeated);
+}
+
+#[test]
+fn a_reset_of_the_duplicate_removes_the_first_try_too() {
+    let mut owners = applied_twice();
     let reset = Action::Clear(Some(Leaf::Share));
     owners[1].write(2, &Context::default(), reset).unwrap();
     pull_all(&mut owners);
@@ -183,23 +148,20 @@ fn after_a_reset_of_the_duplicate_there_is_nothing_to_cancel() {
             .iter_mut()
             .all(|owner| owner.cancel_duplicates().is_empty())
     );
+    assert!(owners.iter().all(|owner| owner.counter() == 0));
     let duplicate = key().share(&path(&[]), owners[1].vnode.actor());
     let share = Share::of(&owners[0].row(&duplicate)).unwrap();
     assert_eq!((share.value(), share.cancelled()), (0, 0));
 }
 
 #[test]
-fn a_record_is_kept_while_an_increment_counts_twice() {
-    let mut owners = NODES.map(Owner::new);
-    for owner in &mut owners[..2] {
-        let increment = Action::Increment(5);
-        owner.write(1, &Context::default(), increment).unwrap();
-    }
+fn the_record_of_a_duplicate_is_kept_while_an_owner_may_lack_it() {
+    let mut owners = applied_twice();
     pull_all(&mut owners);
     let sweep = |owner: &mut Owner| owner.sweep_records_after(100);
     assert_eq!(sweep(&mut owners[0]), 0);
     exchange_clocks(&mut owners);
-    assert_eq!(owners[0].cancel_duplicates().len(), 1);
+    assert!(owners[0].cancel_duplicates().is_empty());
     assert_eq!(sweep(&mut owners[0]), 0, "an owner may lack the events");
     pull_all(&mut owners);
     exchange_clocks(&mut owners);

@@ -157,7 +157,7 @@ fn a_version_whose_event_is_trimmed_brings_its_record() {
 }
 
 #[test]
-fn what_counts_twice_at_the_source_is_cancelled_after_a_sync() {
+fn what_the_source_has_twice_counts_once_after_a_sync() {
     let mut owners = NODES.map(Owner::new);
     for owner in &mut owners[..2] {
         let increment = Action::Increment(5);
@@ -167,10 +167,25 @@ fn what_counts_twice_at_the_source_is_cancelled_after_a_sync() {
     lose_the_disk(&mut owners[2]);
     let (from, owner) = owners.split_at_mut(2);
     sync(&mut owner[0], &from[0]);
+    assert_eq!(owners[2].counter(), 5);
     pull_all(&mut owners);
     exchange_clocks(&mut owners);
-    assert_eq!(owners[2].cancel_duplicates().len(), 1);
+    assert!(owners[2].cancel_duplicates().is_empty());
     assert_eq!(owners[2].counter(), 5);
+}
+
+#[test]
+fn a_first_try_goes_in_a_sync_whose_source_has_deleted_its_retry() {
+    let [mut source, _, mut owner] = NODES.map(Owner::new);
+    let none = Context::default();
+    owner.write(1, &none, put("login")).unwrap();
+    source.write(1, &none, put("login")).unwrap();
+    source.write(2, &none, Action::Clear(None)).unwrap();
+    source.vnode.set_owners([]);
+    source.vnode.handle_synced();
+    assert!(source.trim() > 0);
+    sync(&mut owner, &source);
+    assert!(owner.values().is_empty());
 }
 
 #[test]

@@ -184,17 +184,20 @@ fn an_owner_that_missed_all_of_it_agrees() {
     assert_eq!(values(&owners), [5, 5, 5]);
 }
 
-/// The third owner gets back a disk from before the reset, on which an increment is still to be
-/// cancelled.
+/// The third owner gets back a disk from before the reset, and then a retry that it has to
+/// cancel.
 #[test]
 fn events_from_an_old_disk_show_nothing_in_a_removed_share() {
     let mut owners = NODES.map(Owner::new);
     count(&mut owners[1], 1, 6).unwrap();
     count(&mut owners[0], 9, 25).unwrap();
-    count(&mut owners[0], 1, 6).unwrap();
+    let [first, second, third] = &mut owners;
+    third.pull(first);
+    third.pull(second);
+    let copy = third.disk.0.clone();
+    let retry = count(first, 1, 6).unwrap();
     pull_all(&mut owners);
     exchange_clocks(&mut owners);
-    let copy = owners[2].disk.0.clone();
     reset(&mut owners[1], 3).unwrap();
     assert_eq!(rest(&mut owners), 2);
     owners[2].disk = Disk(copy, Cell::new(0));
@@ -206,9 +209,9 @@ fn events_from_an_old_disk_show_nothing_in_a_removed_share() {
         let now = common::time::Time::default();
         owners[2].vnode.handle_difference(now, peer, difference);
     }
-    let cancelled = owners[2].cancel_duplicates();
+    let cancelled = owners[2].receive(changes(&retry));
     let reset = reset(&mut owners[2], 4).unwrap();
-    assert_eq!((cancelled.len(), changes(&reset).len()), (1, 2));
+    assert_eq!((cancelled.len(), changes(&reset).len()), (2, 2));
     for owner in &mut owners[..2] {
         owner.receive(&cancelled);
         assert_eq!(owner.counter(), 0);

@@ -41,6 +41,7 @@ use crate::partition::vnode::{
     VnodeSetup, Written, read_rows,
 };
 use common::time::Time;
+use crdt::dots::DotSet;
 use crdt::kinds::map::Path;
 use crdt::kinds::{Leaf, counter, value};
 use crdt::{Context, Hlc, OpId, Row};
@@ -179,7 +180,7 @@ impl Owner {
         }
     }
 
-    /// Cancels what counts twice, as far as every owner holds both.
+    /// Cancels what still counts twice.
     fn cancel_duplicates(&mut self) -> Vec<Change> {
         let at = Hlc::at(3_000);
         self.commit(|vnode, stage, limits| vnode.cancel_duplicates(at, limits, stage).unwrap())
@@ -196,7 +197,10 @@ impl Owner {
 
     /// Pulls everything that `from` has and this vnode lacks.
     fn pull(&mut self, from: &Self) {
-        let want = from.vnode.clock().missing_from(self.vnode.clock());
+        self.pull_only(from, from.vnode.clock().missing_from(self.vnode.clock()));
+    }
+
+    fn pull_only(&mut self, from: &Self, want: DotSet) {
         let pull = Pull {
             vnode: ID,
             incarnation: self.vnode.actor().nonce,
@@ -334,6 +338,8 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         ttl_ms: None,
         read_back: None,
         heard: None,
+        can_hear: false,
+        keeps_results: false,
         finished: None,
     }
 }

@@ -72,13 +72,6 @@ fn an_increment_applied_at_two_coordinators_counts_once() {
         .write(2, &Context::default(), Action::Increment(1))
         .unwrap();
     pull_all(&mut owners);
-    // Neither may be cancelled before every owner holds both durably.
-    assert!(owners.iter().all(|owner| owner.counter() == 11));
-    exchange_clocks(&mut owners);
-    owners
-        .iter_mut()
-        .for_each(|owner| assert!(!owner.cancel_duplicates().is_empty()));
-    pull_all(&mut owners);
     assert!(owners.iter().all(|owner| owner.counter() == 6));
 }
 

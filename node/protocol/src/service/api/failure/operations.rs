@@ -89,7 +89,7 @@ const SESSION_LOST: &str = "all owners answered, and none holds what the session
                             or a machine has lost it; nothing was done: start a new session";
 
 const OWNERS_DIFFER: &str = "the key's owners have not caught up with each other, and this owner \
-    cannot remove everything yet; nothing was removed: try again";
+    lacks what the write depends on; nothing was changed: try again";
 const TOO_MANY_ROWS: &str = "the key's rows do not fit in one response; nothing was changed: read \
                              it in pages, or read single elements";
 const DROPPED: &str = "the bucket was just emptied or dropped, and the request reached its earlier \
@@ -209,7 +209,10 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             "the key has changes that the context does not cover, or something that was read is \
              gone; nothing was written: read it, and decide again",
         ),
-        Rejected::OwnersDiffer => refused(FailureKind::Unavailable, OWNERS_DIFFER),
+        Rejected::ExpiredSinceFirstTry => expired_since_first_try(),
+        Rejected::OwnersDiffer | Rejected::Unheard => {
+            refused(FailureKind::Unavailable, OWNERS_DIFFER)
+        }
         Rejected::StillCopying => still_copying(),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
         Rejected::TooManyRecords { limit } => busy(
@@ -223,6 +226,17 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
 }
 
 /// An earlier attempt of the operation may have been applied.
+fn expired_since_first_try() -> Failure {
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(
+            FailureKind::BadOperation,
+            "the key has expired since the first attempt, which may have extended it; this attempt \
+             was not applied: send the write again as a new operation",
+        )
+    }
+}
+
 fn too_late(window_ms: u64) -> Failure {
     Failure {
         outcome: Outcome::MaybeApplied,

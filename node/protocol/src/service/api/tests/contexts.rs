@@ -81,6 +81,7 @@ fn a_write_builds_on_the_context_of_a_read() {
         rows: None,
         repeated: false,
         end: None,
+        at_ms: 0,
     };
     let Response::Written(written) = api().respond(&format, OperationResult::Written(Ok(done)))
     else {
@@ -152,6 +153,7 @@ fn a_token_of_one_element_removes_no_other() {
         rows: None,
         repeated: false,
         end: None,
+        at_ms: 0,
     };
     let Response::Written(written) = api().respond(&format, OperationResult::Written(Ok(done)))
     else {

@@ -1,0 +1,253 @@
+//! Versions that a read must not show before the owners have compared them.
+//!
+//! An owner may hold an attempt that nobody waited for, while the others have its retry and have
+//! deleted that since. Only a vnode that has both can tell. So a read trusts a version if
+//!
+//! - `r` owners show it,
+//! - its owner has all that the others show, or
+//! - it is so young that it is on its way to them.
+//!
+//! ```text
+//!   doubt ──> ask the other owners ──> they pull the version ──> ask them again ──> the answer
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::base::keys::RowKey;
+use crate::base::messages::{Again, KeyedRow, PeerRequest, RowsRead, Selection};
+use crate::coordinator::ReadOperation;
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::read_repair::dots;
+use crate::mutants::mutant;
+use crate::node::batch::Input;
+use common::time::Time;
+use crdt::dots::DotSet;
+use crdt::{Dot, Row, Version};
+use ring::NodeId;
+use wire::Durability;
+
+type Replies = BTreeMap<NodeId, RowsRead>;
+
+/// Doubtful versions, by an owner that shows them.
+type Doubtful = BTreeMap<NodeId, DotSet>;
+
+/// How far a read has come with its doubts.
+#[derive(Debug)]
+pub(super) struct Doubts {
+    /// The pulls that have not ended. `None` while the read waits for rows.
+    pulls: Option<usize>,
+    /// When the read stops waiting for either. `None` once it has.
+    until: Option<Time>,
+    /// The next wait. It doubles, so that it soon exceeds a round trip.
+    patience: Duration,
+    failed_pulls: u8,
+}
+
+impl Doubts {
+    /// Begins with a wait for the rows of more owners.
+    pub(super) fn new(now: Time, patience: Duration) -> Self {
+        Self {
+            pulls: None,
+            until: Some(now.after(patience)),
+            patience,
+            failed_pulls: 0,
+        }
+    }
+
+    /// Returns whether the present wait goes on. `awaits_rows` says that an owner has not answered.
+    pub(super) fn is_waiting(&self, awaits_rows: bool) -> bool {
+        self.until.is_some() && self.pulls.map_or(awaits_rows, |pulls| pulls > 0)
+    }
+
+    /// Returns whether the owners were asked to pull, and not for their rows since.
+    pub(super) fn is_pulling(&self) -> bool {
+        self.pulls.is_some()
+    }
+
+    /// Returns whether the owners cannot pull, for instance because a disk is full. The read then
+    /// shows what they have.
+    pub(super) fn is_hopeless(&self) -> bool {
+        self.failed_pulls >= MOST_FAILED_PULLS
+    }
+
+    /// Lets this node pull the doubtful versions of others, and the others pull those of this node.
+    pub(super) fn pull(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        operation: &ReadOperation,
+        (doubtful, replies): (Doubtful, &Replies),
+        out: &mut Outbox,
+    ) {
+        let (here, vnode) = (out.node(), operation.vnode);
+        let mut pulls = 0;
+        for (holder, dots) in doubtful {
+            if holder == here {
+                let others = replies.keys().copied().filter(|&node| node != here);
+                let others: Vec<NodeId> = others.collect();
+                let durability = Durability::Memory;
+                let request = PeerRequest::Again(Again {
+                    vnode,
+                    durability,
+                    dots,
+                });
+                out.call(ticket, &others, request, operation.deadline);
+                pulls += others.len();
+            } else {
+                let from = Some(holder);
+                out.submit(Input::Hold {
+                    ticket,
+                    vnode,
+                    dots,
+                    from,
+                });
+                pulls += 1;
+            }
+        }
+        self.patience = self.patience.saturating_mul(2);
+        self.pulls = Some(pulls);
+        self.until = Some(now.after(self.patience));
+    }
+
+    /// Handles the end of a pull.
+    pub(super) fn handle_pulled(&mut self, has_succeeded: bool) {
+        if let Some(pulls) = &mut self.pulls {
+            *pulls = pulls.saturating_sub(1);
+            self.failed_pulls = self.failed_pulls.saturating_add(u8::from(!has_succeeded));
+        }
+    }
+
+    /// Begins the wait for the rows after the pulls.
+    pub(super) fn wait_for_rows(&mut self, now: Time) {
+        self.pulls = None;
+        self.until = Some(now.after(self.patience));
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Time) {
+        self.until.take_if(|until| *until <= now);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.until
+    }
+}
+
+/// Returns the doubtful versions in the replies to a read.
+pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64) -> Doubtful {
+    let mut doubtful = Doubtful::new();
+    mutant!(DoubtfulVersionShown => return doubtful);
+    let reverse = match &operation.selection {
+        Selection::Key(_) | Selection::Row(_) => false,
+        Selection::Range(range) => range.reverse,
+        // Each owner chooses other rows.
+        Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => return doubtful,
+    };
+    let mut pairs = replies.values().zip(replies.values().skip(1));
+    if operation.r < 2 || pairs.all(|(a, b)| dots(a).eq(dots(b))) {
+        return doubtful;
+    }
+    let is_on_page = |keyed: &&KeyedRow| {
+        let mut ends = replies.values().filter_map(|reply| reply.until.as_ref());
+        ends.all(|end| match reverse {
+            true => keyed.key.as_bytes() >= &end[..],
+            false => keyed.key.as_bytes() <= &end[..],
+        })
+    };
+    let mut rare: Vec<(NodeId, Dot, &Version)> = Vec::new();
+    for (&holder, reply) in replies {
+        for keyed in reply.rows.iter().filter(is_on_page) {
+            for alias in aliases_beside_removed(keyed, replies) {
+                doubtful.entry(holder).or_default().insert(alias);
+            }
+            let versions = keyed.row.versions().iter();
+            let versions =
+                versions.filter(|(dot, _)| is_rare(&keyed.key, **dot, operation.r, replies));
+            rare.extend(versions.map(|(&dot, version)| (holder, dot, version)));
+        }
+    }
+    let mut actors: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (_, dot, version) in rare.iter().filter(|(.., version)| version.op.is_some()) {
+        actors.entry(version.op).or_default().insert(dot.actor);
+    }
+    rare.retain(|(.., version)| {
+        let is_duplicate = actors
+            .get(&version.op)
+            .is_some_and(|actors| actors.len() > 1);
+        is_duplicate || version.hlc.milliseconds().abs_diff(now_ms) > YOUNG_MS
+    });
+    for (&holder, reply) in replies {
+        let mut own = rare.iter().filter(|(node, ..)| *node == holder).peekable();
+        if own.peek().is_some() && !has_all_of_others(holder, reply, replies) {
+            own.for_each(|&(_, dot, _)| doubtful.entry(holder).or_default().insert(dot));
+        }
+    }
+    doubtful
+}
+
+fn row_in<'a>(reply: &'a RowsRead, key: &RowKey) -> Option<&'a Row> {
+    let at = reply
+        .rows
+        .binary_search_by(|keyed| keyed.key.cmp(key))
+        .ok()?;
+    reply.rows.get(at).map(|keyed| &keyed.row)
+}
+
+/// Has one of the owners seen a version, and does not show it?
+fn is_removed(key: &RowKey, dot: Dot, replies: &Replies) -> bool {
+    replies.values().any(|reply| match row_in(reply, key) {
+        Some(row) if row.versions().contains_key(&dot) => false,
+        Some(row) if row.context().contains(dot) => true,
+        Some(_) | None => reply.clock.base(dot.actor) >= dot.counter,
+    })
+}
+
+/// Will the answer show a version that fewer than `r` owners have?
+fn is_rare(key: &RowKey, dot: Dot, r: u8, replies: &Replies) -> bool {
+    let shows = |reply: &&RowsRead| {
+        reply.clock.contains(dot)
+            || row_in(reply, key).is_some_and(|row| row.versions().contains_key(&dot))
+    };
+    replies.values().filter(shows).count() < r.into() && !is_removed(key, dot, replies)
+}
+
+/// Returns the versions of a row that share their operation, if other owners have removed only some
+/// of them.
+fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -> Vec<Dot> {
+    let versions = || {
+        row.versions()
+            .iter()
+            .filter(|(_, version)| version.op.is_some())
+    };
+    let has_other_fate = |&(&dot, version): &(&Dot, &Version)| {
+        let mut aliases =
+            versions().filter(|(other, alias)| **other != dot && alias.op == version.op);
+        aliases.any(|(&other, _)| is_removed(key, other, replies) != is_removed(key, dot, replies))
+    };
+    versions()
+        .filter(has_other_fate)
+        .map(|(&dot, _)| dot)
+        .collect()
+}
+
+/// Has an owner all events that the replies of the others tell of?
+fn has_all_of_others(holder: NodeId, reply: &RowsRead, replies: &Replies) -> bool {
+    let known = |reply: &RowsRead| {
+        let mut known = reply.clock.dots().clone();
+        let rows = reply.rows.iter();
+        rows.for_each(|keyed| known.join(keyed.row.seen().dots()));
+        known
+    };
+    let own = known(reply);
+    let mut others = replies.iter().filter(|(node, _)| **node != holder);
+    !reply.catching_up
+        && others.all(|(_, other)| {
+            // It may have made more events since its reply.
+            let lacking = known(other).difference(&own);
+            lacking.actors().all(|actor| actor.node == holder.0)
+        })
+}
+
+/// The age up to which a version is on its way. No client sends a write to a second node sooner.
+const YOUNG_MS: u64 = 40;
+const MOST_FAILED_PULLS: u8 = 6;

@@ -1,0 +1,94 @@
+//! Keeps an attempt that nobody waits for any more from undoing later writes.
+//!
+//! ```text
+//!   client   put a ── no answer ── retry: done ── put b: done
+//!   owner 1  paused ........................................ gets b ── finds "put a" in its socket
+//! ```
+//!
+//! The owner cannot see that the attempt is late, and what it overwrites is gone for good. It would
+//! know from the record of the retry, which a majority had before `b` began. So a write overwrites
+//! a version that its client has not seen only if one of these holds:
+//!
+//! - The same client began that write before this one.
+//! - This vnode has all that a majority had when they reported that version.
+//! - It has all that a quorum had in a hearing which began after that version was written.
+//!
+//! Otherwise the coordinator hears the owners. A second hearing that finds no record is the last:
+//! the writes that keep coming are concurrent with this one.
+
+use crate::base::command::{Command, PENDING};
+use crate::base::storage::SourceError;
+use crate::mutants::mutant;
+use crate::partition::vnode::plan::{Body, Plan, Planner};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::cleared::ClearScope;
+use crdt::kinds::map::Path;
+use crdt::{Context, Dot, OpId, Version};
+
+/// Returns the events that the first hearing of a command lets it remove.
+pub(super) fn earlier_events(command: &Command) -> Option<&DotSet> {
+    mutant!(LateAttemptOverwrites => return None);
+    let heard = command.heard.as_deref();
+    let first = heard.filter(|heard| command.can_hear && !heard.is_second);
+    first.map(|heard| &heard.earlier)
+}
+
+impl Planner<'_> {
+    /// May the plans overwrite a write that has followed another attempt of the command?
+    pub(super) fn may_overwrite_later_write(&self, command: &Command) -> bool {
+        mutant!(LateAttemptOverwrites => return false);
+        if !self.is_unheard && self.earlier.is_none() {
+            return false;
+        }
+        self.plans.iter().any(|plan| {
+            let seen = command
+                .targets
+                .get(plan.target)
+                .map(|target| &target.context);
+            plan.before.versions().iter().any(|(&dot, version)| {
+                dot != PENDING
+                    && plan.context.contains(dot)
+                    && !seen.is_some_and(|seen| seen.contains(dot))
+                    && !plan.preserves(version, command)
+                    && !self.is_earlier(dot, version, command.operation)
+            })
+        })
+    }
+
+    fn is_earlier(&self, dot: Dot, version: &Version, operation: OpId) -> bool {
+        let is_own =
+            |other: OpId| other.client == operation.client && other.sequence <= operation.sequence;
+        version.op.is_some_and(is_own)
+            || self.earlier.is_some_and(|earlier| earlier.contains(dot))
+            || self.vnode.owners.is_settled(dot, &self.vnode.clock)
+    }
+
+    /// Gives a retry that changes nothing an event, and with it a record. Without one, another
+    /// attempt could still arrive, and find something to change.
+    pub(super) fn leave_record(&mut self, command: &Command) -> Result<(), SourceError> {
+        mutant!(RetryLeavesNoRecord => return Ok(()));
+        let needs_event = self.retry.is_some() && self.plans.is_empty();
+        if let Some(target) = command.targets.last().filter(|_| needs_event) {
+            let key = target.prefix.cleared(&Path::root(), ClearScope::Below);
+            let row = self.stage.row(&key)?;
+            self.push(key, row, Body::None, Context::default());
+        }
+        Ok(())
+    }
+}
+
+impl Plan {
+    /// Does the new version say all that this one does?
+    fn preserves(&self, version: &Version, command: &Command) -> bool {
+        let leaf = self.row.leaf();
+        match self.body {
+            Body::Added(..) | Body::Rights(..) => true,
+            Body::Bytes(_) if matches!(leaf, Leaf::Element | Leaf::GrowElement | Leaf::Flag) => {
+                version.expires_ms.is_none() && command.ttl_ms.is_none()
+            }
+            Body::Bytes(_) => leaf == Leaf::Cleared,
+            Body::None | Body::Reset(_) => false,
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! What a key holds in the model, and how each kind is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wire::{Edit, Kind, Mutation, State};
+
+/// The fields of a key, by their kinds. A key that is no map has one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Contents(BTreeMap<Kind, Value>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Value {
+    Number(i64),
+    /// Elements, items, siblings, or the one value of a register.
+    Things(BTreeSet<Vec<u8>>),
+    Switch(bool),
+}
+
+impl Contents {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn apply(&mut self, Edit { kind, mutation, .. }: &Edit) {
+        let before = self.0.remove(kind);
+        let (number, mut things) = match before {
+            Some(Value::Number(number)) => (Some(number), BTreeSet::new()),
+            Some(Value::Things(things)) => (None, things),
+            Some(Value::Switch(_)) | None => (None, BTreeSet::new()),
+        };
+        let after = match mutation {
+            Mutation::Delete if *kind == Kind::Map => return self.0.clear(),
+            Mutation::Delete => return,
+            Mutation::Switch(false) if *kind == Kind::Flag => return,
+            Mutation::Switch(is_on) => Value::Switch(*is_on),
+            Mutation::Increment(amount) => Value::Number(number.unwrap_or(0) + amount),
+            Mutation::Offer(offer) => {
+                let choose = if *kind == Kind::Max {
+                    i64::max
+                } else {
+                    i64::min
+                };
+                Value::Number(number.map_or(*offer, |number| choose(number, *offer)))
+            }
+            Mutation::Put(value) => Value::Things(BTreeSet::from([value.to_vec()])),
+            Mutation::Add(added) | Mutation::Insert { items: added, .. } => {
+                things.extend(added.iter().map(|thing| thing.to_vec()));
+                Value::Things(things)
+            }
+            Mutation::Remove(removed) => {
+                things.retain(|thing| removed.iter().all(|gone| gone[..] != thing[..]));
+                Value::Things(things)
+            }
+            Mutation::Expire(_) => unreachable!("a turn has its expiry beside its edits"),
+        };
+        if after != Value::Things(BTreeSet::new()) {
+            self.0.insert(*kind, after);
+        }
+    }
+
+    /// Returns whether a key or a field of this kind shows this state.
+    pub(super) fn is_shown_as(&self, kind: Kind, state: &State) -> bool {
+        let value = self.0.get(&kind);
+        let are_things = |mut shown: Vec<&[u8]>| {
+            shown.sort_unstable();
+            match value {
+                Some(Value::Things(things)) => things.iter().map(Vec::as_slice).eq(shown),
+                _ => shown.is_empty(),
+            }
+        };
+        match state {
+            State::Map(fields) => {
+                let mut shown = fields.iter();
+                shown
+                    .clone()
+                    .map(|field| field.kind)
+                    .collect::<BTreeSet<_>>()
+                    == self.0.keys().copied().collect()
+                    && shown.all(|field| self.is_shown_as(field.kind, &field.state))
+            }
+            State::Value(things) | State::Set(things) => {
+                are_things(things.iter().map(|thing| &thing[..]).collect())
+            }
+            State::Register(value) => are_things(value.iter().map(|value| &value[..]).collect()),
+            State::List(items) => are_things(items.iter().map(|item| &item.item[..]).collect()),
+            State::Counter(count) => *value.unwrap_or(&Value::Number(0)) == Value::Number(*count),
+            State::Number(number) => value.cloned() == number.map(Value::Number),
+            State::Flag(is_on) => *is_on == (value == Some(&Value::Switch(true))),
+            // A sketch counts so few things exactly.
+            State::Estimate(count) => match value {
+                Some(Value::Things(things)) => things.len() as u64 == *count,
+                _ => *count == 0,
+            },
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! A model of one copy of a key, which knows nothing of replicas, dots or retries.
+//!
+//! It is given the requests of callers that take turns, and their answers. A time to live begins
+//! somewhere between a request and its answer, so the model keeps every state that is possible.
+
+mod contents;
+
+use std::ops::RangeInclusive;
+
+pub(crate) use contents::Contents;
+use wire::{Edit, Expiry, Kind, NO_TTL, State};
+
+/// The states that one key may be in.
+#[derive(Debug, Clone)]
+pub(crate) struct OneCopy {
+    kind: Kind,
+    possible: Vec<Possible>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Possible {
+    contents: Contents,
+    /// The times at which it may expire, in milliseconds.
+    end: Option<RangeInclusive<u64>>,
+}
+
+/// A request that has succeeded.
+#[derive(Debug, Clone)]
+pub(crate) struct Turn {
+    /// Empty for a read.
+    pub(crate) edits: Vec<Edit>,
+    /// What it does to the key's time to live.
+    pub(crate) expiry: Expiry,
+    /// The times of the request and of the answer, in milliseconds.
+    pub(crate) during: RangeInclusive<u64>,
+    /// The state in the answer.
+    pub(crate) state: Option<State>,
+    /// The time to live in the answer: 0 without a key, and [`NO_TTL`] for none.
+    pub(crate) ttl_ms: Option<u64>,
+}
+
+impl OneCopy {
+    pub(crate) fn new(kind: Kind) -> Self {
+        let possible = vec![Possible::default()];
+        Self { kind, possible }
+    }
+
+    /// Returns the model after a turn.
+    ///
+    /// # Errors
+    /// If one copy could not have given its answer.
+    pub(crate) fn after(&self, turn: &Turn) -> Result<Self, String> {
+        let before = self
+            .possible
+            .iter()
+            .flat_map(|possible| possible.aged(&turn.during));
+        let mut all: Vec<Possible> = Vec::new();
+        for mut next in before {
+            next.apply(turn);
+            // What a write gives a short time may be gone before its answer is made.
+            for next in next.aged(&turn.during) {
+                if !all.contains(&next) {
+                    all.push(next);
+                }
+            }
+        }
+        let explains = |possible: &&Possible| possible.explains(self.kind, turn);
+        let possible: Vec<Possible> = all.iter().filter(explains).cloned().collect();
+        if possible.is_empty() {
+            return Err(format!("{turn:?} fits none of {all:?}"));
+        }
+        let kind = self.kind;
+        Ok(Self { kind, possible })
+    }
+}
+
+impl Possible {
+    /// Returns what it may be at some moment of a turn.
+    fn aged(&self, during: &RangeInclusive<u64>) -> Vec<Self> {
+        match &self.end {
+            Some(end) if end.end() + ROUNDING_MS < *during.start() => vec![Self::default()],
+            Some(end) if *end.start() <= during.end() + ROUNDING_MS => {
+                vec![self.clone(), Self::default()]
+            }
+            Some(_) | None => vec![self.clone()],
+        }
+    }
+
+    fn apply(&mut self, turn: &Turn) {
+        let is_new = self.contents.is_empty();
+        turn.edits.iter().for_each(|edit| self.contents.apply(edit));
+        let after = |ttl_ms| turn.during.start() + ttl_ms..=turn.during.end() + ttl_ms;
+        self.end = match (turn.expiry, self.end.take()) {
+            _ if self.contents.is_empty() => None,
+            (Expiry::After(ttl_ms), _) | (Expiry::IfNone(ttl_ms), None) => Some(after(ttl_ms)),
+            (Expiry::AtLeast(ttl_ms), None) => is_new.then(|| after(ttl_ms)),
+            (Expiry::AtLeast(ttl_ms), Some(end)) => {
+                let asked = after(ttl_ms);
+                Some(*end.start().max(asked.start())..=*end.end().max(asked.end()))
+            }
+            (Expiry::Never, _) => None,
+            (Expiry::Default | Expiry::IfNone(_), end) => end,
+            (Expiry::At(_), _) => unreachable!("no caller names a time"),
+        };
+    }
+
+    fn explains(&self, kind: Kind, turn: &Turn) -> bool {
+        let has_state = |state: &State| self.contents.is_shown_as(kind, state);
+        let has_ttl = |ttl_ms: u64| match &self.end {
+            None if self.contents.is_empty() => ttl_ms == 0,
+            None => ttl_ms == NO_TTL,
+            Some(end) => {
+                let least = end.start().saturating_sub(turn.during.end() + ROUNDING_MS);
+                let most = (end.end() + ROUNDING_MS).saturating_sub(*turn.during.start());
+                (least..=most.max(1)).contains(&ttl_ms)
+            }
+        };
+        turn.state.as_ref().is_none_or(has_state) && turn.ttl_ms.is_none_or(has_ttl)
+    }
+}
+
+/// Ages and times are rounded to milliseconds at several places.
+const ROUNDING_MS: u64 = 5;
+
+#[cfg(test)]
+mod tests {
+    use super::{Edit, Expiry, Kind, OneCopy, State, Turn};
+    use wire::Mutation;
+
+    fn read(at_ms: u64, value: i64) -> Turn {
+        Turn {
+            edits: Vec::new(),
+            expiry: Expiry::Default,
+            during: at_ms..=at_ms + 10,
+            state: Some(State::Counter(value)),
+            ttl_ms: None,
+        }
+    }
+
+    #[test]
+    fn a_key_expires_once_and_within_its_bounds() {
+        let increment = Turn {
+            edits: vec![Edit::of_key(Kind::Counter, Mutation::Increment(2))],
+            expiry: Expiry::After(1_000),
+            during: 0..=200,
+            ..read(0, 2)
+        };
+        let copy = OneCopy::new(Kind::Counter).after(&increment).unwrap();
+        assert!(copy.after(&read(900, 0)).is_err() && copy.after(&read(900, 4)).is_err());
+        assert!(copy.after(&read(1_100, 2)).is_ok() && copy.after(&read(1_300, 2)).is_err());
+        let expired = copy.after(&read(1_100, 0)).unwrap();
+        assert!(expired.after(&read(1_120, 2)).is_err());
+    }
+}

@@ -1,0 +1,164 @@
+//! The buckets of the keys that are used in turns, and what callers ask of them.
+
+use fastrand::Rng;
+
+use crate::sim::features::random_for;
+use crate::sim::plan::Plan;
+use protocol::cluster::BucketProperties;
+use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Siblings};
+
+/// A bucket whose keys are used in turns.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TurnBucket {
+    pub(super) kind: Kind,
+    pub(super) expires: bool,
+    /// Whether its callers may use what depends on wall clocks.
+    has_right_clocks: bool,
+}
+
+/// What a caller asks for. A read has neither edits nor an expiry.
+#[derive(Debug, Clone)]
+pub(super) struct Wish {
+    pub(super) edits: Vec<Edit>,
+    pub(super) expiry: Expiry,
+    pub(super) returns_state: bool,
+}
+
+impl Wish {
+    pub(super) const READ: Self = Self {
+        edits: Vec::new(),
+        expiry: Expiry::Default,
+        returns_state: false,
+    };
+
+    pub(super) fn is_read(&self) -> bool {
+        self.edits.is_empty() && self.expiry == Expiry::Default
+    }
+}
+
+impl TurnBucket {
+    /// Returns the buckets of a run: maps with fields of all kinds, and keys of some kind, each
+    /// with expiry and without. Times to live need clocks that are right.
+    pub(crate) fn all(plan: &Plan) -> Vec<Self> {
+        let mut random = random_for(plan.seed, "turns");
+        let has_right_clocks = !plan.has_wrong_clocks();
+        let mut all = Vec::new();
+        for expires in [false, has_right_clocks] {
+            let kinds = kinds(has_right_clocks, expires);
+            for kind in [Kind::Map, kinds[random.usize(..kinds.len())]] {
+                all.push(Self {
+                    kind,
+                    expires,
+                    has_right_clocks,
+                });
+            }
+        }
+        all
+    }
+
+    pub(crate) fn name(index: usize) -> String {
+        format!("turns{index}")
+    }
+
+    /// Returns the names of the buckets whose keys expire as a whole.
+    pub(crate) fn expiring(plan: &Plan) -> impl Iterator<Item = String> + use<> {
+        let all = Self::all(plan).into_iter().enumerate();
+        all.filter(|(_, bucket)| bucket.expires)
+            .map(|(index, _)| Self::name(index))
+    }
+
+    pub(crate) fn properties(self, plan: &Plan) -> BucketProperties {
+        let mut properties = BucketProperties::new(self.kind, plan.n);
+        properties.defaults.key_expiry = self.expires.then_some(KeyExpiry::Fixed);
+        if self.kind == Kind::Value {
+            properties.siblings = Siblings::Latest;
+        }
+        properties
+    }
+
+    /// Returns whether each value has a time to live of its own, which is then that of its key.
+    pub(super) fn has_expiring_values(self) -> bool {
+        !self.expires && matches!(self.kind, Kind::Register | Kind::Value)
+    }
+
+    /// Draws a request. `number` is unique.
+    pub(super) fn draw(self, number: u64, random: &mut Rng) -> Wish {
+        // Some outlast the run, so that the last backup and the watchers have to know them.
+        let is_long = random.u32(..6) == 0 && self.expires;
+        let ttl_ms = random.u64(200..=6_000) + 3_600_000 * u64::from(is_long);
+        let mut expiry = match random.u32(..8) {
+            0 | 1 if self.expires => Expiry::After(ttl_ms),
+            2 if self.expires => Expiry::IfNone(ttl_ms),
+            3 if self.expires => Expiry::AtLeast(ttl_ms),
+            4 if self.expires => Expiry::Never,
+            _ => Expiry::Default,
+        };
+        let edits = match random.u32(..20) {
+            0..6 => return Wish::READ,
+            6..8 if self.expires => Vec::new(),
+            8..11 if self.kind != Kind::GrowSet => {
+                expiry = Expiry::Default;
+                vec![Edit::of_key(self.kind, Mutation::Delete)]
+            }
+            _ if self.kind == Kind::Map => self.draw_fields(number, random),
+            _ => vec![Edit::of_key(
+                self.kind,
+                self.draw_change(self.kind, number, random),
+            )],
+        };
+        if self.has_expiring_values() && edits[0].mutation != Mutation::Delete {
+            expiry = [Expiry::After(ttl_ms), Expiry::Never][random.usize(..2)];
+        }
+        Wish {
+            returns_state: random.u32(..4) == 0,
+            edits,
+            expiry,
+        }
+    }
+
+    fn draw_fields(self, number: u64, random: &mut Rng) -> Vec<Edit> {
+        let mut kinds = kinds(self.has_right_clocks, self.expires);
+        kinds.retain(|&kind| kind != Kind::Value);
+        random.shuffle(&mut kinds);
+        kinds.truncate(random.usize(1..=4));
+        let edit = |kind: Kind| Edit {
+            path: vec![kind.name().as_bytes().to_vec().into()],
+            kind,
+            mutation: match random.u32(..8) {
+                0 if kind != Kind::GrowSet => Mutation::Delete,
+                _ => self.draw_change(kind, number, random),
+            },
+        };
+        kinds.into_iter().map(edit).collect()
+    }
+
+    fn draw_change(self, kind: Kind, number: u64, random: &mut Rng) -> Mutation {
+        let unique = number.to_string().into_bytes().into();
+        let one_of_few = vec![vec![b'a' + random.u8(..3)].into()];
+        match kind {
+            Kind::Value | Kind::Register => Mutation::Put(unique),
+            Kind::Counter => Mutation::Increment(random.i64(1..=9)),
+            Kind::Set | Kind::RemoveSet if random.u32(..5) < 2 => Mutation::Remove(one_of_few),
+            Kind::Set | Kind::RemoveSet | Kind::GrowSet | Kind::Sketch => Mutation::Add(one_of_few),
+            Kind::Max | Kind::Min => Mutation::Offer(random.i64(..).rem_euclid(20)),
+            Kind::Flag | Kind::DisableFlag => Mutation::Switch(random.bool()),
+            Kind::List => Mutation::insert(vec![unique]),
+            Kind::Map | Kind::BoundedCounter => unreachable!("{self:?} has no such field"),
+        }
+    }
+}
+
+/// Returns the kinds of keys and fields. The latest value is chosen by clocks.
+fn kinds(has_right_clocks: bool, expires: bool) -> Vec<Kind> {
+    let is_possible = |kind: &Kind| match kind {
+        Kind::Map | Kind::BoundedCounter => false,
+        Kind::Value | Kind::Register => has_right_clocks,
+        Kind::GrowSet => !expires,
+        _ => true,
+    };
+    Kind::ALL
+        .into_iter()
+        .map(|(kind, _)| kind)
+        .filter(is_possible)
+        .collect()
+}
