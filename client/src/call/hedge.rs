@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
-use super::request::measured_access;
+use super::request::{as_write, may_change_nothing, measured_access};
 use super::run::{CallOptions, Route};
 use crate::admission::CallPermit;
 use crate::retry::{Access, AttemptTiming, RetryState};
 use ring::NodeId;
-use wire::{Request, Response};
+use wire::{Outcome, Request, Response};
 
 type AttemptResult = Result<Response, AttemptError>;
 
@@ -82,6 +82,21 @@ impl ClientCore {
             result = &mut second => (second_node, result, node, first),
         };
         match result {
+            Ok(_) if winner == node && as_write(request).is_some_and(may_change_nothing) => {
+                tokio::spawn(rest);
+                // A first try that changes nothing leaves no record, so the hedge could take effect
+                // after the caller's next write. A retry leaves one.
+                let timing = AttemptTiming {
+                    may_be_applied: true,
+                    ..retry.timing(self.clock.now(), nodes.len())
+                };
+                let recorded = self.attempt(node, request, timing, None).await;
+                let recorded = recorded.map_err(|mut error| {
+                    error.report.outcome = Outcome::MaybeApplied;
+                    error
+                });
+                (winner, recorded.and(result))
+            }
             Ok(_) => {
                 tokio::spawn(rest);
                 (winner, result)

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use crate::admission::ROOM;
+use crate::operation_id::is_of_idempotency_key;
 use crate::retry::Access;
 use wire::{
-    BackupRequest, LoadRequest, Part, Request, SessionWork, StrongAction, StrongRequest,
-    WriteRequest,
+    BackupRequest, Kind, LoadRequest, Mutation, Part, Request, SessionWork, StrongAction,
+    StrongRequest, WriteRequest,
 };
 
 /// Returns the write that a request carries, if any.
@@ -20,6 +21,18 @@ pub(super) fn as_write(request: &Request) -> Option<&WriteRequest> {
         },
         _ => None,
     }
+}
+
+/// Returns whether a write may find nothing to change.
+pub(super) fn may_change_nothing(write: &WriteRequest) -> bool {
+    let mut edits = write.items.iter().flat_map(|item| &item.edits);
+    edits.all(|edit| {
+        edit.kind == Kind::Sketch
+            || matches!(
+                edit.mutation,
+                Mutation::Delete | Mutation::Offer(_) | Mutation::Expire(_)
+            )
+    })
 }
 
 /// Where on the ring the data of a request lies, which decides who owns it.
@@ -196,7 +209,9 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
 
 fn set_write_times(write: &mut WriteRequest, allowed_ms: u32, age: Option<Duration>) {
     write.timeout_ms = allowed_ms;
-    write.age_ms = age_ms(age);
+    // The program may repeat a named write. If it changes nothing, only a retry leaves a record.
+    let needs_record = is_of_idempotency_key(write.operation) && may_change_nothing(write);
+    write.age_ms = age_ms(age).max(needs_record.into());
 }
 
 /// Rounds an age up, because an age of 0 marks a first attempt.

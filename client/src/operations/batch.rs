@@ -90,8 +90,8 @@ impl BatchItem<'_> {
         self
     }
 
-    /// Writes the *whole batch* only if the coordinator has no value of this key that the context
-    /// does not cover: see [`Write::only_if_current`](super::Write::only_if_current).
+    /// Writes the *whole batch* only if the key has no value that the context does not cover: see
+    /// [`Write::only_if_current`](super::Write::only_if_current).
     pub fn only_if_current(&mut self) -> &mut Self {
         self.draft.condition = Condition::Current;
         self

@@ -122,8 +122,9 @@ impl<M> Write<M> {
 
     sloppy_options!(options);
 
-    /// Requests the key's state at the coordinator right after this write. A repeated write may
-    /// return a later state.
+    /// Requests the key's state right after this write, for which the coordinator first hears w
+    /// owners. A repeated increment returns its own number; other repeated writes may return a
+    /// later state.
     pub fn return_value(mut self) -> Self {
         self.options.returns_value = true;
         self

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use serde_bytes::ByteBuf;
+use tokio::sync::oneshot;
 
 use crate::api::authority::Authority;
 use crate::api::sessions::{in_session, without_session};
@@ -28,6 +29,8 @@ pub(crate) const CLUSTER: ClusterId = ClusterId(0xf1ec);
 #[expect(clippy::large_enum_variant, reason = "a test makes few of them")]
 pub(crate) enum Action {
     Reply(Response),
+    /// Answers when the test says so.
+    Later(oneshot::Receiver<Response>),
     /// Does not answer.
     Silence,
     /// Closes the connection instead of answering.
@@ -301,6 +304,11 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
     };
     match action {
         Action::Reply(response) => incoming.reply.send(body(&response)),
+        Action::Later(response) => drop(tokio::spawn(async move {
+            if let Ok(response) = response.await {
+                incoming.reply.send(body(&response));
+            }
+        })),
         Action::Silence => std::mem::forget(incoming.reply),
         Action::Hangup => {
             connection.close(transport::CloseCode::SHUTDOWN, "closed by the test");

@@ -121,6 +121,29 @@ async fn a_write_to_a_silent_node_is_also_sent_to_the_next_one() {
 }
 
 #[tokio::test]
+async fn a_delete_whose_hedge_is_still_under_way_is_repeated_so_that_it_leaves_a_record() {
+    let fake = troubled(0, |_| Action::Silence);
+    let client = fake.client().await;
+    let owners = client.owners("values", "ada");
+    let (hedged, answer) = tokio::sync::oneshot::channel();
+    let (mut hedged, mut answer) = (Some(hedged), Some(answer));
+    let first = fake.node(owners[0].node);
+    first.respond(move |_| answer.take().map_or_else(|| written(b""), Action::Later));
+    fake.node(owners[1].node).respond(move |_| {
+        if let (Some(hedged), Action::Reply(response)) = (hedged.take(), written(b"")) {
+            hedged.send(response).unwrap();
+        }
+        Action::Silence
+    });
+    let delete = client.bucket("values").delete("ada");
+    delete.timeout(Duration::from_secs(600)).await.unwrap();
+    let mut writes = fake.writes();
+    writes.retain(|(node, _)| *node == first.id);
+    let are_retries = writes.iter().map(|(_, write)| write.age_ms > 0);
+    assert_eq!(Vec::from_iter(are_retries), [false, true]);
+}
+
+#[tokio::test]
 async fn a_read_leaves_a_silent_node_even_without_hedges_and_with_an_overdue_second_node() {
     let fake = FakeCluster::start(2, |_, _| Action::Silence);
     let client = fake.client().await;

@@ -137,7 +137,12 @@ pub const OPTIONS: &[Case] = &[
     ("incr counts k 2 --ttl 1h", 1, ""),
     ("incr counts k 2 --idempotency-key once", 0, ""),
     ("incr counts k 2 --idempotency-key once", 0, ""),
+    ("incr counts k 2 --idempotency-key ''", 64, ""),
     ("get counts k", 0, "2\n"),
+    ("delete counts new --idempotency-key gone", 0, ""),
+    ("incr counts new 3", 0, ""),
+    ("delete counts new --idempotency-key gone", 0, ""),
+    ("get counts new", 0, "3\n"),
     ("put users eve one -w 3", 0, ""),
     ("put users eve two -w 3", 0, ""),
 ];

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 
 use super::CommandEnv;
@@ -93,7 +94,7 @@ pub struct WriteOptions {
     pub(super) operation: Option<OperationId>,
     /// A name of your own for the operation, such as an order number. An operation that is repeated
     /// under its name counts once.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub(super) idempotency_key: Option<String>,
     /// Print the context for the next write, as a note on stderr.
     #[arg(long)]
