@@ -26,6 +26,7 @@ mod regions;
 mod ring_changes;
 mod strong_keys;
 mod summary;
+mod turns;
 mod watches;
 
 use std::collections::BTreeSet;
