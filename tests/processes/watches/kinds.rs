@@ -60,8 +60,7 @@ async fn every_kind_arrives_and_is_removed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_mirror_follows_when_its_bucket_hides_siblings_and_shows_them_again() -> anyhow::Result<()>
-{
+async fn a_mirror_follows_when_siblings_are_hidden_and_shown_again() -> anyhow::Result<()> {
     let (cluster, client) = start().await?;
     client.create_bucket("notes").await?;
     let notes = client.bucket("notes");

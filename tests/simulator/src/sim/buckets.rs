@@ -47,7 +47,7 @@ impl Simulation {
         for (index, key) in keys.into_iter().flatten().enumerate() {
             self.ledger.subjects.push(TestKey {
                 is_reset: kind == Kind::Counter && index % 2 == 1,
-                ..test_key(record, key)
+                ..subject_of(record, key)
             });
         }
     }
@@ -149,7 +149,7 @@ impl Simulation {
 }
 
 /// Describes a key of a generation.
-pub(crate) fn test_key(record: &BucketRecord, key: Key) -> TestKey {
+pub(crate) fn subject_of(record: &BucketRecord, key: Key) -> TestKey {
     let (n, generation) = (record.n, record.storage_id());
     let token = Token::of(CLUSTER, record.id, &key.partition);
     TestKey {

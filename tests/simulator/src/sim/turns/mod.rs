@@ -10,7 +10,7 @@ mod requests;
 
 use std::collections::BTreeMap;
 
-use super::buckets::{test_key, vnode_of};
+use super::buckets::{subject_of, vnode_of};
 use super::features::Feature;
 use super::ledger::TestKey;
 use super::node::SimNode;
@@ -93,7 +93,7 @@ impl Simulation {
                 .state_of(node)?
                 .buckets
                 .of_name(&TurnBucket::name(index))?;
-            Some(test_key(record, Key::new(key.name.clone(), "")))
+            Some(subject_of(record, Key::new(key.name.clone(), "")))
         })
     }
 
