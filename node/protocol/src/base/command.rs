@@ -216,6 +216,15 @@ impl Command {
         self.targets.iter().filter(has_range)
     }
 
+    /// Does it increment a field of a map that expires as a whole?
+    pub(crate) fn counts_in_expiring_map(&self) -> bool {
+        let mut edits = self.targets.iter().flat_map(|target| &target.edits);
+        self.has_windows()
+            && edits.any(|edit| {
+                matches!(edit.action, Action::Increment(_)) && !edit.path.names().is_empty()
+            })
+    }
+
     /// Notes when the replica takes it. The node may have been paused since the hearing.
     pub(crate) fn note_start(&mut self, now: Time) {
         if let Some(heard) = &mut self.heard {

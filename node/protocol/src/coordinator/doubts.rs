@@ -66,7 +66,7 @@ impl Doubts {
     }
 
     /// Returns whether the owners cannot pull, for instance because a disk is full. The read then
-    /// shows what they have.
+    /// does without those that show doubtful versions, if it can.
     pub(super) fn is_hopeless(&self) -> bool {
         self.failed_pulls >= MOST_FAILED_PULLS
     }

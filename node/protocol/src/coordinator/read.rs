@@ -322,6 +322,20 @@ impl Read {
             && large_values::missing_values(&self.replies).is_empty()
     }
 
+    /// Forgets the replies of some owners, if the others are enough for an answer.
+    fn leave_out(&mut self, owners: &BTreeSet<NodeId>) {
+        let counts = |node| self.has_counted(node) && !owners.contains(&node);
+        let counted = self.live.count(Quorum::Read(self.operation.r), counts);
+        let mut replies = self.replies.clone();
+        replies.retain(|node, _| !owners.contains(node));
+        if counted >= self.operation.r
+            && self.session.is_none()
+            && large_values::missing_values(&replies).is_empty()
+        {
+            (self.replies, self.counted) = (replies, counted);
+        }
+    }
+
     /// Takes the next step against doubts about an answer. Returns whether none are left.
     pub(crate) fn resolve_doubts(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
         // Regions differ all the time.
@@ -329,12 +343,11 @@ impl Read {
             return true;
         }
         let doubtful = doubtful(&self.operation, &self.replies, now.wall_ms);
-        if doubtful.is_empty()
-            || self
-                .doubts
-                .as_ref()
-                .is_some_and(|doubts| doubts.is_hopeless())
-        {
+        let is_hopeless = self.doubts.as_deref().is_some_and(Doubts::is_hopeless);
+        if is_hopeless {
+            self.leave_out(&doubtful.keys().copied().collect());
+        }
+        if doubtful.is_empty() || is_hopeless {
             self.doubts = None;
             return true;
         }

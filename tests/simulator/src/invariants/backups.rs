@@ -3,6 +3,7 @@
 
 use super::quorum_reads::must_see;
 use super::{Observation, ReadQuorum};
+use crate::sim::buckets::bucket_of;
 use crate::sim::ledger::{Ledger, TestKey};
 use crate::sim::queue::Instant;
 use crate::sim::restores::described;
@@ -78,8 +79,11 @@ fn compare(
     ledger: &Ledger,
 ) -> Result<(), String> {
     // Each of the two hides what has expired at its own time. It may be the latest value of a
-    // register, so the whole key is left out.
-    let soon_ms = ledger.wall_ms + 600_000;
+    // register, so the whole key is left out. Keys that expire as a whole may outlast the run.
+    let soon_ms = match subject.bucket == bucket_of(subject.kind) {
+        true => u64::MAX,
+        false => ledger.wall_ms + 600_000,
+    };
     let expires = |content: &Content| content.expires_ms.is_some_and(|at_ms| at_ms < soon_ms);
     let difference = KeyRestore::new(
         &described(subject),

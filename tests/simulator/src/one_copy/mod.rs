@@ -54,18 +54,19 @@ impl OneCopy {
             .possible
             .iter()
             .flat_map(|possible| possible.aged(&turn.during));
-        let mut all: Vec<Possible> = Vec::new();
+        let (mut all, mut possible) = (Vec::new(), Vec::new());
         for mut next in before {
             next.apply(turn);
-            // What a write gives a short time may be gone before its answer is made.
+            // A write returns the state right after itself, which may be gone when it is answered.
+            let was_shown = !turn.edits.is_empty() && next.has_state(self.kind, turn);
             for next in next.aged(&turn.during) {
-                if !all.contains(&next) {
-                    all.push(next);
+                let fits = (was_shown || next.has_state(self.kind, turn)) && next.has_ttl(turn);
+                if fits && !possible.contains(&next) {
+                    possible.push(next.clone());
                 }
+                all.push(next);
             }
         }
-        let explains = |possible: &&Possible| possible.explains(self.kind, turn);
-        let possible: Vec<Possible> = all.iter().filter(explains).cloned().collect();
         if possible.is_empty() {
             return Err(format!("{turn:?} fits none of {all:?}"));
         }
@@ -104,8 +105,12 @@ impl Possible {
         };
     }
 
-    fn explains(&self, kind: Kind, turn: &Turn) -> bool {
-        let has_state = |state: &State| self.contents.is_shown_as(kind, state);
+    fn has_state(&self, kind: Kind, turn: &Turn) -> bool {
+        let is_shown = |state: &State| self.contents.is_shown_as(kind, state);
+        turn.state.as_ref().is_none_or(is_shown)
+    }
+
+    fn has_ttl(&self, turn: &Turn) -> bool {
         let has_ttl = |ttl_ms: u64| match &self.end {
             None if self.contents.is_empty() => ttl_ms == 0,
             None => ttl_ms == NO_TTL,
@@ -115,7 +120,7 @@ impl Possible {
                 (least..=most.max(1)).contains(&ttl_ms)
             }
         };
-        turn.state.as_ref().is_none_or(has_state) && turn.ttl_ms.is_none_or(has_ttl)
+        turn.ttl_ms.is_none_or(has_ttl)
     }
 }
 

@@ -47,7 +47,7 @@
 mod access;
 mod api;
 pub(crate) mod backups;
-mod buckets;
+pub(crate) mod buckets;
 mod clients;
 mod committer;
 mod control;

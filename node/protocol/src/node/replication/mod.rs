@@ -75,6 +75,13 @@ impl Replication<'_> {
                         written.rows = vnode.read_back(command, written.repeated, limits, stage);
                         written.at_ms = hlc.milliseconds();
                         written.end = vnode.reported_end(command, written.at_ms, stage)?;
+                        // The record keeps the counters of a map that is gone, and no other field.
+                        if written.repeated
+                            && written.end.is_none()
+                            && command.counts_in_expiring_map()
+                        {
+                            written.rows = None;
+                        }
                     }
                     Ok(written)
                 })?;
