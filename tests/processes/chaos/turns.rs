@@ -26,17 +26,19 @@ async fn a_caller_that_is_alone_on_its_key_sees_one_copy() -> anyhow::Result<()>
 
 #[derive(Debug, Default)]
 struct Progress {
-    checked: AtomicU64,
+    /// The checked replies of each caller.
+    checked: [AtomicU64; CALLERS],
     failed: AtomicU64,
     is_over: AtomicBool,
 }
 
 impl Progress {
-    /// Waits for so many more checked replies.
+    /// Waits until every caller has got so many more replies.
     async fn wait_for(&self, more: u64) -> anyhow::Result<()> {
-        let enough = self.checked.load(SeqCst) + more;
-        let has_enough = async || (self.checked.load(SeqCst) >= enough).then_some(());
-        until("the callers go on", has_enough).await
+        let counts = || self.checked.iter().map(|checked| checked.load(SeqCst));
+        let before: Vec<u64> = counts().collect();
+        let has_enough = || counts().zip(&before).all(|(now, then)| now >= then + more);
+        until("the callers go on", async || has_enough().then_some(())).await
     }
 }
 
@@ -44,11 +46,11 @@ async fn inject(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()
     let time = Duration::from_secs(number("STARLING_CHAOS_SECONDS").unwrap_or(0));
     let began = Instant::now();
     for round in (0..).take_while(|&round| round < 6 || began.elapsed() < time) {
-        progress.wait_for(200).await?;
+        progress.wait_for(8).await?;
         let node = cluster.node(round % 3);
         node.signal(Signal::Stop)?;
         // The callers have given up on it, and have gone on at the others.
-        progress.wait_for(300).await?;
+        progress.wait_for(8).await?;
         if round % 4 == 3 {
             node.kill()?;
             node.start()?;
@@ -57,12 +59,12 @@ async fn inject(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()
             node.signal(Signal::Continue)?;
         }
     }
-    progress.wait_for(300).await?;
+    progress.wait_for(8).await?;
     progress.is_over.store(true, SeqCst);
     Ok(())
 }
 
-async fn take_turns(caller: u64, fronts: &[Front; 2], progress: &Progress) -> anyhow::Result<()> {
+async fn take_turns(caller: usize, fronts: &[Front; 2], progress: &Progress) -> anyhow::Result<()> {
     let mut connections = [fronts[0].connect().await?, fronts[1].connect().await?];
     let mut random = Rng::new();
     let mut key = Key::new(caller);
@@ -70,7 +72,7 @@ async fn take_turns(caller: u64, fronts: &[Front; 2], progress: &Progress) -> an
         let connection = &mut connections[random.usize(..2)];
         let (line, expected) = key.draw(&mut random);
         if check(connection, &line, &expected, &mut key.history).await? {
-            progress.checked.fetch_add(1, SeqCst);
+            progress.checked[caller].fetch_add(1, SeqCst);
         } else {
             // A write whose outcome is unknown overlaps all later ones.
             progress.failed.fetch_add(1, SeqCst);
@@ -102,14 +104,14 @@ async fn check(
 
 /// A string, a hash or a set, as one copy would have it. A string is a field without a name.
 struct Key {
-    number: u64,
+    number: usize,
     fields: BTreeMap<&'static str, i64>,
     expires: bool,
     history: Vec<String>,
 }
 
 impl Key {
-    fn new(number: u64) -> Self {
+    fn new(number: usize) -> Self {
         Self {
             number,
             fields: BTreeMap::new(),
@@ -192,7 +194,7 @@ fn flag(is_set: bool) -> String {
 }
 
 /// A multiple of three, so that a caller stays with its type.
-const CALLERS: u64 = 24;
+const CALLERS: usize = 24;
 
 /// Stands for every time to live.
 const EXPIRES: &str = "some seconds";
