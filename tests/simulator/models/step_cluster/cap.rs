@@ -107,6 +107,25 @@ fn an_increment_that_the_owner_applied_before_it_died_counts_once() {
 }
 
 #[test]
+fn the_record_of_a_retry_stays_also_in_a_vnode_that_is_short_of_room_for_records() {
+    let mut config = config();
+    config.limits.records = 4;
+    // The first try fits into the log, and no record is spare.
+    config.limits.event_log_bytes = 560;
+    let mut cluster = StepCluster::new(3, 3, config);
+    let [a, b, c] = cluster.nodes();
+    cluster.advance(3);
+    cluster.cut(c);
+    cluster.write_at(c, increment(1), false).unwrap();
+    cluster.write_at(a, retry(increment(1)), false).unwrap();
+    add_elements(&mut cluster, a, 2);
+    cluster.advance(30);
+    assert_eq!(cluster.replica(a).log_usage().cut_vnodes, 1);
+    heal(&mut cluster, &[a, b, c]);
+    assert!(counts_once(&mut cluster, c));
+}
+
+#[test]
 fn a_value_that_the_owner_applied_before_it_died_stays_deleted() {
     assert_catches(Mutant::CapDropsRetryRecord, || {
         let mut cluster = capped(3);
@@ -153,13 +172,8 @@ fn a_retry_at_an_isolated_owner_counts_once_after_the_log_was_cut() {
         cluster.write_at(c, retry(increment(1)), false).unwrap();
         // These fill the log, and leave few records.
         for sequence in 2..12 {
-            let elements = (0..50_u8).map(|element| Bytes::from(vec![sequence, element]));
-            let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
-            let mut add = command(sequence.into(), add);
-            add.targets[0].prefix = cluster.prefix("set");
-            cluster.write_at(a, add.clone(), false).unwrap();
-            add.operation.client += 1;
-            cluster.write_at(c, add, false).unwrap();
+            add_elements(&mut cluster, a, sequence);
+            add_elements(&mut cluster, c, sequence + 100);
             cluster.advance(2);
         }
         assert_eq!(cluster.replica(a).log_usage().cut_vnodes, 1);
@@ -208,6 +222,15 @@ fn a_large_set_that_was_cleared_stays_empty() {
     fill(&mut cluster, &[a], 10);
     heal(&mut cluster, &[a, b, c]);
     assert!(cluster.read(c, "k").unwrap().rows.is_empty());
+}
+
+/// Writes 50 events with one record.
+fn add_elements(cluster: &mut StepCluster, owner: NodeId, sequence: u8) {
+    let elements = (0..50_u8).map(|element| Bytes::from(vec![sequence, element]));
+    let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
+    let mut add = command(sequence.into(), add);
+    add.targets[0].prefix = cluster.prefix("set");
+    cluster.write_at(owner, add, false).unwrap();
 }
 
 fn counts_once(cluster: &mut StepCluster, owner: NodeId) -> bool {

@@ -119,9 +119,8 @@ impl Vnode {
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
-    /// count it twice. It goes all the same beyond half of the limit for records. After a cut, only
-    /// those of retries and the [spare](Limits::spare_records) ones stay. Returns how many it
-    /// removed.
+    /// count it twice. Beyond half of the limit for records, and after a cut, only those of retries
+    /// and the [spare](Limits::spare_records) ones stay. Returns how many it removed.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -142,11 +141,10 @@ impl Vnode {
             expired.clear();
         }
         expired.retain(|(_, record)| {
-            let is_awaited = |dot| clocks.is_logged(dot) || self.cuts.retries.contains(dot);
-            let is_logged = record.applied.dots().any(is_awaited);
-            let is_needed =
-                (has_room && is_logged) || self.state.counters.needs_record(record, clocks);
-            !is_needed
+            let is_awaited =
+                |dot| self.cuts.retries.contains(dot) || (has_room && clocks.is_logged(dot));
+            !record.applied.dots().any(is_awaited)
+                && !self.state.counters.needs_record(record, clocks)
         });
         let removed = expired.len();
         self.state.records.remove(expired, stage);
