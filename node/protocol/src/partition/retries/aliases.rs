@@ -53,10 +53,10 @@ pub(crate) fn has_aliases(leaf: Leaf) -> bool {
 }
 
 impl Records {
-    /// May a row hold aliases?
+    /// May a row hold aliases, or clear some?
     pub(crate) fn may_have_aliases(&self, key: &RowKey) -> bool {
         mutant!(AliasForgotten => return false);
-        !self.duplicates.is_empty() && has_aliases(key.leaf())
+        !self.duplicates.is_empty() && (has_aliases(key.leaf()) || key.leaf() == Leaf::Cleared)
     }
 
     /// Returns the versions in a row that have to go, since the change has removed an alias of
@@ -64,12 +64,12 @@ impl Records {
     pub(crate) fn outdated_aliases(
         &self,
         change: &RowChange<'_>,
+        after: &Row,
         seen: &Clock,
         stage: &Stage<'_>,
     ) -> Result<Context, SourceError> {
-        let after = stage.row(change.key)?;
         let mut outdated = Context::default();
-        let operations = change.operations(&after).into_iter();
+        let operations = change.operations(after).into_iter();
         for id in operations.filter(|id| self.duplicates.contains(*id)) {
             let Some(record) = self.get(id, stage)? else {
                 continue;

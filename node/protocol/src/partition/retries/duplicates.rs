@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crdt::dots::DotSet;
 use crdt::{Applications, Dot, OpId};
 
 /// The operations that were applied more than once, as the records of a vnode tell.
@@ -69,6 +70,15 @@ impl Duplicates {
         later
             .take_while(move |(end, (start, _))| end.actor == first.actor && *start <= last)
             .map(|(_, &(_, id))| id)
+    }
+
+    /// Returns the dots of all their applications.
+    pub(crate) fn dots(&self) -> DotSet {
+        let mut dots = DotSet::default();
+        for (last, &(first, _)) in &self.spans {
+            dots.insert_range(last.actor, first, last.counter);
+        }
+        dots
     }
 
     /// Returns the one that this dot belongs to.

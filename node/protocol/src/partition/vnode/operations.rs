@@ -4,21 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::event::Event;
-use crate::base::keys::RowKey;
+use crate::base::keys::{Bounds, RowKey};
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
 use crate::partition::retries::{
-    Cancellation, FinishedReports, Increment, Record, RowChange, cancellations,
+    Cancellation, FinishedReports, Increment, Record, RowChange, cancellations, has_aliases,
 };
 use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::write::share_of;
 use crate::partition::vnode::{Limits, State, Vnode};
 use common::time::Time;
 use crdt::dots::DotSet;
-use crdt::kinds::{Leaf, counter};
+use crdt::kinds::{Leaf, cleared, counter};
 use crdt::{Context, Dot, Hlc, OpId, Row};
 
 impl Vnode {
@@ -153,6 +153,59 @@ impl Vnode {
 }
 
 impl State {
+    /// Removes the versions that stand although a change has removed an alias of them. Returns the
+    /// removals.
+    pub(crate) fn remove_aliases(
+        &mut self,
+        hlc: Hlc,
+        change: &RowChange<'_>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let key = change.key;
+        if !self.records.may_have_aliases(key) {
+            return Ok(Vec::new());
+        }
+        if let Some(range) = key.cleared() {
+            return self.remove_cleared_aliases(hlc, key, &range, stage);
+        }
+        let after = self.rows.get(key, &self.clock, stage)?;
+        let outdated = (self.records).outdated_aliases(change, &after, &self.clock, stage)?;
+        if outdated.is_empty() {
+            return Ok(Vec::new());
+        }
+        let removal = self.own_change(hlc, key, Row::delete(outdated), stage)?;
+        Ok(vec![removal])
+    }
+
+    /// Does the same for the rows of a clear. Its purge would, but readers must not wait for that.
+    fn remove_cleared_aliases(
+        &mut self,
+        hlc: Hlc,
+        clear: &RowKey,
+        (from, to): &Bounds,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let removed = cleared::removed(&stage.row(clear)?).unwrap_or_default();
+        let spared = self.records.duplicates.dots().difference(&removed);
+        let found = self
+            .log
+            .search(&spared, &self.clock, SPARED_EVENTS, stage)?;
+        let rows = found.events.into_iter().map(|event| event.row);
+        let is_within = |row: &RowKey| (&from[..]..&to[..]).contains(&row.as_bytes());
+        let rows = rows.filter(|row| has_aliases(row.leaf()) && is_within(row));
+        let mut removals = Vec::new();
+        for key in &rows.collect::<BTreeSet<_>>() {
+            let change = RowChange {
+                key,
+                before: &stage.row(key)?,
+                events: &[],
+                write: None,
+            };
+            removals.extend(self.remove_aliases(hlc, &change, stage)?);
+        }
+        Ok(removals)
+    }
+
     /// May a row be a share with an increment that was applied twice?
     pub(super) fn may_count_twice(&self, key: &RowKey) -> bool {
         mutant!(DuplicateKept => return false);
@@ -289,3 +342,6 @@ impl State {
         Ok(sums)
     }
 }
+
+/// The events of duplicates that a clear looks up at most. Its purge finds the rest.
+const SPARED_EVENTS: usize = 4_096;

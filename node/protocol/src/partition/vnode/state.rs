@@ -12,7 +12,7 @@ use crate::mutants::mutant;
 use crate::partition::counters::rights::{BoundedCounters, OwnRights};
 use crate::partition::journal::Journals;
 use crate::partition::owners::{Clocks, Owners};
-use crate::partition::retries::{Record, Records, RowChange};
+use crate::partition::retries::{Record, Records};
 use crate::partition::vnode::event_log::EventLog;
 use crate::partition::vnode::rows::Rows;
 #[cfg(feature = "mutants")]
@@ -238,26 +238,6 @@ impl State {
     fn reserve_duplicates(&mut self, records: &[Record]) {
         let records = records.iter();
         records.for_each(|record| self.counters.reserve_duplicates(record));
-    }
-
-    /// Removes the versions that stand in a row although an alias of them is gone. Returns the
-    /// removal, if there is one.
-    pub(crate) fn remove_aliases(
-        &mut self,
-        hlc: Hlc,
-        change: &RowChange<'_>,
-        stage: &mut Stage<'_>,
-    ) -> Result<Option<Change>, SourceError> {
-        let key = change.key;
-        if !self.records.may_have_aliases(key) {
-            return Ok(None);
-        }
-        let outdated = self.records.outdated_aliases(change, &self.clock, stage)?;
-        if outdated.is_empty() {
-            return Ok(None);
-        }
-        self.own_change(hlc, key, Row::delete(outdated), stage)
-            .map(Some)
     }
 
     /// Writes a version over all that a row has. Without a body it only removes them.

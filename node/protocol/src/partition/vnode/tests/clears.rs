@@ -385,3 +385,14 @@ fn an_alias_of_a_cleared_element_is_removed_too() {
     assert_eq!(one.receive(&again).len(), 3);
     assert_eq!(elements(&one), Vec::<String>::new());
 }
+
+#[test]
+fn a_clear_takes_the_alias_of_what_it_covers_before_any_purge() {
+    let [mut first, mut second, _] = owners();
+    write(&mut first, 1, add(&["a", "b", "c"]));
+    let retried = write(&mut second, 1, add(&["a", "b", "c"]));
+    let cleared = clear(&mut second, 2);
+    first.receive(&retried);
+    assert_eq!(first.receive(&cleared).len(), 3);
+    assert_eq!(elements(&first), [""; 0]);
+}
