@@ -205,6 +205,10 @@ impl Absorber<'_> {
                 own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }
         }
+        if matches!(page.from, Cursor::Records | Cursor::RecordsAfter(_)) {
+            // The totals that came with the rows may include duplicates.
+            own_changes.extend(self.state.cancel_open_duplicates(hlc, stage)?);
+        }
         self.state.owners.catch_up_with(source, &self.state.clock);
         Ok(own_changes)
     }

@@ -206,6 +206,23 @@ impl State {
         Ok(removals)
     }
 
+    /// Cancels the duplicate increments that records alone have revealed, up to a bounded number.
+    /// Returns the events.
+    pub(super) fn cancel_open_duplicates(
+        &mut self,
+        hlc: Hlc,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut changes = Vec::new();
+        mutant!(DuplicateKept => return Ok(changes));
+        for id in self.records.duplicates.next_open() {
+            if let Some(record) = self.records.get(id, stage)? {
+                self.cancel_increments(hlc, &record, stage, &mut changes)?;
+            }
+        }
+        Ok(changes)
+    }
+
     /// May a row be a share with an increment that was applied twice?
     pub(super) fn may_count_twice(&self, key: &RowKey) -> bool {
         mutant!(DuplicateKept => return false);

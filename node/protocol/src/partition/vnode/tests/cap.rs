@@ -4,7 +4,7 @@ use crate::base::messages::Pull;
 use crate::base::storage::{Stage, Table};
 use crate::mutants::{Mutant, assert_catches};
 use crate::partition::vnode::Action;
-use crate::partition::vnode::tests::full_sync::{absorb, lose_the_disk};
+use crate::partition::vnode::tests::full_sync::{absorb, lose_the_disk, sync};
 use crate::partition::vnode::tests::{ID, NODES, Owner, exchange_clocks, pull_all, put};
 use common::time::Time;
 use crdt::kinds::Leaf;
@@ -101,4 +101,19 @@ fn a_log_with_many_entries_that_must_stay_is_cut_no_further() {
         owners[0].vnode.state.log.unlogged().dots().ranges().count(),
         256
     );
+}
+
+#[test]
+fn a_duplicate_that_a_full_sync_reveals_is_cancelled_before_its_end() {
+    let mut owners = NODES.map(Owner::new);
+    exchange_clocks(&mut owners);
+    let none = Context::default();
+    owners[2].write(1, &none, Action::Increment(5)).unwrap();
+    for op in 1..4 {
+        owners[0].write(op, &none, Action::Increment(5)).unwrap();
+    }
+    replicate_and_cut(&mut owners);
+    let [source, _, returned] = &mut owners;
+    sync(returned, source);
+    assert_eq!(returned.counter(), 15);
 }
