@@ -60,6 +60,8 @@ pub struct Heard {
     pub begun: Time,
     /// The milliseconds from then until the replica took the command.
     pub waited_ms: u64,
+    /// Those of them that had passed when the last hearing began.
+    pub waited_before_ms: u64,
 }
 
 /// A key to change.

@@ -308,11 +308,13 @@ impl Hearing {
         let has_answered =
             |owner: &NodeId| self.replies.contains_key(owner) || self.owners.is_removed(*owner);
         let first = self.operation.command.heard.as_ref();
+        let begun = first.map_or(self.begun, |first| first.begun);
         Heard {
             earlier: self.earlier(&by_any),
             is_second: first.is_some(),
-            begun: first.map_or(self.begun, |first| first.begun),
+            begun,
             waited_ms: 0,
+            waited_before_ms: u64::try_from(self.begun.since(begun).as_millis()).unwrap_or(0),
             by_any,
             by_all,
             is_everyone: self.owners.all().iter().all(has_answered),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crdt::Row;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter, extremum, hll, value};
+use protocol::batch::WriteError;
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadOperation, WriteDone,
 };
@@ -233,6 +234,30 @@ fn a_pause_after_the_hearing_does_not_prolong_a_time_to_live() {
         .write_at(owners.absent, write, false)
         .unwrap();
     assert_eq!(written.end.unwrap().time_ms(), Some(expected_ms));
+}
+
+#[test]
+fn an_attempt_that_was_paused_after_its_hearing_does_not_revive_an_expired_key() {
+    let mut owners = Owners::new(0);
+    owners.write(owners.absent, &expiring(increment(1), Expiry::After(1_000)));
+    let mut paused = expiring(increment(2), Expiry::Default);
+    paused.can_hear = true;
+    paused.heard = Some(Box::new(Heard {
+        begun: owners.cluster.now().time,
+        ..Heard::default()
+    }));
+    owners.cluster.cut(owners.absent);
+    owners.write(
+        owners.other,
+        &retry(&expiring(increment(2), Expiry::Default)),
+    );
+    owners.cluster.advance(2);
+    paused.heard.as_mut().unwrap().is_second = true;
+    let refused = owners.cluster.write_at(owners.absent, paused, false);
+    assert_eq!(
+        refused.err(),
+        Some(WriteError::Rejected(Rejected::OwnersDiffer))
+    );
 }
 
 #[test]

@@ -16,7 +16,7 @@
 //! Otherwise the coordinator hears the owners. A second hearing that finds no record is the last:
 //! the writes that keep coming are concurrent with this one.
 
-use crate::base::command::{Command, PENDING};
+use crate::base::command::{Command, PENDING, Rejected, Target};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
 use crate::partition::vnode::plan::{Body, Plan, Planner};
@@ -62,6 +62,26 @@ impl Planner<'_> {
         version.op.is_some_and(is_own)
             || self.earlier.is_some_and(|earlier| earlier.contains(dot))
             || self.vnode.owners.is_settled(dot, &self.vnode.clock)
+    }
+
+    /// Asks for another hearing if the key has expired since the last one. Meanwhile a retry may
+    /// have written into the window that has ended, and this attempt would write into the next.
+    pub(super) fn check_expiry_since_hearing(
+        &self,
+        command: &Command,
+        target: &Target,
+    ) -> Result<(), Rejected> {
+        let Some(heard) = self.heard.filter(|_| command.can_hear && target.grows()) else {
+            return Ok(());
+        };
+        let since_ms = heard.waited_ms.saturating_sub(heard.waited_before_ms);
+        let heard_ms = self.now_ms.saturating_sub(since_ms);
+        let mut ends_ms = (self.windows.before.iter()).filter_map(|window| window.end.time_ms());
+        match ends_ms.any(|end_ms| heard_ms < end_ms && end_ms <= self.now_ms) {
+            false => Ok(()),
+            true if heard.is_second => Err(Rejected::OwnersDiffer),
+            true => Err(Rejected::Unheard),
+        }
     }
 
     /// Gives a retry that changes nothing an event, and with it a record. Without one, another

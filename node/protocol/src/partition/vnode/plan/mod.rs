@@ -192,6 +192,9 @@ impl<'a> Planner<'a> {
                 if self.windows.may_have_been_extended(command, expiry, now_ms) {
                     return Ok(Err(Rejected::ExpiredSinceFirstTry));
                 }
+                if let Err(rejected) = self.check_expiry_since_hearing(command, target) {
+                    return Ok(Err(rejected));
+                }
             }
             if target.only_if_current && !self.is_current(target)? {
                 return Ok(Err(Rejected::NotCurrent));
