@@ -1,11 +1,9 @@
 //! Versions that a read must not show before the owners have compared them.
 //!
 //! An owner may hold an attempt that nobody waited for, while the others have its retry and have
-//! deleted that since. Only a vnode that has both can tell. So a read trusts a version if
-//!
-//! - `r` owners show it,
-//! - its owner has all that the others show, or
-//! - it is so young that it is on its way to them.
+//! deleted that since. Only a vnode that has both can tell, and sometimes only one that gets the
+//! attempt last ([`crate::partition::retries`]). So a read trusts a version if `r` owners show it,
+//! or if it is so young that it is on its way to them.
 //!
 //! ```text
 //!   doubt ──> ask the other owners ──> they pull the version ──> ask them again ──> the answer
@@ -176,11 +174,8 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
             .is_some_and(|actors| actors.len() > 1);
         is_duplicate || version.hlc.milliseconds().abs_diff(now_ms) > YOUNG_MS
     });
-    for (&holder, reply) in replies {
-        let mut own = rare.iter().filter(|(node, ..)| *node == holder).peekable();
-        if own.peek().is_some() && !has_all_of_others(holder, reply, replies) {
-            own.for_each(|&(_, dot, _)| doubtful.entry(holder).or_default().insert(dot));
-        }
+    for (holder, dot, _) in rare {
+        doubtful.entry(holder).or_default().insert(dot);
     }
     doubtful
 }
@@ -228,24 +223,6 @@ fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -
         .filter(has_other_fate)
         .map(|(&dot, _)| dot)
         .collect()
-}
-
-/// Has an owner all events that the replies of the others tell of?
-fn has_all_of_others(holder: NodeId, reply: &RowsRead, replies: &Replies) -> bool {
-    let known = |reply: &RowsRead| {
-        let mut known = reply.clock.dots().clone();
-        let rows = reply.rows.iter();
-        rows.for_each(|keyed| known.join(keyed.row.seen().dots()));
-        known
-    };
-    let own = known(reply);
-    let mut others = replies.iter().filter(|(node, _)| **node != holder);
-    !reply.catching_up
-        && others.all(|(_, other)| {
-            // It may have made more events since its reply.
-            let lacking = known(other).difference(&own);
-            lacking.actors().all(|actor| actor.node == holder.0)
-        })
 }
 
 /// The age up to which a version is on its way. No client sends a write to a second node sooner.

@@ -261,6 +261,23 @@ fn an_attempt_that_was_paused_after_its_hearing_does_not_revive_an_expired_key()
 }
 
 #[test]
+fn a_first_try_that_alone_overwrote_a_deleted_version_is_not_shown() {
+    let mut owners = Owners::new(0);
+    owners.write(owners.absent, &offer(1, 5));
+    owners.try_first(&offer(3, 9));
+    owners.write(owners.other, &delete(2));
+    owners.write(owners.other, &retry(&offer(3, 9)));
+    owners.write(owners.other, &delete(4));
+    owners.cluster.advance(1);
+    owners.cluster.heal();
+    // This delete hears the others, so its coordinator pulls all that they have.
+    let mut elsewhere = delete(5);
+    elsewhere.targets[0].prefix = owners.cluster.prefix("other");
+    owners.write(owners.absent, &elsewhere);
+    assert!(shows_nothing(&owners.read(owners.absent)));
+}
+
+#[test]
 fn a_retry_is_refused_if_its_first_try_may_have_extended_a_key_that_has_expired() {
     let mut owners = Owners::new(0);
     owners.write(owners.other, &expiring(increment(1), Expiry::After(1_000)));
