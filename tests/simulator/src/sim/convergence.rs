@@ -65,7 +65,7 @@ impl Simulation {
             timeout += 4 * TIMEOUT;
         }
         let mut to_lose = has(Feature::Scrubs);
-        let mut lost = 0;
+        let mut lost = None;
         while self.queue.now() < healed_at + timeout {
             let next = self.queue.now() + SECOND;
             self.run_until(next)?;
@@ -79,12 +79,12 @@ impl Simulation {
                 Ok(()) if unchanged >= UNCHANGED_SECONDS && to_lose => {
                     to_lose = false;
                     lost = self.lose_row();
-                    if lost > 0 {
+                    if lost.is_some() {
                         timeout = self.queue.now() - healed_at + TIMEOUT;
                     }
                 }
                 Ok(()) if unchanged >= UNCHANGED_SECONDS => {
-                    self.check_scrubs(lost);
+                    self.check_scrubs(lost.as_ref());
                     self.ledger.check(&Observation::Converged(&self.resting()));
                     return Ok(());
                 }

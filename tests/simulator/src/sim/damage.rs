@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use super::bits;
 use super::simulation::Simulation;
-use crdt::Clock;
 use crdt::kinds::Leaf;
+use crdt::{Clock, Dot, Row};
 use protocol::keys::{RowKey, checkpoint_key, damaged_key, data_range, vnode_end, vnode_prefix};
 use protocol::replica::ScrubCounts;
 use protocol::storage::{Source, Table, WriteBatch, decode_row};
@@ -15,6 +15,13 @@ use store::Engine;
 
 /// A stored key and its value.
 type StoredRow = (Vec<u8>, Vec<u8>);
+
+/// A row that a node has lost without knowing it.
+pub(crate) struct LostRow {
+    node: usize,
+    key: Vec<u8>,
+    versions: Vec<Dot>,
+}
 
 impl Simulation {
     /// Flips a bit of a stored row. It does so only if every other owner of the vnode has
@@ -99,13 +106,12 @@ impl Simulation {
         }
     }
 
-    /// Deletes a stored row without the node's knowledge: the clock still contains it. Returns the
-    /// number of versions that the row showed.
+    /// Deletes a stored row without the node's knowledge: the clock still contains it.
     ///
     /// It chooses a row whose loss a scrub can recognise: one without an expiry that is not a
     /// clear, because owners remove those at different times. It skips vnodes that still have a
     /// dotlog, because trimming would rewrite the row.
-    pub(crate) fn lose_row(&mut self) -> u64 {
+    pub(crate) fn lose_row(&mut self) -> Option<LostRow> {
         let node = self.random.usize(..self.nodes.len());
         let mut rows = Vec::new();
         for id in self.vnodes_of(node) {
@@ -121,27 +127,32 @@ impl Simulation {
                 let is_clear = of.leaf() == Leaf::Cleared;
                 let mut versions = row.versions().values();
                 let is_permanent = versions.all(|version| version.expires_ms.is_none());
-                let count = u64::try_from(row.versions().len()).unwrap_or(u64::MAX);
+                let versions: Vec<Dot> = row.versions().keys().copied().collect();
                 // A scrub restores versions, and not what a row knows of events that were lost.
                 let is_plain = !is_clear && row.context().is_empty();
-                (is_permanent && is_plain && count > 0).then_some((key, count))
+                (is_permanent && is_plain && !versions.is_empty()).then_some(LostRow {
+                    node,
+                    key,
+                    versions,
+                })
             }));
         }
         if rows.is_empty() {
-            return 0;
+            return None;
         }
-        let (key, count) = &rows[self.random.usize(..rows.len())];
+        let lost = rows.swap_remove(self.random.usize(..rows.len()));
+        let key = &lost.key;
         let mut batch = WriteBatch::default();
         batch.delete(Table::Data, &key[..]);
         if self.nodes[node].engine.write(&batch).is_err() {
-            return 0;
+            return None;
         }
         self.coverage.count("a row was lost silently");
         let now = self.queue.now();
         let key = key.escape_ascii();
         self.trace
             .note(now, format_args!("n{node}: lost {key} silently"));
-        *count
+        Some(lost)
     }
 
     fn does_log(&self, node: usize, id: VnodeId) -> bool {
@@ -157,15 +168,37 @@ impl Simulation {
     }
 
     /// Checks that scrubs have restored exactly the `lost` versions, and found no difference that
-    /// they could not decide.
-    pub(crate) fn check_scrubs(&mut self, lost: u64) {
+    /// they could not decide. A version that was overwritten meanwhile needs no scrub: an owner
+    /// that has lost the rights of another in a bounded counter gives it new ones.
+    pub(crate) fn check_scrubs(&mut self, lost: Option<&LostRow>) {
+        let (lost, standing) = lost.map_or(
+            (0, 0),
+            |LostRow {
+                 node,
+                 key,
+                 versions,
+             }| {
+                let stored = self.nodes[*node]
+                    .engine
+                    .get(Table::Data, key)
+                    .ok()
+                    .flatten();
+                let row = stored.and_then(|stored| decode_row(key, &stored).ok());
+                let is_overwritten = |dot| {
+                    let now = row.as_ref().map(Row::versions);
+                    now.is_some_and(|now| !now.is_empty() && !now.contains_key(dot))
+                };
+                let standing = versions.iter().filter(|dot| !is_overwritten(dot));
+                (versions.len() as u64, standing.count() as u64)
+            },
+        );
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let counts = processes.flat_map(|process| process.replica.scrub_counts());
         let counts: Vec<ScrubCounts> = counts.collect();
         let restored: u64 = counts.iter().map(|counts| counts.restored).sum();
         let alarms: u64 = counts.iter().map(|counts| counts.alarms).sum();
         self.coverage.add("a lost version was restored", restored);
-        if restored != lost || alarms > 0 {
+        if !(standing..=lost).contains(&restored) || alarms > 0 {
             let what = format!("{lost} versions were lost, {restored} restored, {alarms} alarms");
             self.ledger.violate("convergence", what);
         }
