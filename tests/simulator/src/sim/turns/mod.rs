@@ -9,6 +9,7 @@ mod faults;
 mod requests;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use super::buckets::{subject_of, vnode_of};
 use super::features::Feature;
@@ -46,6 +47,9 @@ struct TurnKey {
     current: Option<Current>,
     /// When nodes last carried out attempts of its writes that were not answered, by their tickets.
     unanswered: BTreeMap<u64, Instant>,
+    /// The milliseconds in which a time to live ends that a retried write has set. Each attempt
+    /// counts it from its own arrival, and the manual lets the later one prevail.
+    retried_end: Option<RangeInclusive<u64>>,
 }
 
 /// The request of the caller whose turn it is.
@@ -77,6 +81,7 @@ impl Simulation {
             model: OneCopy::new(bucket.kind),
             current: None,
             unanswered: BTreeMap::new(),
+            retried_end: None,
         }
     }
 
@@ -300,6 +305,14 @@ impl Simulation {
             state,
             ttl_ms,
         };
+        let (began, ended) = (*turn.during.start(), *turn.during.end());
+        let overlaps = |end: &RangeInclusive<u64>| began <= *end.end() && *end.start() <= ended;
+        if key.retried_end.as_ref().is_some_and(overlaps) {
+            return self.leave_turn_key(index);
+        }
+        if let Some(ttl_ms) = turn.expiry.ttl_ms().filter(|_| current.may_be_applied) {
+            key.retried_end = Some(began + ttl_ms..=ended + ttl_ms);
+        }
         self.coverage.count("a turn was checked");
         self.coverage
             .add("a turn was retried", current.may_be_applied.into());
