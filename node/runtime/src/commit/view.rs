@@ -23,11 +23,12 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crdt::Clock;
+use crdt::kinds::Leaf;
 use protocol::messages::{ReadRows, Refusal, RowsRead, Selection};
 use protocol::replica::Replica;
 use protocol::storage::{Source, SourceError};
 use protocol::vnode::clears::Clears;
-use protocol::vnode::{Limits, Vnode, select};
+use protocol::vnode::{Limits, Selected, Vnode, select};
 use ring::VnodeId;
 use store::Engine;
 
@@ -52,6 +53,7 @@ struct Shown {
     has_gaps: bool,
     clears: Arc<Clears>,
     catching_up: bool,
+    has_duplicate_rights: bool,
 }
 
 impl VnodeView {
@@ -75,9 +77,19 @@ impl VnodeView {
 }
 
 impl Shown {
-    fn read(self, read: &ReadRows, limits: &Limits, source: &dyn Source) -> RowsWithClock {
-        let rows = select(source, read, &self.clears, limits)?;
-        Ok(rows.map(|selected| selected.answer(read, self.bases, self.catching_up)))
+    /// Returns `None` for rows that only the vnode can correct.
+    fn read(self, read: &ReadRows, limits: &Limits, source: &dyn Source) -> Option<RowsWithClock> {
+        let rows = select(source, read, &self.clears, limits);
+        if let (true, Ok(Ok(selected))) = (self.has_duplicate_rights, &rows)
+            && selected
+                .rows
+                .iter()
+                .any(|row| row.key.leaf() == Leaf::Rights)
+        {
+            return None;
+        }
+        let answer = |selected: Selected| selected.answer(read, self.bases, self.catching_up);
+        Some(rows.map(|rows| rows.map(answer)))
     }
 }
 
@@ -107,6 +119,7 @@ impl Views {
                 bases,
                 clears: Arc::clone(vnode.clears()),
                 catching_up: vnode.is_catching_up(),
+                has_duplicate_rights: vnode.has_duplicate_rights(),
             },
         );
     }
@@ -150,13 +163,13 @@ impl Views {
                 .view_of(read.vnode)?
                 .look()
                 .filter(|(_, shown)| !shown.has_gaps)?;
-            return Some(shown.read(read, limits, source));
+            return shown.read(read, limits, source);
         }
         let view = self.view_for(read)?;
         for (number, shown) in (0..ATTEMPTS).filter_map(|_| view.look()) {
             let rows = shown.read(read, limits, source);
             if view.is_at(number) {
-                return Some(rows);
+                return rows;
             }
             if may_be_long(read, source) {
                 break;
@@ -188,7 +201,7 @@ impl Views {
                     rows = is_same.then(|| shown.clone().read(read, limits, snapshot));
                 });
             }
-            if rows.is_some() {
+            if let Some(rows) = rows {
                 return rows;
             }
             thread::sleep(LOOK_EVERY);

@@ -269,7 +269,7 @@ impl Records {
         &mut self,
         events: &[&Event],
         stage: &mut Stage<'_>,
-    ) -> Result<Vec<Record>, SourceError> {
+    ) -> Result<Vec<Recorded>, SourceError> {
         let id_of = |event: &&Event| event.operation.map(|operation| operation.id);
         let mut events = Cow::from(events);
         if !events.is_sorted_by_key(id_of) {
@@ -291,7 +291,7 @@ impl Records {
         id: OpId,
         events: &[&Event],
         stage: &mut Stage<'_>,
-    ) -> Option<Record> {
+    ) -> Option<Recorded> {
         self.enter_in(None, id, events, stage)
     }
 
@@ -301,7 +301,7 @@ impl Records {
         id: OpId,
         events: &[&Event],
         stage: &mut Stage<'_>,
-    ) -> Option<Record> {
+    ) -> Option<Recorded> {
         mutant!(NoRecord => return None);
         let is_new = known.is_none();
         let mut record = known.or_else(|| Record::new(events.first()?))?;
@@ -319,7 +319,7 @@ impl Records {
         &mut self,
         records: &[KeyedRecord],
         stage: &mut Stage<'_>,
-    ) -> Result<Vec<Record>, SourceError> {
+    ) -> Result<Vec<Recorded>, SourceError> {
         let prefix = vnode_prefix(self.vnode);
         let of_vnode = records.iter();
         let of_vnode = of_vnode.filter(|record| record.key.starts_with(&prefix));
@@ -349,13 +349,13 @@ impl Records {
     }
 
     /// Stages a record. Returns it if its operation was applied more than once.
-    fn write(&mut self, id: OpId, record: Record, stage: &mut Stage<'_>) -> Option<Record> {
+    fn write(&mut self, id: OpId, record: Record, stage: &mut Stage<'_>) -> Option<Recorded> {
         self.stage(id, &record, stage);
         let has_duplicates = self.note_duplicates(id, &record);
         if has_duplicates {
             self.put_marker(id, stage);
         }
-        has_duplicates.then_some(record)
+        has_duplicates.then_some((id, record))
     }
 
     fn stage(&mut self, id: OpId, record: &Record, stage: &mut Stage<'_>) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::base::event::{Effect, Operation};
 use crate::base::keys::{KeyPrefix, RowKey};
-use crate::base::messages::{Bundle, Change};
+use crate::base::messages::{Bundle, Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::partition::counters::rights::Inheritance;
@@ -14,13 +14,20 @@ use crate::partition::retries::Record;
 use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{Rights, part};
-use crdt::{Hlc, OpId, Row, Version};
+use crdt::{Dot, Hlc, OpId, Row, Version};
 use ring::NodeId;
 
 impl Vnode {
     /// Returns how often rights have changed since the vnode started.
     pub(crate) fn rights_changes(&self) -> u64 {
         self.state.counters.changes()
+    }
+
+    /// May the stored rows of a bounded counter count a duplicate? Only [`Vnode::read`] corrects
+    /// that.
+    #[must_use]
+    pub fn has_duplicate_rights(&self) -> bool {
+        self.state.counters.may_count_twice()
     }
 
     /// Sets the owner that inherits the rights of former owners; `None` while the owners change.
@@ -185,6 +192,53 @@ impl State {
         mutant!(SpentBeforeSynced => return None);
         let owners = self.owners.peers().map(|(node, _)| node);
         self.counters.first_clocks.awaited(owners, &self.clock)
+    }
+
+    /// Returns the duplicates that count in the rows of a counter, each with its amount.
+    pub(super) fn duplicate_rights(
+        &self,
+        counter: &KeyPrefix,
+        stage: &Stage<'_>,
+    ) -> Result<Vec<(Dot, i64)>, SourceError> {
+        let mut duplicates = Vec::new();
+        for id in self.counters.counting_twice(counter) {
+            let Some(record) = self.records.get(id, stage)? else {
+                continue;
+            };
+            for increment in record.increments.iter().filter(|of| of.row.is_of(counter)) {
+                let applications = record.applied.at_offset(increment.place);
+                let here = applications.filter(|&dot| self.clock.contains(dot));
+                let counting = here.filter(|dot| !record.taken_back.contains(dot));
+                duplicates.extend(counting.skip(1).map(|dot| (dot, increment.amount)));
+            }
+        }
+        Ok(duplicates)
+    }
+
+    /// Changes rows that were read to what they will be when their duplicates are taken back.
+    pub(super) fn hide_duplicate_rights(
+        &self,
+        rows: &mut [KeyedRow],
+        stage: &Stage<'_>,
+    ) -> Result<(), SourceError> {
+        if !self.counters.may_count_twice() {
+            return Ok(());
+        }
+        for KeyedRow { key, row } in rows.iter_mut().filter(|keyed| is_right(&keyed.key)) {
+            let duplicates = self.duplicate_rights(&key.prefix(), stage)?.into_iter();
+            let own = duplicates.filter(|(dot, _)| key.part() == part(dot.actor.node));
+            for (_, amount) in own {
+                let mut rights = Rights::of(row)
+                    .map_err(|error| SourceError::senseless(key.as_bytes(), error))?;
+                let total = match amount > 0 {
+                    true => &mut rights.used,
+                    false => &mut rights.added,
+                };
+                *total = total.saturating_add(amount.unsigned_abs());
+                *row = row.map_bodies(|_| rights.encode());
+            }
+        }
+        Ok(())
     }
 
     /// Are there counters whose rights are to be evened out?

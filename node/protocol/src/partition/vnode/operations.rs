@@ -146,6 +146,9 @@ impl Vnode {
             !record.applied.dots().any(is_awaited)
                 && !self.state.counters.needs_record(record, clocks)
         });
+        for (id, record) in &expired {
+            self.state.counters.forget_operation(*id, record);
+        }
         let removed = expired.len();
         self.state.records.remove(expired, stage);
         Ok(removed)

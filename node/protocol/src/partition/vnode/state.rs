@@ -235,9 +235,9 @@ impl State {
         Ok(())
     }
 
-    fn reserve_duplicates(&mut self, records: &[Record]) {
+    fn reserve_duplicates(&mut self, records: &[(OpId, Record)]) {
         let records = records.iter();
-        records.for_each(|record| self.counters.reserve_duplicates(record));
+        records.for_each(|(id, record)| self.counters.reserve_duplicates(*id, record));
     }
 
     /// Writes a version over all that a row has. Without a body it only removes them.

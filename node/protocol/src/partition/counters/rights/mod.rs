@@ -29,8 +29,8 @@
 //! and a spend is added again, by an event that names the duplicate and so enters it in the record
 //! of the operation, in one batch with the row. As with other counters every owner must hold both
 //! durably first, or the one that counts could be lost with all owners that had it. Nobody else
-//! writes the row. So while that node is down the duplicate stays: a spend that counts twice leaves
-//! the value too low, and an add too high, with rights that nobody uses.
+//! writes the row. So while an owner is down the duplicate stays in the rows, and its rights are
+//! out of reach. Readers get the rows as they will be without it.
 //!
 //! *Rights are granted by a row* (`grants`). An owner grants rights by an event of its own row, and
 //! the other owner may spend them when the row has arrived. No message is a promise. Owners even
@@ -89,6 +89,8 @@ pub(crate) struct BoundedCounters {
     changes: u64,
     /// The operations in bounded counters that had duplicates when the vnode started.
     duplicates_at_start: BTreeSet<OpId>,
+    /// The operations with a duplicate that has not been taken back, each after its counter.
+    counting_twice: BTreeSet<(KeyPrefix, OpId)>,
 }
 
 impl BoundedCounters {
@@ -109,12 +111,13 @@ impl BoundedCounters {
             heard_as_first_owner: Filling::default(),
             changes: 0,
             duplicates_at_start: BTreeSet::new(),
+            counting_twice: BTreeSet::new(),
         };
         logged.iter().for_each(|event| counters.observe(event));
         let stage = Stage::new(source);
         for id in records.duplicates.operations() {
             if let Some(record) = records.get(id, &stage)? {
-                counters.reserve_duplicates(&record);
+                counters.reserve_duplicates(id, &record);
                 if increments_of(&record).next().is_some() {
                     counters.duplicates_at_start.insert(id);
                 }
@@ -166,7 +169,8 @@ impl BoundedCounters {
 
     /// Reserves what duplicates of an operation added, until they are taken back. The event log may
     /// have forgotten them.
-    pub(crate) fn reserve_duplicates(&mut self, record: &Record) {
+    pub(crate) fn reserve_duplicates(&mut self, id: OpId, record: &Record) {
+        self.forget_operation(id, record);
         for increment in increments_of(record) {
             let counter = increment.row.prefix();
             for duplicate in record.applied.at_offset(increment.place).skip(1) {
@@ -176,9 +180,32 @@ impl BoundedCounters {
                 } else {
                     let amount = increment.amount;
                     self.reserved.insert(row.clone(), duplicate, amount);
+                    self.counting_twice.insert((counter.clone(), id));
                 }
             }
         }
+    }
+
+    /// Forgets that an operation counts twice.
+    pub(crate) fn forget_operation(&mut self, id: OpId, record: &Record) {
+        for increment in increments_of(record) {
+            self.counting_twice.remove(&(increment.row.prefix(), id));
+        }
+    }
+
+    /// May a duplicate still count in the rows of some counter?
+    pub(crate) fn may_count_twice(&self) -> bool {
+        !self.counting_twice.is_empty()
+    }
+
+    /// Returns the operations that may count twice in a counter.
+    pub(crate) fn counting_twice(&self, counter: &KeyPrefix) -> impl Iterator<Item = OpId> {
+        let first = OpId {
+            client: 0,
+            sequence: 0,
+        };
+        let from_here = self.counting_twice.range((counter.clone(), first)..);
+        from_here.map_while(move |(of, id)| (of == counter).then_some(*id))
     }
 
     /// Notes that the event log forgets an event: what it added may be spent.

@@ -28,7 +28,16 @@ impl Planner<'_> {
                 self.push(key, current, Body::Rights(rights.encode(), amount), over);
                 Ok(Ok(()))
             }
-            Err(rejected) => Ok(Err(rejected)),
+            Err(mut rejected) => {
+                // A spend that counts twice must not make the counter look sold out.
+                if let Rejected::Insufficient { value, .. } = &mut rejected {
+                    let duplicates = self.vnode.duplicate_rights(&target.prefix, self.stage)?;
+                    let twice = duplicates.iter().map(|&(_, amount)| i128::from(amount));
+                    let exact = i128::from(*value) - twice.sum::<i128>();
+                    *value = u64::try_from(exact.max(0)).unwrap_or(u64::MAX);
+                }
+                Ok(Err(rejected))
+            }
         }
     }
 }

@@ -10,8 +10,7 @@ use crate::base::messages::{ChangedRows, KeyUpdate, KeyedRow, Poll, Range, Selec
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
 use crate::base::windows::{Windows, is_in_window};
 use crate::mutants::mutant;
-use crate::partition::vnode::clears::Clears;
-use crate::partition::vnode::{Limits, read_rows};
+use crate::partition::vnode::{Limits, State, read_rows};
 use crdt::Row;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -20,9 +19,9 @@ use crdt::kinds::rules::RowLayout;
 /// A page in the making.
 pub(super) struct PageReader<'a> {
     poll: &'a Poll,
-    clears: &'a Clears,
+    state: &'a State,
     limits: &'a Limits,
-    source: &'a dyn Source,
+    source: &'a Stage<'a>,
     updates: Vec<KeyUpdate>,
     /// The rows and bytes that were read for them.
     rows: usize,
@@ -38,13 +37,13 @@ type Rows = BTreeMap<RowKey, Row>;
 impl<'a> PageReader<'a> {
     pub(super) fn new(
         poll: &'a Poll,
-        clears: &'a Clears,
+        state: &'a State,
         limits: &'a Limits,
         stage: &'a Stage<'_>,
     ) -> Self {
         Self {
             poll,
-            clears,
+            state,
             limits,
             source: stage,
             updates: Vec::new(),
@@ -110,7 +109,7 @@ impl<'a> PageReader<'a> {
     }
 
     fn add_scanned(&mut self, KeyedRow { key, mut row }: KeyedRow) -> Result<(), SourceError> {
-        self.clears.hide(&key, &mut row);
+        self.state.rows.clears.hide(&key, &mut row);
         if row.versions().is_empty() || key.leaf() == Leaf::Cleared || key.window().is_some() {
             return Ok(());
         }
@@ -243,12 +242,16 @@ impl<'a> PageReader<'a> {
         selection: &Selection,
         limits: &Limits,
     ) -> Result<Option<Rows>, SourceError> {
-        let selected = read_rows(self.source, selection, self.clears, limits)?.ok();
-        let rows = selected
+        let selected = read_rows(self.source, selection, &self.state.rows.clears, limits)?.ok();
+        let mut rows = selected
             .filter(|selected| selected.until.is_none())
             .map(|selected| selected.rows);
-        if rows.is_none() {
-            self.rows += self.limits.rows_cleared_singly;
+        match &mut rows {
+            None => self.rows += self.limits.rows_cleared_singly,
+            Some(rows) if self.poll.shape == Shape::Sum => {
+                self.state.hide_duplicate_rights(rows, self.source)?;
+            }
+            Some(_) => {}
         }
         rows.map(|rows| self.count(rows)).transpose()
     }

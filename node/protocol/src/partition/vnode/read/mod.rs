@@ -47,7 +47,10 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<Result<RowsRead, Refusal>, SourceError> {
         let source = source_of(stage);
-        let selected = select(source, read, self.clears(), limits)?;
+        let mut selected = select(source, read, self.clears(), limits)?;
+        if let Ok(Selected { rows, .. }) = &mut selected {
+            self.state.hide_duplicate_rights(rows, stage)?;
+        }
         let clock = if read.whole_clock {
             self.state.clock.clone()
         } else {

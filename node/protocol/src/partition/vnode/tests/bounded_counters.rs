@@ -1,10 +1,10 @@
 //! Bounded counters: which node may spend, when, and what becomes of duplicates.
 
-use crate::base::messages::{Bundle, Change, KeyedRow};
+use crate::base::messages::{Bundle, Change, KeyedRow, ReadRows, Selection};
 use crate::base::storage::Stage;
 use crate::partition::vnode::tests::full_sync::{lose_the_disk, sync};
 use crate::partition::vnode::tests::{
-    NODES, Owner, changes, exchange_clocks, key, pull_all, tell_clocks,
+    ID, NODES, Owner, changes, exchange_clocks, key, pull_all, tell_clocks,
 };
 use crate::partition::vnode::{Action, Rejected};
 use common::time::Time;
@@ -52,6 +52,27 @@ pub(super) fn balance(owner: &Owner) -> i128 {
         i128::from(rights.added) - i128::from(rights.used)
     };
     NODES.into_iter().map(of).sum()
+}
+
+/// Returns the value that a read shows.
+fn shown(owner: &Owner) -> i128 {
+    let read = ReadRows {
+        vnode: ID,
+        selection: Selection::Key(key()),
+        whole_clock: false,
+        durable: None,
+        bodies_up_to: None,
+        archive: None,
+        with_windows: false,
+    };
+    let read = owner
+        .vnode
+        .read(&read, &owner.limits, &Stage::new(&owner.disk));
+    let of = |keyed: &KeyedRow| {
+        let rights = Rights::of(&keyed.row).unwrap();
+        i128::from(rights.added) - i128::from(rights.used)
+    };
+    read.unwrap().unwrap().rows.iter().map(of).sum()
 }
 
 /// Returns what the owner may spend now, as it says when it refuses to spend too much.
@@ -129,6 +150,38 @@ fn an_add_that_two_coordinators_applied_makes_its_rights_once() {
     settle(&mut owners);
     assert!(owners.iter().all(|owner| balance(owner) == 9));
     assert_eq!([0, 1].map(|at: usize| available(&mut owners[at])), [9, 0]);
+}
+
+#[test]
+fn a_duplicate_is_not_shown_while_it_cannot_be_taken_back() {
+    for (amount, expected) in [(4, 22), (-4, 14)] {
+        let mut owners = synced();
+        for (op, owner) in owners[..2].iter_mut().enumerate() {
+            change(owner, op as u64, 9).unwrap();
+        }
+        settle(&mut owners);
+        for owner in &mut owners[..2] {
+            change(owner, 5, amount).unwrap();
+        }
+        pull_all(&mut owners);
+        owners[0].restart(8);
+        tell_clocks(&mut owners);
+        for _before_and_after in 0..2 {
+            for owner in &mut owners {
+                assert_eq!(shown(owner), i128::from(expected));
+                let refused = change(owner, 99, -1_000);
+                assert!(
+                    matches!(refused, Err(Rejected::Insufficient { value, .. }) if value == expected)
+                );
+            }
+            settle(&mut owners);
+        }
+        assert!(
+            !owners
+                .iter()
+                .any(|owner| owner.vnode.has_duplicate_rights())
+        );
+    }
 }
 
 #[test]
