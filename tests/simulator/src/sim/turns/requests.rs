@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use crate::sim::features::random_for;
+use crate::sim::features::{Feature, random_for};
 use crate::sim::plan::Plan;
 use protocol::cluster::BucketProperties;
 use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Siblings};
@@ -53,6 +53,13 @@ impl TurnBucket {
                 });
             }
         }
+        if plan.has(Feature::BoundedCounters) {
+            all.push(Self {
+                kind: Kind::BoundedCounter,
+                expires: false,
+                has_right_clocks,
+            });
+        }
         all
     }
 
@@ -96,7 +103,7 @@ impl TurnBucket {
         let edits = match random.u32(..20) {
             0..6 => return Wish::READ,
             6..8 if self.expires => Vec::new(),
-            8..11 if self.kind != Kind::GrowSet => {
+            8..11 if !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter) => {
                 expiry = Expiry::Default;
                 vec![Edit::of_key(self.kind, Mutation::Delete)]
             }
@@ -143,7 +150,8 @@ impl TurnBucket {
             Kind::Max | Kind::Min => Mutation::Offer(random.i64(..).rem_euclid(20)),
             Kind::Flag | Kind::DisableFlag => Mutation::Switch(random.bool()),
             Kind::List => Mutation::insert(vec![unique]),
-            Kind::Map | Kind::BoundedCounter => unreachable!("{self:?} has no such field"),
+            Kind::BoundedCounter => Mutation::Increment([-3, -1, 2, 9][random.usize(..4)]),
+            Kind::Map => unreachable!("{self:?} has no such field"),
         }
     }
 }
