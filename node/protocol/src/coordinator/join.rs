@@ -7,6 +7,7 @@ use crate::base::messages::{KeyedRow, RowsRead};
 use crate::base::windows::apply_windows;
 use crate::partition::vnode::clears::Clears;
 use crdt::kinds::Leaf;
+use crdt::kinds::bounded::Rights;
 use crdt::{Context, Row};
 
 /// The join of the answers of some replicas.
@@ -46,7 +47,10 @@ impl Joined {
             let same = mine.next_if(|keyed| keyed.key == theirs.key);
             let is_new = same.is_none();
             match same {
-                Some(keyed) => keyed.row.join_filled(seen, &theirs.row, &clock),
+                Some(keyed) => {
+                    join_rights(keyed, &mut theirs.row);
+                    keyed.row.join_filled(seen, &theirs.row, &clock);
+                }
                 None => theirs.row.join_filled(&clock, &none, seen),
             }
             is_new
@@ -94,6 +98,21 @@ impl Joined {
     }
 }
 
+/// Joins two replies that show one version of a node's rights. They differ if only one of the
+/// owners knows of a duplicate in it, and has left that out.
+fn join_rights(mine: &mut KeyedRow, theirs: &mut Row) {
+    if mine.key.leaf() == Leaf::Rights
+        && mine.row.versions().keys().eq(theirs.versions().keys())
+        && let (Ok(mut rights), Ok(other)) = (Rights::of(&mine.row), Rights::of(theirs))
+        && rights != other
+    {
+        rights.join(&other);
+        for row in [&mut mine.row, theirs] {
+            *row = row.map_bodies(|_| rights.encode());
+        }
+    }
+}
+
 /// Returns the context of a client that has read these rows. `bases` is the context of a client
 /// that has read none of them.
 #[must_use]
@@ -130,7 +149,7 @@ pub(crate) fn join_listings(replies: impl Iterator<Item = RowsRead>) -> BTreeMap
 mod tests {
     use bytes::Bytes;
 
-    use super::{RowsRead, join_listings};
+    use super::{Joined, Rights, RowsRead, join_listings};
     use crate::base::keys::{KeyPrefix, RowKey};
     use crate::base::messages::KeyedRow;
     use crdt::dots::DotSet;
@@ -169,6 +188,31 @@ mod tests {
             let rows = join_listings(replies.into_iter());
             let expiries = rows[&key()].versions().values().map(|v| v.expires_ms);
             assert_eq!(expiries.max(), Some(Some(99)));
+        }
+    }
+
+    #[test]
+    fn one_owner_that_knows_of_a_duplicate_in_a_bounded_counter_is_enough() {
+        for order in [[0, 4], [4, 0]] {
+            let mut joined = Joined::default();
+            for used in order {
+                let rights = Rights {
+                    added: 9,
+                    used,
+                    ..Rights::default()
+                };
+                let dot = Dot::new(Actor { node: 1, nonce: 1 }, 1);
+                let version = Version::new(Hlc::at(1), None, rights.encode());
+                let mut reply = reply(Row::write(dot, version, Context::default()));
+                reply.rows[0].key = key().prefix().row(Leaf::Rights, &[0; 8]);
+                joined.add(reply);
+            }
+            assert!(
+                joined
+                    .rows()
+                    .map(|(_, row)| Rights::of(row).unwrap().used)
+                    .eq([4])
+            );
         }
     }
 }
