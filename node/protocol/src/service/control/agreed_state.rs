@@ -57,7 +57,13 @@ impl Control {
         reply: Option<ClusterReply>,
     ) {
         match call {
-            Call::Exchange => self.exchange.handle_reply(now, from, reply),
+            Call::Exchange(connection) => {
+                // What an earlier process has answered must not admit the present one.
+                let is_refusal = matches!(reply, Some(ClusterReply::Refused(_)));
+                if is_refusal || connection == self.peers.connection(from) {
+                    self.exchange.handle_reply(now, from, reply);
+                }
+            }
             Call::Change(ticket) => {
                 let holds = reply == Some(ClusterReply::Joined);
                 self.handle_holder(now, ticket, from, holds);

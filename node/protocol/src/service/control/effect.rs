@@ -149,8 +149,8 @@ impl Update {
 /// What a call to a peer is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call {
-    /// The exchange, which makes one call at a time to each peer.
-    Exchange,
+    /// The exchange, which makes one call at a time to each peer. With the number of the connection.
+    Exchange(u64),
     /// A change of the agreed state, with the ticket of the client that waits for it.
     Change(u64),
     /// A comparison of the states before such a change, with the same ticket.

@@ -37,9 +37,16 @@ pub(super) struct Peers {
     review_at: Time,
     /// When a node that hears no peer may announce itself again.
     introduce_at: Time,
+    /// How often the connection to each peer has changed.
+    connections: BTreeMap<NodeId, u64>,
 }
 
 impl Peers {
+    /// Returns a number that tells the present connection to a peer from earlier ones.
+    pub(super) fn connection(&self, peer: NodeId) -> u64 {
+        self.connections.get(&peer).copied().unwrap_or(0)
+    }
+
     pub(super) fn is_connected(&self, peer: NodeId) -> bool {
         self.connected.contains(&peer)
     }
@@ -67,6 +74,7 @@ impl Control {
 
     /// Handles the end of the connection to a peer.
     pub fn handle_disconnected(&mut self, now: Moment, peer: NodeId) {
+        *self.peers.connections.entry(peer).or_default() += 1;
         self.peers.seeds.remove(&peer);
         if self.peers.connected.remove(&peer) {
             self.peers.lost_at.insert(peer, now.time);

@@ -253,7 +253,7 @@ impl Control {
         while let Some(transmit) = self.exchange.poll_transmit() {
             self.emit(Effect::Call {
                 peers: vec![transmit.to],
-                call: Call::Exchange,
+                call: Call::Exchange(self.peers.connection(transmit.to)),
                 request: transmit.request,
             });
         }

@@ -1,7 +1,8 @@
 //! Nodes of two formings of one cluster meet, and take nothing from each other.
 
 use super::{TestCluster, plan};
-use crate::service::cluster::{ClusterRequest, InitPlan, Secret};
+use crate::service::cluster::{ClusterReply, ClusterRequest, InitPlan, Secret};
+use crate::service::control::Call;
 use ring::{MemberState, NodeId};
 use wire::RoleChange;
 
@@ -30,6 +31,18 @@ fn a_member_of_another_forming_is_down_and_named_until_its_disk_is_emptied() {
     assert_eq!(cluster.state(3).secret, before.secret);
     assert!(cluster.node(1).control.is_reachable(NodeId(3)));
     assert!(foreign_names(&mut cluster, 1).is_empty());
+}
+
+#[test]
+fn a_late_reply_of_its_former_process_does_not_admit_a_node_of_another_forming() {
+    let mut cluster = TestCluster::new(3, 0);
+    let call = Call::Exchange(cluster.node(1).control.peers.connection(NodeId(3)));
+    restart_in_another_forming(&mut cluster, 3);
+    let now = cluster.now;
+    let control = &mut cluster.node(1).control;
+    control.handle_reply(now, call, NodeId(3), Some(ClusterReply::Same));
+    cluster.run();
+    assert!(!cluster.node(1).control.peers.is_connected(NodeId(3)));
 }
 
 #[test]
