@@ -200,6 +200,34 @@ fn a_duplicate_increment_counts_once_while_an_owner_is_down() {
 }
 
 #[test]
+fn the_only_owner_of_a_key_leaves_no_older_value_beside_a_retry() {
+    let mut cluster = StepCluster::new(1, 1, ReplicaConfig::default());
+    cluster.advance(3);
+    let [only] = cluster.nodes();
+    let assign = |sequence, text: &'static str| {
+        let mut write = command(
+            sequence,
+            Action::one(Leaf::Register, Update::Assign(text.into())),
+        );
+        write.targets[0].prefix = cluster.prefix("k");
+        write
+    };
+    let (old, mut brief) = (assign(1, "old"), retry(&assign(2, "brief")));
+    brief.ttl_ms = Some(100);
+    let key = Selection::Key(cluster.prefix("k"));
+    cluster.coordinate(only, old, 1, 0, false).unwrap();
+    cluster.advance_in_steps(1, 50);
+    brief.read_back = Some(Box::new(key));
+    let rows = cluster.coordinate(only, brief, 1, 0, false).unwrap().rows;
+    assert!(
+        rows.unwrap()
+            .values()
+            .map(|row| row.versions().len())
+            .eq([1])
+    );
+}
+
+#[test]
 fn the_time_to_live_of_a_first_try_does_not_outlast_a_later_one() {
     assert_catches(Mutant::OffersHaveNoAliases, || {
         let put = |sequence| command(sequence, Action::Put("login".into()));

@@ -34,9 +34,10 @@ pub(crate) struct RetrySiblings {
 }
 
 impl Retry {
-    /// Returns how a command is a retry; `None` if it is a first try.
-    pub(crate) fn of(command: &Command, now_ms: u64) -> Option<Self> {
-        let has_heard = command.can_hear;
+    /// Returns how a command is a retry; `None` if it is a first try. An owner that
+    /// `is_quorum` by itself has nobody to hear.
+    pub(crate) fn of(command: &Command, is_quorum: bool, now_ms: u64) -> Option<Self> {
+        let has_heard = command.can_hear || is_quorum;
         let margin_ms = if has_heard { 0 } else { CLOCKS_DIFFER_MS };
         let age_ms = command.elapsed_ms().saturating_add(margin_ms);
         (command.age_ms > 0).then(|| Self {

@@ -172,7 +172,9 @@ impl<'a> Planner<'a> {
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
     pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Vec<Plan>> {
         self.now_ms = now_ms;
-        self.retry = Retry::of(command, now_ms);
+        // A stand-in knows of no owners.
+        let is_quorum = u8::from(self.vnode.id.n) == 1 && self.vnode.owners.are_known();
+        self.retry = Retry::of(command, is_quorum, now_ms);
         self.heard = command.heard.as_deref();
         self.is_unheard = command.can_hear && self.heard.is_none();
         self.earlier = late_attempts::earlier_events(command);
