@@ -132,7 +132,7 @@ impl VnodeOnDisk {
         let limits = Limits::default();
         self.vnode.handle_synced();
         let answers = self.commit(|vnode, stage| {
-            let mut answers = vnode.cancel_duplicates(hlc, &limits, stage)?;
+            let mut answers = vnode.cancel_duplicates(hlc, stage)?;
             answers.extend(vnode.trim(hlc, &limits, stage)?.own_changes);
             vnode.settle_rows(&limits, stage)?;
             Ok::<_, protocol::storage::SourceError>(answers)

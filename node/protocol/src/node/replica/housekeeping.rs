@@ -315,7 +315,7 @@ fn clean(
     limits: &Limits,
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
-    let undone = vnode.cancel_duplicates(hlc, limits, stage)?.into_iter();
+    let undone = vnode.cancel_duplicates(hlc, stage)?.into_iter();
     let (cancellations, mut made): (Vec<_>, Vec<_>) =
         undone.partition(|change| change.event.row.leaf() == Leaf::Share);
     let purged = vnode.purger().purge_cleared(hlc, limits, stage)?;

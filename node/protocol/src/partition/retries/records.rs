@@ -349,7 +349,12 @@ impl Records {
     }
 
     /// Stages a record. Returns it if its operation was applied more than once.
-    fn write(&mut self, id: OpId, record: Record, stage: &mut Stage<'_>) -> Option<Recorded> {
+    pub(crate) fn write(
+        &mut self,
+        id: OpId,
+        record: Record,
+        stage: &mut Stage<'_>,
+    ) -> Option<Recorded> {
         self.stage(id, &record, stage);
         let has_duplicates = self.note_duplicates(id, &record);
         if has_duplicates {

@@ -123,6 +123,7 @@ impl Absorber<'_> {
             let unseen = unseen.filter(|&dot| !self.state.clock.contains(dot));
             unseen.for_each(|dot| trimmed.insert(dot));
         }
+        self.state.expect_trimmed(&trimmed, stage)?;
         self.state.add_unlogged(&trimmed, stage);
         let mut before = BTreeMap::new();
         for (key, row) in &mut rows {

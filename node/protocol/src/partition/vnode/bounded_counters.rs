@@ -11,10 +11,11 @@ use crate::mutants::mutant;
 use crate::partition::counters::rights::Inheritance;
 use crate::partition::owners::Filling;
 use crate::partition::retries::Record;
-use crate::partition::vnode::{Limits, State, Vnode};
+use crate::partition::vnode::{State, Vnode};
+use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{Rights, part};
-use crdt::{Dot, Hlc, OpId, Row, Version};
+use crdt::{Actor, Dot, Hlc, OpId, Row, Version};
 use ring::NodeId;
 
 impl Vnode {
@@ -131,12 +132,11 @@ impl RightsWriter<'_> {
         id: OpId,
         record: &Record,
         hlc: Hlc,
-        limits: &Limits,
         stage: &mut Stage<'_>,
         changes: &mut Vec<Change>,
     ) -> Result<bool, SourceError> {
         let rights = self.state.rights(stage);
-        let left = rights.duplicates(id, record, hlc, limits.retry_window);
+        let left = rights.duplicates(record);
         for (row, dot) in &left.released {
             self.state.counters.release(row, *dot);
         }
@@ -192,6 +192,35 @@ impl State {
         mutant!(SpentBeforeSynced => return None);
         let owners = self.owners.peers().map(|(node, _)| node);
         self.counters.first_clocks.awaited(owners, &self.clock)
+    }
+
+    /// Notes that rows are coming whose events were trimmed. If this node made one of these and
+    /// lacks it, its disk is an old one, and that event may have taken back a spend which the old
+    /// records still list. It is better to count a spend twice than to give it back twice.
+    pub(super) fn expect_trimmed(
+        &mut self,
+        trimmed: &DotSet,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let node = self.actor.node;
+        let is_own = |actor: Actor| actor.node == node;
+        if !self.counters.may_count_twice()
+            || !trimmed.difference(self.clock.dots()).actors().any(is_own)
+        {
+            return Ok(());
+        }
+        for id in self.counters.take_duplicates_at_start() {
+            let Some(mut record) = self.records.get(id, stage)? else {
+                continue;
+            };
+            let spends = record.increments.iter().filter(|spend| spend.amount < 0);
+            let duplicates = spends.flat_map(|spend| record.applied.at_offset(spend.place).skip(1));
+            let own: Vec<Dot> = duplicates.filter(|dot| is_own(dot.actor)).collect();
+            record.taken_back.extend(own);
+            self.counters.reserve_duplicates(id, &record);
+            self.records.write(id, record, stage);
+        }
+        Ok(())
     }
 
     /// Returns the duplicates that count in the rows of a counter, each with its amount.

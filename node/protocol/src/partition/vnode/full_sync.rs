@@ -167,6 +167,7 @@ impl Absorber<'_> {
             self.full_sync.give_up_if_stuck(&self.state.owners);
             return Ok(Vec::new());
         }
+        self.state.expect_trimmed(page.unlogged.dots(), stage)?;
         let mut next = page.next.clone();
         let mut own_changes = match &page.from {
             Cursor::Rows | Cursor::RowsAfter(_) => {

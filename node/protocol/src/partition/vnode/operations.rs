@@ -52,7 +52,6 @@ impl Vnode {
     pub fn cancel_duplicates(
         &mut self,
         hlc: Hlc,
-        limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         mutant!(RecordOutsideBatch => self.state.records.write_late(stage));
@@ -68,14 +67,9 @@ impl Vnode {
                 self.state.records.duplicates.resolve(id);
                 continue;
             }
-            let taken_back = self.rights_writer().take_back_duplicates(
-                id,
-                &record,
-                hlc,
-                limits,
-                stage,
-                &mut changes,
-            )?;
+            let taken_back =
+                self.rights_writer()
+                    .take_back_duplicates(id, &record, hlc, stage, &mut changes)?;
             if self
                 .state
                 .cancel_increments(hlc, &record, stage, &mut changes)?

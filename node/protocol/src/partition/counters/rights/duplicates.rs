@@ -13,9 +13,9 @@ use crate::base::event::Application;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::storage::SourceError;
 use crate::partition::counters::rights::{OwnRights, increments_of};
-use crate::partition::retries::{Increment, Record, RetryWindow, may_cancel};
+use crate::partition::retries::{Increment, Record, may_cancel};
+use crdt::Dot;
 use crdt::kinds::bounded::Rights;
-use crdt::{Dot, Hlc, OpId};
 use ring::NodeId;
 
 /// What is to be done about the duplicates of one operation.
@@ -43,15 +43,8 @@ pub(crate) struct OwnDuplicate {
 
 impl OwnRights<'_> {
     /// Returns what is to be done about the duplicates of an operation.
-    pub(crate) fn duplicates(
-        &self,
-        id: OpId,
-        record: &Record,
-        now: Hlc,
-        window: RetryWindow,
-    ) -> DuplicatesLeft {
+    pub(crate) fn duplicates(&self, record: &Record) -> DuplicatesLeft {
         let mut found = DuplicatesLeft::default();
-        let may_have_taken_back = self.may_have_taken_back(id, record, now, window);
         for increment in increments_of(record) {
             let mut remaining = self.remaining(record, increment.place);
             let Some(counting) = remaining.next() else {
@@ -66,8 +59,6 @@ impl OwnRights<'_> {
                 let owners = self.clocks.owners;
                 let is_peer = |dot: &Dot| owners.peer(NodeId(dot.actor.node)).is_some();
                 found.others_open |= duplicates.iter().any(is_peer);
-            } else if may_have_taken_back {
-                continue;
             }
             let own = duplicates.into_iter();
             let own = own.filter(|dot| dot.actor.node == self.counters.node);
@@ -130,21 +121,6 @@ impl OwnRights<'_> {
         let is_own = counting.actor.node == self.counters.node;
         let is_trimmed = self.clocks.unlogged.contains(counting);
         (is_own && is_trimmed).then(|| (self.row(&increment.row.prefix()), counting))
-    }
-
-    /// May this node have taken its duplicate spends back before? That is possible if the operation
-    /// had duplicates when the vnode started, and is so old that the other owners may have
-    /// forgotten it: the disk may be an old one. It is better to count a spend twice than to give
-    /// it back twice.
-    fn may_have_taken_back(
-        &self,
-        id: OpId,
-        record: &Record,
-        now: Hlc,
-        window: RetryWindow,
-    ) -> bool {
-        let age_ms = now.milliseconds().saturating_sub(record.hlc.milliseconds());
-        window.has_passed(age_ms) && self.counters.duplicates_at_start.contains(&id)
     }
 }
 

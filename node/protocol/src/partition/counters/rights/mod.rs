@@ -193,6 +193,11 @@ impl BoundedCounters {
         }
     }
 
+    /// Returns the operations that had duplicates when the vnode started, and forgets them.
+    pub(crate) fn take_duplicates_at_start(&mut self) -> BTreeSet<OpId> {
+        std::mem::take(&mut self.duplicates_at_start)
+    }
+
     /// May a duplicate still count in the rows of some counter?
     pub(crate) fn may_count_twice(&self) -> bool {
         !self.counting_twice.is_empty()

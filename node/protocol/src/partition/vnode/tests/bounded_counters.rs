@@ -186,15 +186,7 @@ fn a_duplicate_is_not_shown_while_it_cannot_be_taken_back() {
 
 #[test]
 fn a_duplicate_spend_is_taken_back_once_by_the_node_that_made_it() {
-    let mut owners = synced();
-    for (op, owner) in owners[..2].iter_mut().enumerate() {
-        change(owner, op as u64, 9).unwrap();
-    }
-    settle(&mut owners);
-    for owner in &mut owners[..2] {
-        change(owner, 5, -4).unwrap();
-    }
-    pull_all(&mut owners);
+    let mut owners = with_a_duplicate_spend();
     assert!(owners.iter().all(|owner| balance(owner) == 10));
     exchange_clocks(&mut owners);
     assert!(owners[0].cancel_duplicates().is_empty() && owners[2].cancel_duplicates().is_empty());
@@ -212,8 +204,8 @@ fn a_duplicate_spend_is_taken_back_once_by_the_node_that_made_it() {
     assert_eq!(available(&mut owners[1]), 9);
 }
 
-#[test]
-fn an_old_duplicate_spend_that_may_have_been_taken_back_before_stays() {
+/// Returns owners that have 18, and a spend of 4 that two of them have applied.
+fn with_a_duplicate_spend() -> [Owner; 3] {
     let mut owners = synced();
     for (op, owner) in owners[..2].iter_mut().enumerate() {
         change(owner, op as u64, 9).unwrap();
@@ -223,15 +215,35 @@ fn an_old_duplicate_spend_that_may_have_been_taken_back_before_stays() {
         change(owner, 5, -4).unwrap();
     }
     pull_all(&mut owners);
+    owners
+}
+
+#[test]
+fn a_duplicate_spend_is_taken_back_also_long_after_it_and_after_a_restart() {
+    let mut owners = with_a_duplicate_spend();
     owners[1].restart(8);
     exchange_clocks(&mut owners);
     let long_after = Hlc::at(20 * 60 * 1_000);
-    let taken_back = owners[1].commit(|vnode, stage, limits| {
-        let taken_back = vnode.cancel_duplicates(long_after, limits, stage);
-        taken_back.unwrap()
-    });
-    assert!(taken_back.is_empty());
-    assert_eq!(balance(&owners[1]), 10);
+    owners[1].commit(|vnode, stage, _| vnode.cancel_duplicates(long_after, stage).unwrap());
+    assert_eq!(balance(&owners[1]), 14);
+}
+
+#[test]
+fn a_node_with_an_old_disk_does_not_take_a_spend_back_again() {
+    let mut owners = with_a_duplicate_spend();
+    let old = owners[1].disk.0.clone();
+    settle(&mut owners);
+    for minutes in [0, 60, 120] {
+        owners[2].sweep_records_after(minutes);
+    }
+    assert_eq!(owners[2].vnode.records(), 0);
+    owners[1].disk.0 = old;
+    owners[1].restart(8);
+    let [_, restored, source] = &mut owners;
+    sync(restored, source);
+    restored.restart(9);
+    settle(&mut owners);
+    assert!(owners.iter().all(|owner| balance(owner) == 14));
 }
 
 #[test]

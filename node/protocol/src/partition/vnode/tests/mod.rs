@@ -183,7 +183,7 @@ impl Owner {
     /// Cancels what still counts twice.
     fn cancel_duplicates(&mut self) -> Vec<Change> {
         let at = Hlc::at(3_000);
-        self.commit(|vnode, stage, limits| vnode.cancel_duplicates(at, limits, stage).unwrap())
+        self.commit(|vnode, stage, _| vnode.cancel_duplicates(at, stage).unwrap())
     }
 
     /// Looks for expired records when all are so old. Returns how many it has removed.
