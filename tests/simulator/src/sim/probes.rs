@@ -5,7 +5,7 @@ use super::buckets::{creation, vnode_of};
 use super::features::Feature;
 use super::leases::{self, lease_request};
 use super::operators::Command;
-use super::queue::SECOND;
+use super::queue::{Instant, SECOND};
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
 use crate::invariants::Violation;
@@ -69,9 +69,9 @@ impl Probe {
         Self::new(node, Wish::Create, bucket, n, Key::new("", ""))
     }
 
-    fn request(&self, sequence: u64) -> Request {
+    fn request(&self, sequence: u64, timeout: Instant) -> Request {
         let bucket = self.bucket.to_owned();
-        let timeout_ms = milliseconds(TIMEOUT);
+        let timeout_ms = milliseconds(timeout);
         let operation = OperationId {
             client: (5, 0),
             sequence,
@@ -90,7 +90,7 @@ impl Probe {
                 monotonic: false,
                 scope: Scope::Local,
             }),
-            Wish::Write => Request::Write(self.write(operation)),
+            Wish::Write => Request::Write(self.write(operation, timeout_ms)),
             Wish::Strong => Request::Strong(StrongRequest {
                 bucket,
                 key: self.key.clone(),
@@ -110,13 +110,13 @@ impl Probe {
                     wait_ms: None,
                 };
                 // All probes of the lease are one acquisition.
-                lease_request(u64::MAX, acquire, TIMEOUT)
+                lease_request(u64::MAX, acquire, timeout)
             }
             Wish::Create => creation(bucket, BucketProperties::new(KIND, self.vnode.n)),
         }
     }
 
-    fn write(&self, operation: OperationId) -> WriteRequest {
+    fn write(&self, operation: OperationId, timeout_ms: u32) -> WriteRequest {
         WriteRequest {
             bucket: self.bucket.to_owned(),
             partition: self.key.partition.clone(),
@@ -133,7 +133,7 @@ impl Probe {
             w: None,
             durability: None,
             return_value: false,
-            timeout_ms: milliseconds(TIMEOUT),
+            timeout_ms,
             sloppy: None,
             pw: None,
             scope: Scope::Local,
@@ -188,21 +188,27 @@ impl Simulation {
                     self.send_probe(index);
                 }
             }
-            self.run_until(self.queue.now() + TIMEOUT + SECOND / 2)?;
+            self.run_until(self.queue.now() + self.probe_timeout() + SECOND / 2)?;
         }
         Ok(std::mem::take(&mut self.probes))
     }
 
+    /// A strong key may need several round trips to change its leader.
+    fn probe_timeout(&self) -> Instant {
+        (2 * SECOND).max(16 * self.plan.delay)
+    }
+
     fn send_probe(&mut self, index: usize) {
         let sequence = self.next_number();
+        let timeout = self.probe_timeout();
         let probe = &mut self.probes[index];
         probe.tries_left -= 1;
         let node = probe.node;
-        let request = probe.request(sequence);
+        let request = probe.request(sequence, timeout);
         if probe.wish == Wish::Create {
             self.command(node, &request, |_| Command::Probe(index));
         } else {
-            self.request(Caller::Probe(index), node, &request, TIMEOUT + SECOND / 4);
+            self.request(Caller::Probe(index), node, &request, timeout + SECOND / 4);
         }
     }
 
@@ -222,4 +228,3 @@ impl Simulation {
 }
 
 pub(super) const KIND: Kind = Kind::Register;
-const TIMEOUT: u64 = 2 * SECOND;
