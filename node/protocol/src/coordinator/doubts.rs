@@ -153,20 +153,20 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
         })
     };
     let mut rare: Vec<(NodeId, Dot, &Version)> = Vec::new();
+    let mut actors: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for (&holder, reply) in replies {
         for keyed in reply.rows.iter().filter(is_on_page) {
             for alias in aliases_beside_removed(keyed, replies) {
                 doubtful.entry(holder).or_default().insert(alias);
             }
             let versions = keyed.row.versions().iter();
+            for (dot, version) in versions.clone().filter(|(_, version)| version.op.is_some()) {
+                actors.entry(version.op).or_default().insert(dot.actor);
+            }
             let versions =
                 versions.filter(|(dot, _)| is_rare(&keyed.key, **dot, operation.r, replies));
             rare.extend(versions.map(|(&dot, version)| (holder, dot, version)));
         }
-    }
-    let mut actors: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for (_, dot, version) in rare.iter().filter(|(.., version)| version.op.is_some()) {
-        actors.entry(version.op).or_default().insert(dot.actor);
     }
     rare.retain(|(.., version)| {
         let is_duplicate = actors
