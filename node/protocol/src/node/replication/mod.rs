@@ -133,9 +133,14 @@ impl Replication<'_> {
         if vnode.are_outdated(changes) || dots.any(|dot| vnode.sync_will_bring(dot)) {
             return Ok(PeerReply::Refused(Refusal::Behind));
         }
-        if let Some(prefix) = vnode.lacks_increments(changes) {
-            self.repair(from, *id, prefix, batch);
-            return Ok(PeerReply::Refused(Refusal::Behind));
+        let lacking = vnode.must_pull(changes, &batch.stage);
+        match self.vnodes.checked(*id, lacking)? {
+            Ok(None) => {}
+            Ok(Some(prefix)) => {
+                self.repair(from, *id, prefix, batch);
+                return Ok(PeerReply::Refused(Refusal::Behind));
+            }
+            Err(refusal) => return Ok(PeerReply::Refused(refusal)),
         }
         let answers =
             self.vnodes

@@ -12,11 +12,13 @@
 //!
 //! - another alias that is gone overwrote the same,
 //! - the write that removes the other alias covers it too,
-//! - it was gone here before this alias came, or
+//! - it was gone here before this alias came,
+//! - an owner or a clear has removed it without knowing this alias, or
 //! - one of these holds for an alias of it.
 //!
 //! So nothing is lost that nobody removed; at worst the operation counts again. For the third case,
-//! the removal of an alias must not overtake its cause. So other owners pull it with its row.
+//! the removal of an alias must not overtake its cause. So other owners pull it with its row. Nor
+//! must an alias overtake what it overwrote ([`Records::may_overtake`]).
 //!
 //! *Only in one row.* A retry that has read a list anew may insert its items between other
 //! neighbours, which is into other rows. No alias is gone there, since there never was one. The
@@ -43,6 +45,8 @@ pub(crate) struct RowChange<'a> {
     pub events: &'a [&'a Event],
     /// A client's operation and what it covers in the row, if the change is its delta.
     pub write: Option<(OpId, &'a Context)>,
+    /// The row as the owner or the clear from which the change comes has it, with all it has seen.
+    pub theirs: Option<&'a Row>,
 }
 
 /// Do the versions of this leaf have aliases? Two clears are two removals.
@@ -57,6 +61,22 @@ impl Records {
     pub(crate) fn may_have_aliases(&self, key: &RowKey) -> bool {
         mutant!(AliasForgotten => return false);
         !self.duplicates.is_empty() && (has_aliases(key.leaf()) || key.leaf() == Leaf::Cleared)
+    }
+
+    /// May an event be an alias that has overwritten a version which this vnode has not seen? If
+    /// that came later, nobody could tell any more whether it was gone without the alias.
+    pub(crate) fn may_overtake(
+        &self,
+        event: &Event,
+        is_seen: impl Fn(Dot) -> bool,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        match event.operation {
+            Some(operation) if !event.covers.iter().all(is_seen) => {
+                Ok(self.get(operation.id, stage)?.is_some())
+            }
+            Some(_) | None => Ok(false),
+        }
     }
 
     /// Returns the versions in a row that have to go, since the change has removed an alias of
@@ -155,10 +175,12 @@ impl Alias<'_> {
     /// Is another version of the row gone without this one?
     fn is_not_needed_for(&self, other: Dot) -> bool {
         let is_removed = |(id, covered): (OpId, &Context)| id != self.id && covered.contains(other);
-        let was_gone = self.seen.contains(other)
-            && self.change.lacked(self.dot, other)
-            && !self.covered_by_visible.contains(other);
-        was_gone
+        let was_gone_here = self.seen.contains(other) && self.change.lacked(self.dot, other);
+        let is_gone_there = self.change.theirs.is_some_and(|theirs| {
+            let is_shown = |dot| theirs.versions().contains_key(&dot);
+            theirs.context().contains(other) && !is_shown(other) && !is_shown(self.dot)
+        });
+        ((was_gone_here || is_gone_there) && !self.covered_by_visible.contains(other))
             || self.covered_by_gone.contains(other)
             || self.change.write.is_some_and(is_removed)
     }

@@ -63,7 +63,7 @@ impl Absorber<'_> {
                 .add(&bundle.missing_causes, &self.state.clock, stage);
         }
         self.state.join_records(&bundle.records, stage)?;
-        let own_changes = self.put_joined(hlc, &bundle.events, rows, stage)?;
+        let own_changes = self.put_joined(hlc, bundle, rows, stage)?;
         self.add_held_back(stage);
         Ok(own_changes)
     }
@@ -105,14 +105,14 @@ impl Absorber<'_> {
     pub(super) fn put_joined(
         &mut self,
         hlc: Hlc,
-        events: &[Event],
+        bundle: &Bundle,
         mut rows: BTreeMap<RowKey, Row>,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         // An event whose row did not come along is not reflected here, and stays missing.
         let is_new =
             |event: &&Event| rows.contains_key(&event.row) && !self.state.clock.contains(event.dot);
-        let new: Vec<&Event> = events.iter().filter(is_new).collect();
+        let new: Vec<&Event> = bundle.events.iter().filter(is_new).collect();
         new.iter()
             .for_each(|event| self.state.clock.insert(event.dot));
         // A version whose event did not come along was trimmed by its sender, so every owner held
@@ -149,7 +149,11 @@ impl Absorber<'_> {
         for event in &new {
             by_row.entry(&event.row).or_default().push(event);
         }
+        let sent = bundle.rows.iter();
+        let sent = sent.filter(|keyed| self.state.records.may_have_aliases(&keyed.key));
+        let sent: BTreeMap<&RowKey, &Row> = sent.map(|keyed| (&keyed.key, &keyed.row)).collect();
         for (key, before) in &before {
+            let theirs = sent.get(key).map(|row| filled(row, bundle));
             let of_row = by_row.remove(key).unwrap_or_default();
             let has_context = rows.get(key).is_some_and(|row| !row.context().is_empty());
             if has_context && of_row.is_empty() {
@@ -160,6 +164,7 @@ impl Absorber<'_> {
                 before,
                 events: &of_row,
                 write: None,
+                theirs: theirs.as_ref(),
             };
             own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             own_changes.extend(self.state.cancel_duplicates_in(hlc, &change, stage)?);

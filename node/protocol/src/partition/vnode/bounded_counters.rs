@@ -73,6 +73,9 @@ impl Vnode {
     }
 }
 
+/// An application of a change that counts beside another one, and its amount.
+type Duplicate = (Dot, i64);
+
 /// Changes the rights of this node in the bounded counters of a vnode.
 pub(crate) struct RightsWriter<'a> {
     pub(super) state: &'a mut State,
@@ -223,12 +226,12 @@ impl State {
         Ok(())
     }
 
-    /// Returns the duplicates that count in the rows of a counter, each with its amount.
+    /// Returns the duplicates that count in the rows of a counter.
     pub(super) fn duplicate_rights(
         &self,
         counter: &KeyPrefix,
         stage: &Stage<'_>,
-    ) -> Result<Vec<(Dot, i64)>, SourceError> {
+    ) -> Result<Vec<Duplicate>, SourceError> {
         let mut duplicates = Vec::new();
         for id in self.counters.counting_twice(counter) {
             let Some(record) = self.records.get(id, stage)? else {

@@ -251,6 +251,7 @@ impl JournalWriter<'_> {
                     before: &before,
                     events: &[&removal.event],
                     write: None,
+                    theirs: None,
                 };
                 let aliases = self.state.remove_aliases(hlc, &change, stage)?;
                 made.push(removal);

@@ -180,7 +180,7 @@ impl Absorber<'_> {
                 let is_left = |keyed: &KeyedRow| !taken.contains(&keyed.key);
                 let rows = self.join_rows(&page.bundle, &trimmed, is_left, stage)?;
                 self.state.join_records(&page.bundle.records, stage)?;
-                self.put_joined(hlc, &page.bundle.events, rows, stage)?
+                self.put_joined(hlc, &page.bundle, rows, stage)?
             }
             Cursor::Records | Cursor::RecordsAfter(_) => {
                 if let [first, .., last] = &page.records[..] {
@@ -202,6 +202,7 @@ impl Absorber<'_> {
                     before: &stage.row(key)?,
                     events: &[],
                     write: None,
+                    theirs: None,
                 };
                 own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }

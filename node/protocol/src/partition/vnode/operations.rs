@@ -183,13 +183,14 @@ impl State {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         let removed = cleared::removed(&stage.row(clear)?).unwrap_or_default();
-        let spared = self.records.duplicates.dots().difference(&removed);
+        let uncovered = self.records.duplicates.dots().difference(&removed);
         let found = self
             .log
-            .search(&spared, &self.clock, SPARED_EVENTS, stage)?;
+            .search(&uncovered, &self.clock, EVENTS_PER_CLEAR, stage)?;
         let rows = found.events.into_iter().map(|event| event.row);
         let is_within = |row: &RowKey| (&from[..]..&to[..]).contains(&row.as_bytes());
         let rows = rows.filter(|row| has_aliases(row.leaf()) && is_within(row));
+        let theirs = Row::delete(Context::of(removed));
         let mut removals = Vec::new();
         for key in &rows.collect::<BTreeSet<_>>() {
             let change = RowChange {
@@ -197,6 +198,7 @@ impl State {
                 before: &stage.row(key)?,
                 events: &[],
                 write: None,
+                theirs: Some(&theirs),
             };
             removals.extend(self.remove_aliases(hlc, &change, stage)?);
         }
@@ -358,4 +360,4 @@ impl State {
 }
 
 /// The events of duplicates that a clear looks up at most. Its purge finds the rest.
-const SPARED_EVENTS: usize = 4_096;
+const EVENTS_PER_CLEAR: usize = 4_096;

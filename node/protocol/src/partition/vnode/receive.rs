@@ -70,6 +70,7 @@ impl Vnode {
                     write: event
                         .operation
                         .map(|operation| (operation.id, delta.context())),
+                    theirs: None,
                 };
                 own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }
@@ -81,6 +82,7 @@ impl Vnode {
                 before: &before,
                 events: &[event],
                 write: None,
+                theirs: None,
             };
             own_changes.extend(self.state.cancel_duplicates_in(hlc, &change, stage)?);
         }
@@ -116,6 +118,24 @@ impl Vnode {
         };
         let lacking = changes.iter().filter(is_total).find(lacks_previous);
         lacking.map(|change| change.event.row.prefix())
+    }
+
+    /// Returns the first key that has to be pulled in place of these deltas: they lack increments,
+    /// or one may be an alias that overtakes what it has overwritten.
+    pub(crate) fn must_pull(
+        &self,
+        changes: &[Change],
+        stage: &Stage<'_>,
+    ) -> Result<Option<KeyPrefix>, SourceError> {
+        let is_seen = |dot| {
+            self.state.clock.contains(dot) || changes.iter().any(|change| change.event.dot == dot)
+        };
+        for Change { event, .. } in changes {
+            if self.state.records.may_overtake(event, is_seen, stage)? && self.is_new(event) {
+                return Ok(Some(event.row.prefix()));
+            }
+        }
+        Ok(self.lacks_increments(changes))
     }
 }
 

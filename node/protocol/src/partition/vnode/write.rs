@@ -342,6 +342,7 @@ impl Writer<'_> {
                 before,
                 events: &[],
                 write: Some((id, covered)),
+                theirs: None,
             };
             changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
         }

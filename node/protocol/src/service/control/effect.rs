@@ -149,7 +149,7 @@ impl Update {
 /// What a call to a peer is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call {
-    /// The exchange, which makes one call at a time to each peer. With the number of the connection.
+    /// The exchange, which makes one call at a time to each peer, and its connection.
     Exchange(u64),
     /// A change of the agreed state, with the ticket of the client that waits for it.
     Change(u64),

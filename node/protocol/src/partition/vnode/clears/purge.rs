@@ -94,6 +94,7 @@ impl Purger<'_> {
                 before: &before,
                 events: &[],
                 write: None,
+                theirs: None,
             };
             own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
         }

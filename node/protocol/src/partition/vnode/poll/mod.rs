@@ -46,7 +46,7 @@ impl WatchReader<'_> {
         let Some(mut position) = self.position_of(poll).filter(|_| self.has_heard(poll)) else {
             return Ok(PollAnswer::Behind);
         };
-        let mut page = PageReader::new(poll, &self.state, limits, stage);
+        let mut page = PageReader::new(poll, self.state, limits, stage);
         let is_scanned = position.scan.is_some();
         if let Some(rows) = position.scan.take() {
             position.scan = page.scan(rows)?;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use crate::base::keys::RowKey;
 use crate::base::messages::Change;
+use crate::base::storage::Stage;
 use crate::partition::vnode::Action;
 use crate::partition::vnode::tests::{NODES, Owner, changes, key, pull_all, put};
 use crdt::Context;
@@ -220,4 +221,41 @@ fn aliases_are_known_after_a_restart() {
         third.receive(&history.after);
         assert!(third.row(&row).versions().is_empty(), "{row}");
     }
+}
+
+fn add() -> Action {
+    Action::each(Leaf::Element, vec![Bytes::from("e")], &Update::Add)
+}
+
+/// The first owner adds an element twice and tells nobody. The second applies a retry of each
+/// addition, and removes the element after it. Returns the owners and the second first try.
+fn two_first_tries() -> ([Owner; 3], Vec<Change>) {
+    let mut owners = NODES.map(Owner::new);
+    let none = Context::default();
+    let mut tried = Vec::new();
+    for op in [1, 3] {
+        tried = changes(&owners[0].write(op, &none, add()).unwrap()).to_vec();
+        owners[1].write(op, &none, add()).unwrap();
+        owners[1].write(op + 1, &none, Action::Clear(None)).unwrap();
+    }
+    (owners, tried)
+}
+
+#[test]
+fn a_first_try_over_another_is_removed_by_its_owner_when_that_pulls_the_row() {
+    let ([mut first, second, _], _) = two_first_tries();
+    first.pull(&second);
+    let row = first.row(&key().row(Leaf::Element, b"e"));
+    assert!(row.versions().is_empty(), "{row:?}");
+}
+
+#[test]
+fn a_first_try_that_overtakes_another_is_pulled_with_it() {
+    let ([first, mut second, third], tried) = two_first_tries();
+    let must_pull = |owner: &Owner| owner.vnode.must_pull(&tried, &Stage::new(&owner.disk));
+    assert_eq!(must_pull(&third).unwrap(), None);
+    assert_eq!(must_pull(&second).unwrap(), Some(key()));
+    second.pull(&first);
+    let row = second.row(&key().row(Leaf::Element, b"e"));
+    assert!(row.versions().is_empty(), "{row:?}");
 }

@@ -170,9 +170,10 @@ fn a_duplicate_is_not_shown_while_it_cannot_be_taken_back() {
             for owner in &mut owners {
                 assert_eq!(shown(owner), i128::from(expected));
                 let refused = change(owner, 99, -1_000);
-                assert!(
-                    matches!(refused, Err(Rejected::Insufficient { value, .. }) if value == expected)
-                );
+                let Err(Rejected::Insufficient { value, .. }) = refused else {
+                    panic!("{refused:?}")
+                };
+                assert_eq!(value, expected);
             }
             settle(&mut owners);
         }
