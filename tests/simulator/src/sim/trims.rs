@@ -17,6 +17,13 @@ impl Simulation {
         let clock_of = |id| Some(process?.replica.vnode(id)?.clock());
         let has_seen = |&id: &VnodeId| clock_of(id).is_some_and(|clock| clock.contains(dot));
         if let Some(vnode) = vnode.filter(has_seen) {
+            let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+            let owners = processes.filter_map(|process| process.replica.vnode(vnode));
+            let holders = owners.filter(|owner| owner.clock().contains(dot));
+            if self.ledger.has_cuts && holders.count() == 1 {
+                let key = entry.map(|entry| entry.event.row.prefix());
+                self.turns.truncated.extend(key);
+            }
             self.coverage.count("a dotlog entry was trimmed");
             let now = self.queue.now();
             self.trace.say(now, format_args!("n{node} trims {dot}"));

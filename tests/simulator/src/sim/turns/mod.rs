@@ -8,7 +8,7 @@
 mod faults;
 mod requests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::buckets::{subject_of, vnode_of};
@@ -21,6 +21,7 @@ use super::requests::{Caller, milliseconds};
 use super::simulation::{RunPhase, SimEvent, Simulation};
 use crate::invariants::{Observation, Violation};
 use crate::one_copy::{OneCopy, Turn};
+use protocol::keys::KeyPrefix;
 use protocol::vnode::Vnode;
 pub(crate) use requests::TurnBucket;
 use requests::Wish;
@@ -37,6 +38,10 @@ pub(crate) struct Turns {
     attempts: BTreeMap<u64, usize>,
     /// When a node last carried out such an attempt.
     last_write: Instant,
+    /// The keys with an event that its node has truncated before another owner had it.
+    pub(super) truncated: BTreeSet<KeyPrefix>,
+    /// The cluster has converged, and each key is read a last time.
+    is_finishing: bool,
 }
 
 #[derive(Debug)]
@@ -132,7 +137,9 @@ impl Simulation {
             process.replica.vnodes().any(Vnode::is_catching_up)
                 && now > first.started_at + 4 * SECOND
         });
-        is_waiting || new.next().is_some()
+        // A node may have been removed with the only other copy.
+        let has_removed = (0..self.nodes.len()).any(|node| self.is_removed(node));
+        is_waiting || has_removed || new.next().is_some()
     }
 
     /// Sends the next attempt of the caller whose turn it is.
@@ -284,12 +291,18 @@ impl Simulation {
         &mut self,
         index: usize,
         current: Current,
-        state: Option<State>,
-        ttl_ms: Option<u64>,
+        mut state: Option<State>,
+        mut ttl_ms: Option<u64>,
     ) {
         let has_too_few_copies = u8::from(self.plan.n) < 3 && !self.ledger.new_disks.is_empty();
         if self.ledger.has_unknown_loss || has_too_few_copies {
             return;
+        }
+        if self.has_truncated_attempt(index) && !self.turns.is_finishing {
+            if current.wish.is_read() {
+                return;
+            }
+            (state, ttl_ms) = (None, None);
         }
         let key = &mut self.turns.keys[index];
         key.unanswered.remove(&current.ticket);
@@ -327,6 +340,20 @@ impl Simulation {
         }
     }
 
+    /// Returns whether a key may show an attempt without its record. The manual allows that until
+    /// a full sync has ended, so only its last state is judged.
+    fn has_truncated_attempt(&self, index: usize) -> bool {
+        let states = (0..self.nodes.len()).filter_map(|node| self.state_of(node));
+        let mut records =
+            states.filter_map(|state| state.buckets.of_name(&TurnBucket::name(index)));
+        records.any(|record| {
+            let key = Key::new(self.turns.keys[index].name.clone(), "");
+            self.turns
+                .truncated
+                .contains(&subject_of(record, key).prefix)
+        })
+    }
+
     /// Reads each key of the converged cluster.
     pub(crate) fn finish_turns(&mut self) -> Result<(), Violation> {
         let has_ended = |simulation: &Self| {
@@ -338,6 +365,7 @@ impl Simulation {
         if self.plan.has(Feature::Watchers) {
             self.run_until(self.turns.last_write + 25 * SECOND)?;
         }
+        self.turns.is_finishing = true;
         for index in 0..self.turns.keys.len() {
             self.begin_turn(index, Wish::READ);
             self.wake_turn(index);
