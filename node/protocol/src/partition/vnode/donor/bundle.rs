@@ -6,6 +6,7 @@
 //! - every event of the row that the receiver lacks, as far as it is logged,
 //! - with an event its whole span: the other rows of the same atomic batch,
 //! - with a version that the row shows its own event; if that is trimmed, the operation's record,
+//! - with a duplicate in a bounded counter its record, and the rows in which it was taken back,
 //! - with a row in a cleared range the row of the clear.
 //!
 //! A full sync sends all records after the rows. So only those of increments go along there: a
@@ -27,7 +28,7 @@ use crate::mutants::mutant;
 use crate::partition::vnode::Limits;
 use crate::partition::vnode::donor::Donor;
 use crdt::dots::DotSet;
-use crdt::kinds::Leaf;
+use crdt::kinds::{Leaf, bounded};
 use crdt::{Clock, Dot, OpId, Row};
 
 /// What the event log holds of the events that the receiver of a bundle lacks.
@@ -147,7 +148,7 @@ impl<'a> BundleBuilder<'a> {
             for event in events {
                 if self.dots.insert(event.dot) {
                     queue.extend(self.add_span(&event)?);
-                    self.add_record_of_duplicate(&event)?;
+                    queue.extend(self.add_record_of_duplicate(&event)?);
                     self.bundle.events.push(event);
                 }
             }
@@ -210,12 +211,20 @@ impl<'a> BundleBuilder<'a> {
     }
 
     /// Adds the record of an increment of a bounded counter that was applied more than once: the
-    /// receiver may have to take back a copy of which no event tells any more.
-    fn add_record_of_duplicate(&mut self, event: &Event) -> Result<(), SourceError> {
+    /// receiver may have to take back a copy of which no event tells any more. Returns the rows in
+    /// which the record says that a copy was taken back: without them, readers would count it.
+    fn add_record_of_duplicate(&mut self, event: &Event) -> Result<Vec<RowKey>, SourceError> {
         let id = event.operation.map(|operation| operation.id);
         let is_duplicate = |id: &OpId| self.donor.records.duplicates.contains(*id);
         let id = id.filter(|id| event.row.leaf() == Leaf::Rights && is_duplicate(id));
-        self.add_record(id)
+        self.add_record(id)?;
+        let record = id.map_or(Ok(None), |id| self.donor.records.get(id, self.stage))?;
+        let taken_back = record.iter().flat_map(|record| &record.taken_back);
+        let row_of = |dot: &Dot| {
+            let node = bounded::part(dot.actor.node);
+            event.row.prefix().row(Leaf::Rights, &node)
+        };
+        Ok(taken_back.map(row_of).collect())
     }
 
     /// Adds the record of an operation, if there is one.

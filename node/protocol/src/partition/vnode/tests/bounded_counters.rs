@@ -230,6 +230,20 @@ fn a_duplicate_spend_is_taken_back_also_long_after_it_and_after_a_restart() {
 }
 
 #[test]
+fn a_record_of_a_duplicate_that_was_taken_back_comes_with_that_row() {
+    let mut owners = synced();
+    let counting = change(&mut owners[0], 1, 9).unwrap();
+    let duplicate = change(&mut owners[1], 1, 9).unwrap();
+    pull_all(&mut owners);
+    exchange_clocks(&mut owners);
+    assert_eq!(owners[1].cancel_duplicates().len(), 1);
+    let mut refilling = Owner::new(NODES[2]);
+    refilling.receive(&duplicate);
+    refilling.pull_only(&owners[1], [counting[0].event.dot].into_iter().collect());
+    assert_eq!(shown(&refilling), 9);
+}
+
+#[test]
 fn a_node_with_an_old_disk_does_not_take_a_spend_back_again() {
     let mut owners = with_a_duplicate_spend();
     let old = owners[1].disk.0.clone();
