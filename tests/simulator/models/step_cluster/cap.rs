@@ -37,6 +37,27 @@ fn log_and_records_stay_small_and_the_owner_that_returns_gets_writes_and_deletes
 }
 
 #[test]
+fn an_owner_that_cannot_vote_without_truncated_events_reports_that() {
+    let ring = capped(3).ring().clone();
+    let mut cluster = StepCluster::with_strong_keys(3, ring, config());
+    let [a, _, c] = cluster.nodes();
+    let vnode = cluster.vnode();
+    let is_reported = |cluster: &StepCluster| {
+        let replica = cluster.replica(c);
+        replica.recovers_votes(replica.vnode(vnode).unwrap())
+    };
+    cluster.cut(c);
+    cluster.put(a, "k").unwrap();
+    fill(&mut cluster, &[a], 10);
+    assert!(!is_reported(&cluster));
+    cluster.heal();
+    cluster.pull_strong(c, a, "k");
+    assert!(is_reported(&cluster));
+    cluster.advance(40);
+    assert!(!is_reported(&cluster));
+}
+
+#[test]
 fn the_only_owner_that_is_left_cuts_its_log_too() {
     let mut cluster = capped(2);
     let [a, b] = cluster.nodes();

@@ -87,10 +87,13 @@ impl Replica {
         self.vnodes.awake()
     }
 
-    /// Returns whether a vnode has strong keys, and does not vote on them yet.
+    /// Returns whether a vnode has strong keys, and does not vote on them yet. That includes one
+    /// that waits for events which another owner has truncated.
     #[must_use]
     pub fn recovers_votes(&self, vnode: &Vnode) -> bool {
+        let lacks_events = || !vnode.is_catching_up() && !vnode.may_be_compared();
         self.vnodes.recovers_votes(vnode)
+            || (self.vnodes.topology.is_strong(vnode.id()) && lacks_events())
     }
 
     /// Returns how often this node has become the proposer of a partition since it started.
