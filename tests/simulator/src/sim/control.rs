@@ -485,7 +485,11 @@ impl Simulation {
             };
             let mark = state.members.member(self.nodes[node].id);
             let done = ring::change::Progress::done(ring.newest().id());
-            if !ring.is_single() || ring.wants_change() || mark.and_then(|m| m.mark()) != done.mark
+            // Operators on two sides of a cut may have let all nodes leave. The data then stays.
+            let can_change = ring.roles().iter().any(|(_, role)| role.may_own());
+            if !ring.is_single()
+                || (ring.wants_change() && can_change)
+                || mark.and_then(|m| m.mark()) != done.mark
             {
                 let waiting = control.waiting_for();
                 return Err(format!("node {node} still changes the ring: {waiting:?}"));

@@ -64,6 +64,10 @@ impl Simulation {
         if has_small_pages && has(Feature::Regions) && has(Feature::RingChanges) {
             timeout += 4 * TIMEOUT;
         }
+        // A vnode that has failed again and again waits up to a minute before its next start.
+        if has(Feature::StoreFaults) {
+            timeout += 60 * SECOND;
+        }
         let mut to_lose = has(Feature::Scrubs);
         let mut lost = None;
         while self.queue.now() < healed_at + timeout {
