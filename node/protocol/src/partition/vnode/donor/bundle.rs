@@ -15,6 +15,9 @@
 //!
 //! What the receiver has is left out. Rows and spans lead from one operation to nearly all others
 //! that have changed the same rows, so one missing operation would otherwise bring them all.
+//!
+//! An owner that has missed many large operations on one key may still need more than a message
+//! holds. It then gets some spans in parts, and the rest with its next pulls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,6 +66,8 @@ pub(super) struct BundleBuilder<'a> {
     /// All records of the vnode follow.
     records_follow: bool,
     bytes: usize,
+    /// About how many more bytes the events take.
+    event_bytes: usize,
     bundle: Bundle,
 }
 
@@ -95,6 +100,7 @@ impl<'a> BundleBuilder<'a> {
             spans: BTreeSet::new(),
             records_follow: false,
             bytes: 0,
+            event_bytes: 0,
             bundle,
         }
     }
@@ -113,7 +119,7 @@ impl<'a> BundleBuilder<'a> {
     ) -> Result<bool, SourceError> {
         self.rows_of.extend(rows_of(&wanted));
         self.wanted = by_row(wanted);
-        while self.bytes < limits.message_bytes {
+        while self.bytes < limits.message_bytes && self.bytes + self.event_bytes < FULL_BYTES {
             let Some(row) = self.wanted.keys().next().cloned() else {
                 break;
             };
@@ -135,7 +141,12 @@ impl<'a> BundleBuilder<'a> {
     /// Adds a row and everything that must arrive with it.
     pub(super) fn add_row(&mut self, key: RowKey) -> Result<(), SourceError> {
         let mut queue = BTreeSet::from([key]);
+        let mut is_first = true;
         while let Some(key) = queue.pop_first() {
+            let is_needed = std::mem::take(&mut is_first) || key.leaf() == Leaf::Cleared;
+            if !is_needed && self.bytes + self.event_bytes > MOST_BYTES {
+                continue;
+            }
             if key.leaf() == Leaf::Rights {
                 self.find_all_rights()?;
             }
@@ -149,6 +160,7 @@ impl<'a> BundleBuilder<'a> {
                 if self.dots.insert(event.dot) {
                     queue.extend(self.add_span(&event)?);
                     queue.extend(self.add_record_of_duplicate(&event)?);
+                    self.event_bytes += event.row.as_bytes().len() + BYTES_PER_EVENT;
                     self.bundle.events.push(event);
                 }
             }
@@ -282,6 +294,12 @@ fn by_row(events: Vec<Event>) -> BTreeMap<RowKey, Vec<Event>> {
 
 /// About how many bytes a version takes beside its body.
 const BYTES_PER_VERSION: usize = 96;
+/// At least what an event usually takes beside the key of its row.
+const BYTES_PER_EVENT: usize = 160;
+/// The size from which a bundle takes no further wanted row.
+const FULL_BYTES: usize = wire::MAX_MESSAGE / 2;
+/// The size from which it leaves spans incomplete. A larger answer could never be sent.
+const MOST_BYTES: usize = wire::MAX_MESSAGE / 8 * 7;
 /// Events of bounded counters that go with rows although the first search did not reach them. A
 /// peer that lacks more gets the rest later.
 const MAX_RIGHTS: usize = 16_384;

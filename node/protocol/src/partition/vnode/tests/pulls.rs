@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::base::messages::Pull;
+use crate::base::messages::{Pull, codec};
 use crate::base::storage::Stage;
 use crate::partition::vnode::Action;
-use crate::partition::vnode::tests::{ID, NODES, Owner, changes};
+use crate::partition::vnode::tests::{ID, NODES, Owner, batch, changes, edit, key_of};
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use crdt::{Clock, Context};
@@ -50,4 +50,29 @@ fn a_pull_of_one_old_operation_does_not_bring_the_later_ones_that_the_asker_has(
     asker.pull(&owner);
     assert_eq!(asker.vnode.clock(), owner.vnode.clock());
     assert!(owner.disk.1.get() < 20, "{} reads", owner.disk.1.get());
+}
+
+#[test]
+fn operations_that_lead_from_one_to_the_next_are_pulled_in_messages_that_can_be_sent() {
+    let [mut donor, mut lagging, _] = NODES.map(Owner::new);
+    let value = Bytes::from(vec![7; 100_000]);
+    let put = |at: u8| (key_of(&[at]), vec![edit(&[], Action::Put(value.clone()))]);
+    for at in 0..60 {
+        donor
+            .run(&batch(at.into(), vec![put(at), put(at + 1)]))
+            .unwrap();
+    }
+    for _ in 0..4 {
+        let pull = Pull {
+            vnode: ID,
+            incarnation: lagging.vnode.actor().nonce,
+            want: donor.vnode.clock().missing_from(lagging.vnode.clock()),
+            have: lagging.vnode.clock().clone(),
+        };
+        let stage = Stage::new(&donor.disk);
+        let pulled = donor.vnode.answer_pull(&pull, &donor.limits, &stage);
+        assert!(codec::encode(&pulled.unwrap()).is_ok());
+        lagging.pull(&donor);
+    }
+    assert_eq!(lagging.vnode.clock(), donor.vnode.clock());
 }
