@@ -379,6 +379,10 @@ impl Node {
         if let Some(status) = ended {
             bail!("{} exited ({status}): {}", self.name, self.log()?);
         }
+        if outcome.is_err() {
+            let answer = fetch(http, path).await;
+            return outcome.with_context(|| format!("its answer is now {answer:?}"));
+        }
         outcome
     }
 }
