@@ -47,8 +47,8 @@ fn an_owner_that_cannot_vote_without_truncated_events_reports_that() {
         replica.recovers_votes(replica.vnode(vnode).unwrap())
     };
     cluster.cut(c);
-    cluster.put(a, "k").unwrap();
     fill(&mut cluster, &[a], 10);
+    cluster.put(a, "k").unwrap();
     assert!(!is_reported(&cluster));
     cluster.heal();
     cluster.pull_strong(c, a, "k");
