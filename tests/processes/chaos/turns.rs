@@ -1,5 +1,6 @@
 //! Callers have a key each, and use it at two Redis fronts in turns, while one node after the other
-//! is paused or killed. Every reply must be that of a plain map.
+//! is paused or killed, also between a write and its replication. Every reply must be that of a
+//! plain map.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -47,6 +48,10 @@ async fn inject(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()
     let began = Instant::now();
     for round in (0..).take_while(|&round| round < 6 || began.elapsed() < time) {
         progress.wait_for(8).await?;
+        if round % 2 == 0 {
+            die_before_replicating(cluster, round % 3, progress).await?;
+            continue;
+        }
         let node = cluster.node(round % 3);
         node.signal(Signal::Stop)?;
         // The callers have given up on it, and have gone on at the others.
@@ -62,6 +67,29 @@ async fn inject(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<()
     progress.wait_for(8).await?;
     progress.is_over.store(true, SeqCst);
     Ok(())
+}
+
+/// Lets a node apply writes that no other gets, and keeps it down until the callers have gone on.
+async fn die_before_replicating(
+    cluster: &mut Cluster,
+    at: usize,
+    progress: &Progress,
+) -> anyhow::Result<()> {
+    let others = [(at + 1) % 3, (at + 2) % 3];
+    for other in others {
+        cluster.node(other).signal(Signal::Stop)?;
+    }
+    // It answers this after the writes that have reached it.
+    cluster.node(at).wait_alive().await?;
+    cluster.node(at).kill()?;
+    // What it has sent to them is lost with their sockets.
+    for other in others {
+        cluster.node(other).kill()?;
+        cluster.node(other).start()?;
+    }
+    progress.wait_for(8).await?;
+    cluster.node(at).start()?;
+    cluster.wait_ready().await
 }
 
 async fn take_turns(caller: usize, fronts: &[Front; 2], progress: &Progress) -> anyhow::Result<()> {
