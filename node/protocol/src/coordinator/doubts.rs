@@ -40,6 +40,8 @@ pub(super) struct Doubts {
     /// The next wait. It doubles, so that it soon exceeds a round trip.
     patience: Duration,
     failed_pulls: u8,
+    /// The present wait does not end when a pull is refused.
+    outlasts_refusals: bool,
 }
 
 impl Doubts {
@@ -50,6 +52,7 @@ impl Doubts {
             until: Some(now.after(patience)),
             patience,
             failed_pulls: 0,
+            outlasts_refusals: false,
         }
     }
 
@@ -105,13 +108,18 @@ impl Doubts {
         }
         self.patience = self.patience.saturating_mul(2);
         self.pulls = Some(pulls);
-        self.until = Some(now.after(self.patience));
+        // An owner also refuses while its pull is under way, so the last tries give that time.
+        self.outlasts_refusals = self.failed_pulls >= MOST_FAILED_PULLS - 3;
+        self.until = Some(now.after(match self.outlasts_refusals {
+            true => TIME_FOR_A_PULL,
+            false => self.patience,
+        }));
     }
 
     /// Handles the end of a pull.
     pub(super) fn handle_pulled(&mut self, has_succeeded: bool) {
         if let Some(pulls) = &mut self.pulls {
-            *pulls = pulls.saturating_sub(1);
+            *pulls = pulls.saturating_sub((has_succeeded || !self.outlasts_refusals).into());
             self.failed_pulls = self.failed_pulls.saturating_add(u8::from(!has_succeeded));
         }
     }
@@ -227,4 +235,5 @@ fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -
 
 /// The age up to which a version is on its way. No client sends a write to a second node sooner.
 const YOUNG_MS: u64 = 40;
-const MOST_FAILED_PULLS: u8 = 6;
+const MOST_FAILED_PULLS: u8 = 7;
+const TIME_FOR_A_PULL: Duration = Duration::from_millis(250);
