@@ -14,11 +14,14 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use protocol::api::Accepted;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
-use protocol::messages::{PollAnswer, Selection};
+use protocol::messages::{PollAnswer, ReadRows, Selection};
+use protocol::storage::Stage;
 use protocol::vnode::{Limits, read_rows};
 use protocol::windows::apply_windows;
 use ring::{BucketId, VnodeId};
-use wire::{Content, ContentsRequest, Key, Part, ReadRequest, Request, Response, Scope, State};
+use wire::{
+    Content, ContentsRequest, Key, Kind, Part, ReadRequest, Request, Response, Scope, State,
+};
 
 /// The state of an owner when it has sent a page.
 #[derive(Debug)]
@@ -118,7 +121,20 @@ impl Simulation {
             return None;
         };
         let limits = Limits::default();
-        let select = |selection| {
+        let select = |selection: &Selection| {
+            if vnode.has_duplicate_rights() && subject.kind == Kind::BoundedCounter {
+                let read = ReadRows {
+                    vnode: subject.vnode,
+                    selection: selection.clone(),
+                    whole_clock: false,
+                    durable: None,
+                    bodies_up_to: None,
+                    archive: None,
+                    with_windows: false,
+                };
+                let read = vnode.read(&read, &limits, &Stage::new(&here.engine));
+                return Some(read.ok()?.ok()?.rows.into_iter());
+            }
             let read = read_rows(&here.engine, selection, vnode.clears(), &limits);
             Some(read.ok()?.ok()?.rows.into_iter())
         };
