@@ -2,6 +2,7 @@
 //! hardly ever produce.
 
 mod player;
+mod times;
 
 use player::Player;
 use protocol::mutants::{self, Mutant};

@@ -43,6 +43,10 @@ impl Queue {
         self.0.push(contender);
     }
 
+    pub(crate) fn move_to_front(&mut self, id: OpId) {
+        self.0.sort_by_key(|contender| contender.id != id);
+    }
+
     /// Removes these contenders. Returns whether one of them was in the queue.
     pub(crate) fn remove(&mut self, ids: &[OpId]) -> bool {
         let before = self.0.len();

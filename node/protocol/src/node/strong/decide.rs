@@ -291,6 +291,7 @@ impl Draft {
         let first_before = queue.first();
 
         self.is_new |= queue.remove(expired);
+        let is_held = self.proposal.version != 0 && queue.first() == first_before;
         let presence = match action {
             LeaseAction::Acquire { .. } | LeaseAction::Renew if queue.renew(id, ballot) => {
                 Some(Presence::Renewed)
@@ -299,7 +300,7 @@ impl Draft {
                 ttl_ms,
                 note,
                 wait_ms,
-            } if wait_ms.is_some() || queue.is_empty() => {
+            } if wait_ms.is_some() || !is_held => {
                 if queue.is_full() {
                     return Err(StrongError::TooManyContenders);
                 }
@@ -318,6 +319,10 @@ impl Draft {
             LeaseAction::Acquire { .. } | LeaseAction::Renew | LeaseAction::Show => None,
         };
         self.is_new |= presence.is_some();
+        // A client that cannot wait must not be refused because of waiters that may have gone.
+        if matches!(action, LeaseAction::Acquire { .. }) && action.wait().is_zero() && !is_held {
+            queue.move_to_front(id);
+        }
 
         // The version of a lease is its fencing token, or 0 until the first contender is heard.
         // A holder that has just expired and joins again gets a new one.

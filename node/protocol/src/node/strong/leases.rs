@@ -89,7 +89,12 @@ impl Leases {
         };
         let sightings: Vec<_> = match &top.content {
             Content::Lease(queue) => (queue.0.iter())
-                .map(|contender| sighting(contender.id, contender.renewal, contender.ttl_ms))
+                .map(|contender| {
+                    let holds = top.version != 0 && queue.first() == Some(contender.id);
+                    let longest_ms = if holds { u32::MAX } else { WAITER_TTL_MS };
+                    let ttl_ms = contender.ttl_ms.min(longest_ms);
+                    sighting(contender.id, contender.renewal, ttl_ms)
+                })
                 .collect(),
             Content::Expiring(_, ttl_ms) => vec![sighting(NO_CONTENDER, top.version, *ttl_ms)],
             Content::None | Content::Value(_) => Vec::new(),
@@ -267,6 +272,9 @@ impl Owner<'_, '_> {
         Ok(())
     }
 }
+
+/// How long a waiter keeps its place without being heard. It asks at least every 3 seconds.
+const WAITER_TTL_MS: u32 = 8_000;
 
 /// Stands for the contender in the sighting of a value.
 const NO_CONTENDER: OpId = OpId {

@@ -1,0 +1,86 @@
+//! When leases and strong keys end.
+
+use std::time::Duration;
+
+use protocol::replica::ReplicaConfig;
+use ring::{ClusterId, NodeId, QBits, ReplicaCount};
+use simulator::rings::of_equal_nodes;
+use simulator::step_cluster::StepCluster;
+use wire::{LeaseAction, StrongAction, StrongResponse};
+
+struct Owners {
+    cluster: StepCluster,
+    first: NodeId,
+    sequence: u64,
+}
+
+impl Owners {
+    fn new() -> Self {
+        let ring = of_equal_nodes(
+            ClusterId(1),
+            3,
+            QBits::new(0).unwrap(),
+            ReplicaCount::DEFAULT,
+        );
+        let mut cluster = StepCluster::with_strong_keys(3, ring, ReplicaConfig::default());
+        cluster.advance(3);
+        let [first, _, _] = cluster.nodes();
+        Self {
+            cluster,
+            first,
+            sequence: 100,
+        }
+    }
+
+    fn send_as(&mut self, id: u64, action: StrongAction) -> StrongResponse {
+        let ticket = self.cluster.send_strong(self.first, "k", id, action);
+        self.cluster.await_strong(ticket).unwrap()
+    }
+
+    fn send(&mut self, action: StrongAction) -> StrongResponse {
+        self.sequence += 1;
+        self.send_as(self.sequence, action)
+    }
+
+    /// Asks for a lease of ten minutes. Returns whether this acquisition has it.
+    fn acquire(&mut self, id: u64, wait: Option<Duration>) -> bool {
+        let acquire = LeaseAction::Acquire {
+            ttl_ms: 600_000,
+            note: String::new(),
+            wait_ms: wait.map(|wait| wait.as_millis().try_into().unwrap()),
+        };
+        let response = self.send_as(id, StrongAction::Lease(acquire));
+        response.own_token().is_some()
+    }
+
+    /// Returns owners whose lease is free, with a waiter that has gone.
+    fn with_silent_waiter() -> Self {
+        let mut owners = Self::new();
+        assert!(owners.acquire(1, None) && !owners.acquire(2, Some(A_MOMENT)));
+        owners.send_as(1, StrongAction::Lease(LeaseAction::Release));
+        owners
+    }
+}
+
+const A_MOMENT: Duration = Duration::from_millis(100);
+
+#[test]
+fn a_waiter_that_has_gone_loses_its_place_within_seconds_and_a_holder_does_not() {
+    let mut owners = Owners::with_silent_waiter();
+    assert!(!owners.acquire(3, Some(A_MOMENT)), "it waits for its turn");
+    owners.cluster.advance(9);
+    assert!(owners.acquire(3, Some(A_MOMENT)));
+    owners.cluster.advance(500);
+    assert!(!owners.acquire(4, None));
+}
+
+#[test]
+fn a_client_that_cannot_wait_gets_a_lease_that_nobody_holds() {
+    for wait in [None, Some(Duration::ZERO)] {
+        let mut owners = Owners::with_silent_waiter();
+        let shown = owners.send(StrongAction::Lease(LeaseAction::Show));
+        assert!(matches!(shown, StrongResponse::Lease { holder: None, .. }));
+        assert!(owners.acquire(3, wait));
+        assert!(!owners.acquire(2, wait), "the waiter comes too late");
+    }
+}
