@@ -97,8 +97,9 @@ pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, R
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
 pub use siblings::{Siblings, UnknownSiblings};
 pub use strong::{
-    LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MAX_STRONG_TTL_MS, MIN_LEASE_MS,
-    Precondition, StrongAction, StrongRequest, StrongResponse,
+    LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MAX_LONG_STRONG_TTL_MS,
+    MAX_STRONG_TTL_MS, MIN_LEASE_MS, Precondition, StrongAction, StrongRequest, StrongResponse,
+    StrongTtl,
 };
 pub use traffic::{HotKey, TrafficReport, Usage};
 pub use watch::{

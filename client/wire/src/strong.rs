@@ -12,8 +12,10 @@ use super::requests::{Key, OperationId};
 pub const MIN_LEASE_MS: u32 = 1_000;
 /// The longest one: an hour.
 pub const MAX_LEASE_MS: u32 = 3_600_000;
-/// The longest time to live of a strong key, in milliseconds: a day.
+/// The longest time to live of a strong key that all releases accept, in milliseconds: a day.
 pub const MAX_STRONG_TTL_MS: u32 = 86_400_000;
+/// The longest [`StrongTtl`], in milliseconds: 366 days.
+pub const MAX_LONG_STRONG_TTL_MS: u64 = 366 * 86_400_000;
 
 /// The longest note of a lease in bytes: 256.
 pub const MAX_LEASE_NOTE: usize = 256;
@@ -49,9 +51,21 @@ pub enum StrongAction {
         /// The time to live of the value, in milliseconds. Older nodes refuse it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl_ms: Option<u32>,
+        /// What `ttl_ms` cannot say. That is then only a placeholder. Older nodes refuse it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        extended_ttl: Option<StrongTtl>,
     },
     /// Works on the lease.
     Lease(LeaseAction),
+}
+
+/// When the value of a write expires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StrongTtl {
+    /// After so many milliseconds.
+    After(u64),
+    /// When the value that it replaces would have, if at all.
+    Keep,
 }
 
 /// What must hold for a write to be applied.
@@ -98,6 +112,9 @@ pub enum StrongResponse {
         /// The milliseconds that the value has left, if it expires.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl_ms: Option<u32>,
+        /// The same, if they do not fit into `ttl_ms`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        long_ttl_ms: Option<u64>,
     },
     /// The outcome of a write.
     Written {
@@ -154,6 +171,37 @@ impl StrongRequest {
 }
 
 impl StrongAction {
+    /// Returns when the value of a write expires; `None` for never.
+    #[must_use]
+    pub fn ttl(&self) -> Option<StrongTtl> {
+        match self {
+            Self::Write {
+                ttl_ms,
+                extended_ttl,
+                ..
+            } => extended_ttl.or(ttl_ms.map(|ttl_ms| StrongTtl::After(ttl_ms.into()))),
+            Self::Get | Self::Lease(_) => None,
+        }
+    }
+
+    /// Sets when the value of a write expires, in the form that most releases understand.
+    pub fn set_ttl(&mut self, ttl: StrongTtl) {
+        let short_ms = match ttl {
+            StrongTtl::After(ttl_ms) => u32::try_from(ttl_ms).ok(),
+            StrongTtl::Keep => None,
+        };
+        let short_ms = short_ms.filter(|&ttl_ms| ttl_ms <= MAX_STRONG_TTL_MS);
+        if let Self::Write {
+            ttl_ms,
+            extended_ttl,
+            ..
+        } = self
+        {
+            *ttl_ms = short_ms.or(Some(u32::MAX));
+            *extended_ttl = short_ms.is_none().then_some(ttl);
+        }
+    }
+
     /// Returns whether it changes nothing.
     #[must_use]
     pub fn is_read(&self) -> bool {
@@ -204,6 +252,19 @@ impl Precondition {
 }
 
 impl StrongResponse {
+    /// Returns the milliseconds that the value of an entry has left, if it expires.
+    #[must_use]
+    pub fn ttl_ms(&self) -> Option<u64> {
+        match self {
+            Self::Entry {
+                ttl_ms,
+                long_ttl_ms,
+                ..
+            } => long_ttl_ms.or(ttl_ms.map(u64::from)),
+            Self::Written { .. } | Self::Lease { .. } => None,
+        }
+    }
+
     /// Returns the fencing token, if the acquisition that has asked holds the lease.
     #[must_use]
     pub fn own_token(&self) -> Option<u64> {

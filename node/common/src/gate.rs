@@ -57,6 +57,8 @@ pub enum Feature {
     IncrementResults,
     /// Cursors of watches that say whether their copy has siblings.
     SiblingsInCursors,
+    /// Strong keys that keep their time to live, or have more than a day.
+    LastingExpiry,
 }
 
 impl Gate {
@@ -93,7 +95,7 @@ impl Gate {
             | Feature::KeyExpiry
             | Feature::SizeLimits
             | Feature::FinishedOperations => 4,
-            Feature::IncrementResults | Feature::SiblingsInCursors => 5,
+            Feature::IncrementResults | Feature::SiblingsInCursors | Feature::LastingExpiry => 5,
         };
         self.format >= since
     }

@@ -48,7 +48,7 @@ async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
         ),
         ("SET  1", "-ERR"),
         ("SET k 1 EX 999999999", "-ERR"),
-        ("SET lock:k 1 EX 90000", "-ERR"),
+        ("SET lock:k 1 EX 90000000", "-ERR"),
         ("LPUSH jobs 1", "-ERR unknown command 'LPUSH': lists"),
         ("MULTI", "+OK"),
         ("DEL k", "+QUEUED"),

@@ -301,6 +301,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
         value: None,
         condition: Precondition::None,
         ttl_ms: None,
+        extended_ttl: None,
     };
     let actions = [
         StrongAction::Get,

@@ -153,7 +153,7 @@ fn strong_keys() -> Vec<Row> {
     vec![
         (
             "time to live of a strong key",
-            format!("1 ms to {} h", wire::MAX_STRONG_TTL_MS / 3_600_000),
+            format!("1 ms to {} days", wire::MAX_LONG_STRONG_TTL_MS / 86_400_000),
             "`BadRequest`",
         ),
         ("time to live of a lease", ttl, "`BadRequest`"),

@@ -30,7 +30,7 @@ async fn commands_work_on_strong_keys_and_refuse_what_does_not_apply() -> anyhow
         ("put jobs gone x", 0, ""),
         ("delete jobs gone", 0, ""),
         ("put jobs 7 x -w 1", 64, "does not apply to a strong key"),
-        ("put jobs 7 x --ttl 2d", 1, "time to live"),
+        ("put jobs 7 x --ttl 400d", 1, "time to live"),
         (
             "put jobs 7 x --element-ttl 1h",
             64,

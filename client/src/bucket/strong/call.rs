@@ -12,7 +12,7 @@ use crate::operation_id::of_idempotency_key;
 use crate::retry::Access;
 use wire::{
     OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
-    StrongResponse,
+    StrongResponse, StrongTtl,
 };
 
 /// A request to a [`StrongBucket`](super::StrongBucket). Await it to send it.
@@ -62,12 +62,22 @@ impl StrongCall<StrongWritten> {
         self.only_if(Precondition::Version(version))
     }
 
-    /// Lets the value expire after 1 ms to a day, unless another write replaces it before. The
-    /// time is counted like that of a lease: the key never goes early. It can go late, by up to its
-    /// time to live after a failure of its owners.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        if let Ok(StrongAction::Write { ttl_ms, .. }) = &mut self.action {
-            *ttl_ms = Some(u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX));
+    /// Lets the value expire after 1 ms to a year, unless another write replaces it before. The
+    /// key never goes early. It can go late, by the time for which its owners were down and a
+    /// tenth of its time for each restart.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        self.expiring(StrongTtl::After(ttl_ms))
+    }
+
+    /// Lets the value expire when the one that it replaces would have, if at all.
+    pub fn keep_ttl(self) -> Self {
+        self.expiring(StrongTtl::Keep)
+    }
+
+    fn expiring(mut self, ttl: StrongTtl) -> Self {
+        if let Ok(action) = &mut self.action {
+            action.set_ttl(ttl);
         }
         self
     }

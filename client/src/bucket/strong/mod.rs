@@ -92,15 +92,10 @@ impl StrongBucket {
     /// [expires](StrongCall::ttl).
     pub fn get_with_ttl(&self, key: impl Into<Key>) -> StrongCall<Option<WithTtl>> {
         StrongCall::new(self.target(key), Ok(StrongAction::Get), |_, response| {
-            let StrongResponse::Entry {
-                value,
-                version,
-                ttl_ms,
-            } = response
-            else {
+            let ttl = response.ttl_ms().map(Duration::from_millis);
+            let StrongResponse::Entry { value, version, .. } = response else {
                 return None;
             };
-            let ttl = ttl_ms.map(|ttl_ms| Duration::from_millis(ttl_ms.into()));
             let value = value.map(|value| Bytes::from(value.into_vec()));
             Some(Ok(value.map(|value| (Versioned { value, version }, ttl))))
         })
@@ -263,6 +258,7 @@ pub(super) fn write(
         value: value.map(|value| ByteBuf::from(Vec::from(value))),
         condition: Precondition::None,
         ttl_ms: None,
+        extended_ttl: None,
     });
     StrongCall::new(target, action, |target, response| {
         let StrongResponse::Written {

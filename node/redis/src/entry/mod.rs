@@ -85,6 +85,11 @@ impl Entry {
         self.ttl_ms
     }
 
+    /// Has a command set or removed its time to live?
+    pub(crate) fn is_ttl_set(&self) -> bool {
+        self.is_ttl_set
+    }
+
     /// A time that is not in the future deletes the key.
     pub(crate) fn set_ttl_ms(&mut self, ttl_ms: Option<i64>) {
         self.ttl_ms = ttl_ms;

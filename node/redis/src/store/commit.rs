@@ -11,7 +11,7 @@ use crate::commands::{Access, Call};
 use crate::entry::{Entry, Fields};
 use crate::resp::Reply;
 use starling::wire::{Edit, Mutation};
-use starling::{Error, ErrorKind, Key, Kind, Outcome, Written};
+use starling::{Error, ErrorKind, FailureCode, Key, Kind, Outcome, Written};
 use views::clock::{Stopwatch, wall};
 
 /// The calls of several jobs on one key, in their order.
@@ -214,18 +214,28 @@ impl Commit<'_> {
         let before = before.ok_or_else(|| Failure::Refused(Reply::error(FOREIGN)))?;
         let (after, replies) = self.run_calls(before.clone()).await?;
         let version = found.map(|(stored, _)| stored.version);
-        let write = match (after.to_whole(), version) {
-            _ if after == before => return Ok(replies),
-            (None, None) => return Ok(replies),
-            (None, Some(version)) => bucket.delete(&self.key).if_version(version),
+        if after == before || (!after.exists() && version.is_none()) {
+            return Ok(replies);
+        }
+        let write = || match (after.to_whole(), version) {
+            (None, version) => bucket.delete(&self.key).if_version(version.unwrap_or(0)),
             (Some(value), None) => bucket.create(&self.key, value),
             (Some(value), Some(version)) => bucket.compare_and_set(&self.key, version, value),
         };
-        let write = match after.ttl_ms() {
-            Some(ttl_ms) => write.ttl(Duration::from_millis(ttl_ms.unsigned_abs())),
-            None => write,
+        let ttl = after
+            .ttl_ms()
+            .map(i64::unsigned_abs)
+            .map(Duration::from_millis);
+        let written = match ttl {
+            None => write().await,
+            Some(ttl) if after.is_ttl_set() => write().ttl(ttl).await,
+            Some(ttl) => match write().keep_ttl().await {
+                // During an upgrade the key ends later, by the time since it was read.
+                Err(error) if lacks_feature(&error) => write().ttl(ttl).await,
+                written => written,
+            },
         };
-        write.await.map(|_| replies).map_err(Failure::Write)
+        written.map(|_| replies).map_err(Failure::Write)
     }
 
     async fn run_calls(&self, mut entry: Entry) -> Result<(Entry, Vec<Reply>), Failure> {
@@ -270,6 +280,15 @@ impl Failure {
             Self::Refused(reply) => *reply != Reply::Error(CONTENDED.to_owned()),
         }
     }
+}
+
+/// Has a node refused a request because it, or its cluster, is not upgraded yet?
+fn lacks_feature(error: &Error) -> bool {
+    let codes = [
+        FailureCode::UPGRADE_NOT_FINISHED,
+        FailureCode::UNKNOWN_REQUEST,
+    ];
+    error.outcome() == Outcome::NotApplied && error.code().is_some_and(|code| codes.contains(code))
 }
 
 /// A key that still exists has at least a millisecond left.

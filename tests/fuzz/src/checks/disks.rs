@@ -103,6 +103,7 @@ fn use_everything(cluster: &mut StepCluster, node: NodeId, sequence: u64) {
         value: Some(b"v".to_vec().into()),
         condition: Precondition::None,
         ttl_ms: None,
+        extended_ttl: None,
     };
     cluster.send_strong(node, "name", sequence + 1, put);
     let acquire = StrongAction::Lease(LeaseAction::Acquire {

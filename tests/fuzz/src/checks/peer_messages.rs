@@ -131,6 +131,7 @@ fn strong_put() -> StrongAction {
         value: Some(b"v".to_vec().into()),
         condition: Precondition::None,
         ttl_ms: None,
+        extended_ttl: None,
     }
 }
 

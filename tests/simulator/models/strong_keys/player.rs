@@ -122,6 +122,7 @@ impl Player {
                     value: Some(b"taken".to_vec().into()),
                     condition: Precondition::Absent,
                     ttl_ms: Some(RESERVED_MS),
+                    extended_ttl: None,
                 };
                 self.sequence += 1;
                 let ticket = cluster.send_strong(node(at), NAME, self.sequence, action);
@@ -168,6 +169,7 @@ impl Player {
             value,
             condition,
             ttl_ms: None,
+            extended_ttl: None,
         };
         let acquire = |wait_ms| {
             StrongAction::Lease(LeaseAction::Acquire {

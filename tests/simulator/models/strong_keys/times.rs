@@ -6,7 +6,7 @@ use protocol::replica::ReplicaConfig;
 use ring::{ClusterId, NodeId, QBits, ReplicaCount};
 use simulator::rings::of_equal_nodes;
 use simulator::step_cluster::StepCluster;
-use wire::{LeaseAction, StrongAction, StrongResponse};
+use wire::{LeaseAction, Precondition, StrongAction, StrongResponse, StrongTtl};
 
 struct Owners {
     cluster: StepCluster,
@@ -40,6 +40,26 @@ impl Owners {
     fn send(&mut self, action: StrongAction) -> StrongResponse {
         self.sequence += 1;
         self.send_as(self.sequence, action)
+    }
+
+    fn put(&mut self, ttl: StrongTtl) {
+        let mut write = StrongAction::Write {
+            value: Some(vec![1].into()),
+            condition: Precondition::None,
+            ttl_ms: None,
+            extended_ttl: None,
+        };
+        write.set_ttl(ttl);
+        self.send(write);
+    }
+
+    /// Returns the version of the key, and the milliseconds that it has left.
+    fn get(&mut self) -> (u64, Option<u64>) {
+        let entry = self.send(StrongAction::Get);
+        let StrongResponse::Entry { version, .. } = entry else {
+            panic!("{entry:?}")
+        };
+        (version, entry.ttl_ms())
     }
 
     /// Asks for a lease of ten minutes. Returns whether this acquisition has it.
@@ -83,4 +103,46 @@ fn a_client_that_cannot_wait_gets_a_lease_that_nobody_holds() {
         assert!(owners.acquire(3, wait));
         assert!(!owners.acquire(2, wait), "the waiter comes too late");
     }
+}
+
+#[test]
+fn writes_that_keep_the_time_to_live_do_not_move_the_end() {
+    let mut owners = Owners::new();
+    let end_ms = |owners: &mut Owners| owners.get().1.unwrap() + owners.cluster.now().wall_ms;
+    owners.put(StrongTtl::After(20_000));
+    let first_ms = end_ms(&mut owners);
+    for _ in 0..200 {
+        owners.cluster.advance_in_steps(1, 7);
+        owners.put(StrongTtl::Keep);
+    }
+    assert_eq!(end_ms(&mut owners), first_ms);
+    owners.cluster.advance(20);
+    owners.put(StrongTtl::Keep);
+    assert_eq!(owners.get().1, None, "a new key has no time to keep");
+}
+
+#[test]
+fn restarts_do_not_begin_the_time_to_live_again() {
+    let mut owners = Owners::new();
+    owners.put(StrongTtl::After(1_000_000));
+    let (version, _) = owners.get();
+    for _ in 0..3 {
+        owners.cluster.advance(300);
+        for owner in owners.cluster.nodes::<3>() {
+            owners.cluster.restart(owner);
+        }
+    }
+    owners.cluster.advance(3);
+    let (same, left_ms) = owners.get();
+    assert_eq!(same, version);
+    let left_ms = left_ms.unwrap();
+    assert!((96_000..400_000).contains(&left_ms), "{left_ms}");
+}
+
+#[test]
+fn a_key_can_live_for_a_year() {
+    let mut owners = Owners::new();
+    owners.put(StrongTtl::After(wire::MAX_LONG_STRONG_TTL_MS));
+    let left_ms = owners.get().1.unwrap();
+    assert!(wire::MAX_LONG_STRONG_TTL_MS - left_ms < 1_000);
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Operation;
-use wire::{StrongAction, StrongResponse};
+use wire::{StrongAction, StrongResponse, StrongTtl};
 
 /// A key after some operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,15 +81,14 @@ impl<'a> Register<'a> {
     fn after(self, operation: &'a Operation) -> Option<Self> {
         let answer = operation.answer.as_ref().map(|(answer, _)| answer);
         let StrongAction::Write {
-            value,
-            condition,
-            ttl_ms,
+            value, condition, ..
         } = &operation.action
         else {
             let Some(StrongResponse::Entry {
                 value,
                 version,
                 ttl_ms,
+                ..
             }) = answer
             else {
                 return None;
@@ -102,7 +101,10 @@ impl<'a> Register<'a> {
         let written = Self {
             value: value.as_ref().map(|value| &value[..]),
             version: value.as_ref().map_or(0, |_| UNSEEN),
-            expires: ttl_ms.map(|ms| operation.during.start + Duration::from_millis(ms.into())),
+            expires: operation.action.ttl().and_then(|ttl| match ttl {
+                StrongTtl::After(ms) => Some(operation.during.start + Duration::from_millis(ms)),
+                StrongTtl::Keep => self.expires,
+            }),
             ..self
         };
         match answer {

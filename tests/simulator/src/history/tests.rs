@@ -14,6 +14,7 @@ fn put(history: &mut History, value: u8) -> usize {
             value,
             condition,
             ttl_ms: None,
+            extended_ttl: None,
         },
     )
 }
@@ -37,6 +38,7 @@ fn read(history: &mut History, value: u8, version: u64) {
                 value,
                 version,
                 ttl_ms: None,
+                long_ttl_ms: None,
             }
         ),
         Ok(())
@@ -87,6 +89,7 @@ fn a_value_expires_no_earlier_than_its_time_to_live() {
             value: Some(vec![1].into()),
             condition: Precondition::None,
             ttl_ms: Some(1_000),
+            extended_ttl: None,
         };
         let write = history.call(0, write);
         written(&mut history, write, 5);
@@ -96,6 +99,7 @@ fn a_value_expires_no_earlier_than_its_time_to_live() {
             value: None,
             version: 0,
             ttl_ms: None,
+            long_ttl_ms: None,
         };
         assert_eq!(history.answer(get, nothing), Ok(()));
         assert_eq!(history.check_keys().is_ok(), is_linearizable);

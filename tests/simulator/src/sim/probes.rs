@@ -98,6 +98,7 @@ impl Probe {
                     value: Some(Vec::new().into()),
                     condition: Precondition::None,
                     ttl_ms: None,
+                    extended_ttl: None,
                 },
                 operation,
                 age_ms: 0,

@@ -12,7 +12,7 @@ use crate::invariants::Violation;
 use ring::BucketId;
 use wire::{
     Key, OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
-    StrongResponse,
+    StrongResponse, StrongTtl,
 };
 
 /// The name of the bucket.
@@ -144,11 +144,19 @@ impl Simulation {
             _ => (None, Precondition::None),
         };
         let expires = value.is_some() && self.chance(0.3);
-        StrongAction::Write {
+        let mut write = StrongAction::Write {
             value,
             condition,
-            ttl_ms: expires.then(|| self.random.u32(50..3_000)),
+            ttl_ms: None,
+            extended_ttl: None,
+        };
+        if expires {
+            write.set_ttl(match self.random.u64(50..4_000) {
+                ttl_ms @ ..3_000 => StrongTtl::After(ttl_ms),
+                _ => StrongTtl::Keep,
+            });
         }
+        write
     }
 
     /// Handles the response to an attempt, or the end of the wait for it.

@@ -77,8 +77,9 @@ pub(crate) enum Content {
     #[default]
     None,
     Value(Bytes),
-    /// A value with a time to live in milliseconds, which is counted like that of a lease.
-    Expiring(Bytes, u32),
+    /// A value with the milliseconds that it had left when it was proposed. They are counted like
+    /// those of a lease.
+    Expiring(Bytes, u64),
     /// A queue that is not empty.
     Lease(Queue),
 }
@@ -200,7 +201,7 @@ impl Proposal {
             Content::Value(value) => encoder.bytes(value),
             Content::Expiring(value, ttl_ms) => {
                 encoder.bytes(value);
-                encoder.varint((*ttl_ms).into());
+                encoder.varint(*ttl_ms);
             }
             Content::Lease(queue) => queue.encode(&mut encoder),
         }
@@ -221,7 +222,7 @@ impl Proposal {
                 VALUE => Content::Value(body.slice_ref(decoder.bytes(field)?)),
                 EXPIRING => {
                     let value = body.slice_ref(decoder.bytes(field)?);
-                    Content::Expiring(value, decode_u32(&mut decoder, field)?)
+                    Content::Expiring(value, decoder.varint(field)?)
                 }
                 LEASE => Content::Lease(Queue::decode(&mut decoder)?),
                 _ => return Err(DecodeError::Invalid { field }),

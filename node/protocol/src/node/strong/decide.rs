@@ -15,7 +15,7 @@ use crate::mutants::mutant;
 use crate::partition::retries::Record;
 use crate::partition::vnode::Vnode;
 use crdt::OpId;
-use wire::{LeaseAction, Precondition, StrongAction, StrongResponse};
+use wire::{LeaseAction, Precondition, StrongAction, StrongResponse, StrongTtl};
 
 /// What has become of a command at the proposer.
 #[derive(Debug)]
@@ -75,17 +75,20 @@ impl Owner<'_, '_> {
         let answer = match &job.command.action {
             StrongAction::Get => Ok(draft.entry(ttl_left_ms)),
             StrongAction::Write {
-                value,
-                condition,
-                ttl_ms,
+                value, condition, ..
             } => {
                 let command = &job.command;
+                let ttl_ms = match command.action.ttl() {
+                    Some(StrongTtl::After(ttl_ms)) => Some(ttl_ms),
+                    Some(StrongTtl::Keep) => ttl_left_ms,
+                    None => None,
+                };
                 let record =
                     self.read(|vnode, stage| vnode.strong_rows().record(command.operation, stage))?;
                 self.write(
                     command,
                     record,
-                    content_of(value.as_ref(), *ttl_ms),
+                    content_of(value.as_ref(), ttl_ms),
                     *condition,
                     &mut draft,
                 )
@@ -101,6 +104,9 @@ impl Owner<'_, '_> {
             self.note_lease(job, &row, &draft.proposal);
         } else if draft.is_new {
             let now = self.now();
+            if job.command.action.ttl() == Some(StrongTtl::Keep) {
+                self.state.leases.keep_expiry(&row, draft.proposal.version);
+            }
             self.state.leases.observe(&row, &draft.proposal, now);
         }
         let id = job.command.operation;
@@ -124,20 +130,25 @@ impl Owner<'_, '_> {
     }
 
     /// Turns a value whose time to live has passed into a tombstone, so that nobody is told that it
-    /// is gone before that is decided. Returns the milliseconds that a value has left.
-    fn expire_value(&mut self, row: &RowKey, draft: &mut Draft) -> Option<u32> {
+    /// is gone before that is decided. Returns the milliseconds that a value has left, and
+    /// stores them if that is due.
+    fn expire_value(&mut self, row: &RowKey, draft: &mut Draft) -> Option<u64> {
         let Content::Expiring(..) = draft.proposal.content else {
             return None;
         };
         let now = self.now();
-        self.state.leases.observe(row, &draft.proposal, now);
-        let expiry = self.state.leases.next_expiry(row);
-        if now < expiry {
-            return Some(
-                u32::try_from(expiry.since(now).as_millis())
-                    .unwrap_or(u32::MAX)
-                    .max(1),
-            );
+        let leases = &mut self.state.leases;
+        leases.observe(row, &draft.proposal, now);
+        let left = leases.next_expiry(row).since(now);
+        if let Content::Expiring(_, stored_ms) = &mut draft.proposal.content
+            && !left.is_zero()
+        {
+            let left_ms = u64::try_from(left.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+            if leases.next_due(row) <= now {
+                *stored_ms = left_ms;
+                draft.is_new = true;
+            }
+            return Some(left_ms);
         }
         draft.proposal.content = Content::None;
         draft.proposal.version = 0;
@@ -243,12 +254,13 @@ impl Owner<'_, '_> {
 }
 
 impl Draft {
-    fn entry(&self, ttl_ms: Option<u32>) -> StrongResponse {
+    fn entry(&self, ttl_ms: Option<u64>) -> StrongResponse {
         let value = self.proposal.value().map(|value| ByteBuf::from(&value[..]));
         StrongResponse::Entry {
             value,
             version: self.proposal.version,
-            ttl_ms,
+            ttl_ms: ttl_ms.map(|ttl_ms| u32::try_from(ttl_ms).unwrap_or(u32::MAX)),
+            long_ttl_ms: ttl_ms.filter(|&ttl_ms| ttl_ms > u32::MAX.into()),
         }
     }
 
@@ -344,7 +356,7 @@ impl Draft {
 }
 
 /// Returns what a write gives its key.
-fn content_of(value: Option<&ByteBuf>, ttl_ms: Option<u32>) -> Content {
+fn content_of(value: Option<&ByteBuf>, ttl_ms: Option<u64>) -> Content {
     match (value.map(|value| Bytes::copy_from_slice(value)), ttl_ms) {
         (Some(value), Some(ttl_ms)) => Content::Expiring(value, ttl_ms),
         (Some(value), None) => Content::Value(value),

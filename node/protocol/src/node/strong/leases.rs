@@ -7,7 +7,9 @@
 //! The proposer records an expiry as soon as it is due. If there is no proposer, or one that has
 //! restarted since the renewal, another owner takes over a little later and does so.
 //!
-//! A value that expires is timed in the same way. Its version takes the place of the renewal.
+//! A value that expires is timed in the same way. Its version takes the place of the renewal. An
+//! owner that restarts counts from the stored time to live, so the proposer stores what is left of
+//! it now and then, under the same version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,8 +47,11 @@ struct Lease {
 struct Sighting {
     id: OpId,
     renewal: u64,
+    /// The time to live that is stored, and when this owner first saw it.
     ttl: Duration,
     since: Time,
+    /// Earlier than those two say if the time has been counted from an earlier proposal.
+    end: Time,
 }
 
 /// The search for the leases that were stored without a vote since the start.
@@ -66,7 +71,22 @@ impl Default for Scan {
 impl Sighting {
     fn expires_at(&self) -> Time {
         mutant!(LeaseNeverExpires => return Time::NEVER);
-        self.since.after(self.ttl)
+        self.end
+    }
+
+    /// Returns how long after `since` the proposer ends it, or stores what is left of its time.
+    fn period(&self) -> Duration {
+        let step = (self.ttl / 10).clamp(SHORTEST_STEP, LONGEST_STEP);
+        if self.id == NO_CONTENDER && 2 * step <= self.ttl {
+            step
+        } else {
+            self.ttl
+        }
+    }
+
+    fn due_at(&self) -> Time {
+        mutant!(LeaseNeverExpires => return Time::NEVER);
+        self.since.after(self.period()).min(self.end)
     }
 }
 
@@ -77,15 +97,20 @@ impl Leases {
         if let Some(before) = &before {
             self.timers.remove(&(before.timer, row.clone()));
         }
-        let sighting = |id, renewal, ttl_ms: u32| {
+        let sighting = |id, renewal, ttl_ms: u64| {
+            let ttl = Duration::from_millis(ttl_ms);
             let mut seen = before.iter().flat_map(|before| &before.sightings);
             let seen = seen.find(|sighting| (sighting.id, sighting.renewal) == (id, renewal));
-            seen.copied().unwrap_or_else(|| Sighting {
+            let unchanged = seen.filter(|seen| seen.ttl == ttl);
+            Sighting {
                 id,
                 renewal,
-                ttl: Duration::from_millis(ttl_ms.into()),
-                since: now,
-            })
+                ttl,
+                since: unchanged.map_or(now, |seen| seen.since),
+                end: seen
+                    .map_or(Time::NEVER, |seen| seen.end)
+                    .min(now.after(ttl)),
+            }
         };
         let sightings: Vec<_> = match &top.content {
             Content::Lease(queue) => (queue.0.iter())
@@ -93,20 +118,35 @@ impl Leases {
                     let holds = top.version != 0 && queue.first() == Some(contender.id);
                     let longest_ms = if holds { u32::MAX } else { WAITER_TTL_MS };
                     let ttl_ms = contender.ttl_ms.min(longest_ms);
-                    sighting(contender.id, contender.renewal, ttl_ms)
+                    sighting(contender.id, contender.renewal, ttl_ms.into())
                 })
                 .collect(),
             Content::Expiring(_, ttl_ms) => vec![sighting(NO_CONTENDER, top.version, *ttl_ms)],
             Content::None | Content::Value(_) => Vec::new(),
         };
-        let expiry = sightings.iter().map(Sighting::expires_at).min();
-        if expiry.is_none_or(|at| now < at) {
+        let due = sightings.iter().map(Sighting::due_at).min();
+        if due.is_none_or(|at| now < at) {
             self.overdue.remove(row);
         }
-        if let Some(timer) = expiry {
+        if let Some(timer) = due {
             self.timers.insert((timer, row.clone()));
             self.known.insert(row.clone(), Lease { sightings, timer });
         }
+    }
+
+    /// Lets the next version of a value end exactly when this one would. What is stored is rounded
+    /// up, which would add up over many writes.
+    pub(super) fn keep_expiry(&mut self, row: &RowKey, version: u64) {
+        let known = self.known.get_mut(row).into_iter();
+        for sighting in known.flat_map(|lease| &mut lease.sightings) {
+            sighting.renewal = version;
+        }
+    }
+
+    /// Returns when the proposer has something to do about a row.
+    pub(super) fn next_due(&self, row: &RowKey) -> Time {
+        let times = self.sightings(row).map(Sighting::due_at);
+        times.min().unwrap_or(Time::NEVER)
     }
 
     /// Returns the contenders whose time to live has passed.
@@ -210,12 +250,12 @@ impl Owner<'_, '_> {
             let is_proposer = self.term()?.is_some();
             let leases = &mut self.state.leases;
             let view = &self.state.view;
-            // The others step in one after the other, all before a second time to live is over.
+            // The others step in one after the other, all before a second period is over.
             let turn = |sighting: &Sighting| match is_proposer {
-                true => sighting.expires_at(),
+                true => sighting.due_at(),
                 false => sighting
-                    .expires_at()
-                    .after(sighting.ttl / 4 + view.share_of(sighting.ttl / 2)),
+                    .due_at()
+                    .after(sighting.period() / 4 + view.share_of(sighting.period() / 2)),
             };
             let due = leases.sightings(&row).map(turn).min();
             if let Some(due) = due.filter(|&due| now < due) {
@@ -248,8 +288,8 @@ impl Owner<'_, '_> {
         leases.forget_overdue();
         let rows: Vec<RowKey> = leases.known.keys().cloned().collect();
         for row in rows {
-            let expiry = leases.next_expiry(&row);
-            leases.postpone(&row, expiry);
+            let due = leases.next_due(&row);
+            leases.postpone(&row, due);
         }
     }
 
@@ -272,6 +312,10 @@ impl Owner<'_, '_> {
         Ok(())
     }
 }
+
+/// The bounds of the time after which the progress of a value's time to live is stored.
+const SHORTEST_STEP: Duration = Duration::from_secs(5);
+const LONGEST_STEP: Duration = Duration::from_secs(3_600);
 
 /// How long a waiter keeps its place without being heard. It asks at least every 3 seconds.
 const WAITER_TTL_MS: u32 = 8_000;

@@ -10,12 +10,12 @@ use super::write::op_id;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::StrongCommand;
 use crate::coordinator::{ClientOperation, OperationError, StrongOperation};
-use crate::service::cluster::Feature;
+use crate::service::cluster::{Feature, Gate};
 use common::time::Moment;
 use wire::{
     Content, ContentsRequest, ContentsResponse, Edit, Failure, Kind, LeaseAction, MAX_LEASE_MS,
-    MAX_STRONG_TTL_MS, MIN_LEASE_MS, Mutation, OperationId, Precondition, Response, StrongAction,
-    StrongRequest, StrongResponse,
+    MAX_LONG_STRONG_TTL_MS, MIN_LEASE_MS, Mutation, OperationId, Precondition, Response,
+    StrongAction, StrongRequest, StrongResponse, StrongTtl,
 };
 
 impl ClientApi {
@@ -76,22 +76,7 @@ impl ClientApi {
                 "a lease of {ttl_ms} ms is out of range; nothing was done: allow 1 second to 1 hour"
             )));
         }
-        if let StrongAction::Write {
-            value,
-            ttl_ms: Some(ttl_ms),
-            ..
-        } = &request.action
-        {
-            if !location.cluster.gate.has(Feature::KeyExpiry) {
-                return Err(failure::gate_closed("cannot let strong keys expire"));
-            }
-            if value.is_none() || !(1..=MAX_STRONG_TTL_MS).contains(ttl_ms) {
-                return Err(failure::bad_request(
-                    &"a strong key takes a time to live of 1 ms to 1 day, and only with a value; \
-                      nothing was written: choose another time to live, or none",
-                ));
-            }
-        }
+        check_ttl(&request.action, location.cluster.gate)?;
         if let StrongAction::Write { value: Some(_), .. } = request.action {
             self.check_room(location.bucket)?;
         }
@@ -111,18 +96,53 @@ impl ClientApi {
     }
 }
 
+fn check_ttl(action: &StrongAction, gate: Gate) -> Result<(), Failure> {
+    let (
+        StrongAction::Write {
+            value,
+            extended_ttl,
+            ..
+        },
+        Some(ttl),
+    ) = (action, action.ttl())
+    else {
+        return Ok(());
+    };
+    if !gate.has(Feature::KeyExpiry) {
+        return Err(failure::gate_closed("cannot let strong keys expire"));
+    }
+    let is_in_range = match ttl {
+        StrongTtl::After(ttl_ms) => (1..=MAX_LONG_STRONG_TTL_MS).contains(&ttl_ms),
+        StrongTtl::Keep => true,
+    };
+    if value.is_none() || !is_in_range {
+        return Err(failure::bad_request(
+            &"a strong key takes a time to live of 1 ms to 366 days, and only with a value; \
+              nothing was written: choose another time to live, or none",
+        ));
+    }
+    if extended_ttl.is_some() && !gate.has(Feature::LastingExpiry) {
+        return Err(failure::gate_closed(
+            "cannot keep the time to live of a strong key, or give it more than a day",
+        ));
+    }
+    Ok(())
+}
+
 /// Returns a strong key as the change that would create it.
 pub(super) fn contents(
     now: Moment,
     done: Result<StrongResponse, OperationError>,
 ) -> Result<Response, Failure> {
-    let (value, ttl_ms) = match done.map_err(|error| failure::of_operation(error, Work::Read))? {
-        StrongResponse::Entry { value, ttl_ms, .. } => (value, ttl_ms),
-        _ => (None, None),
+    let response = done.map_err(|error| failure::of_operation(error, Work::Read))?;
+    let ttl_ms = response.ttl_ms();
+    let value = match response {
+        StrongResponse::Entry { value, .. } => value,
+        _ => None,
     };
     let put = |value| Content {
         edit: Edit::of_key(Kind::Value, Mutation::Put(value)),
-        expires_ms: ttl_ms.map(|ttl_ms| now.wall_ms.saturating_add(ttl_ms.into())),
+        expires_ms: ttl_ms.map(|ttl_ms| now.wall_ms.saturating_add(ttl_ms)),
     };
     Ok(Response::Contents(ContentsResponse {
         contents: value.map(put).into_iter().collect(),
@@ -137,6 +157,7 @@ fn digest(prefix: &KeyPrefix, action: &StrongAction) -> u32 {
         value,
         condition,
         ttl_ms,
+        ..
     } = action
     else {
         return 0;

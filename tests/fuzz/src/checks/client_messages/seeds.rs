@@ -142,6 +142,7 @@ fn strong_requests() -> Vec<Request> {
         value: Some(b"v".to_vec().into()),
         condition,
         ttl_ms: None,
+        extended_ttl: None,
     };
     let acquire = LeaseAction::Acquire {
         ttl_ms: 5_000,
