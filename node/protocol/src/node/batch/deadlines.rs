@@ -39,6 +39,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::Policies(_)
             | Self::StrongScope(_)
             | Self::Topology { .. } => false,
         }
@@ -88,6 +89,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::Policies(_)
             | Self::InterruptPolls
             | Self::StrongScope(_)
             | Self::Topology { .. } => None,

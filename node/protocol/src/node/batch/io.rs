@@ -11,7 +11,7 @@ use crate::base::messages::{
 };
 use crate::base::proposals::AcceptedLoss;
 use crate::base::storage::{ReadAhead, WriteBatch};
-use crate::partition::vnode::{Command, Rejected, Written};
+use crate::partition::vnode::{Command, Policies, Rejected, Written};
 use common::time::Time;
 use crdt::dots::DotSet;
 use ring::change::Phase;
@@ -124,6 +124,8 @@ pub enum Input {
     Dropped(DroppedBuckets),
     /// The cluster has turned on archives, summaries of event logs and their cap.
     GateOpened,
+    /// What else the vnodes must know of the agreed state.
+    Policies(Arc<Policies>),
     /// A new ring, or buckets with another number of replicas.
     Topology {
         /// The ring.
@@ -180,6 +182,7 @@ impl Input {
                 | Self::TransferLimit(_)
                 | Self::Dropped(_)
                 | Self::GateOpened
+                | Self::Policies(_)
                 | Self::StrongScope(_)
                 | Self::Topology { .. }
         )

@@ -43,6 +43,7 @@ impl Pending {
             | Input::TransferLimit(_)
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::Policies(_)
             | Input::Topology { .. } => None,
         }
     }

@@ -289,6 +289,7 @@ impl Replica {
             | Input::TransferLimit(_)
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::Topology { .. } => self.handle_setting(input, batch),
         }
@@ -310,6 +311,10 @@ impl Replica {
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::GateOpened => {
                 self.config.limits.is_gate_open = true;
+                self.vnodes.wake_all();
+            }
+            Input::Policies(policies) => {
+                self.config.limits.policies = policies;
                 self.vnodes.wake_all();
             }
             Input::Topology {

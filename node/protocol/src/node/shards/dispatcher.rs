@@ -82,6 +82,7 @@ impl Dispatcher {
             | Input::Tick
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::InterruptPolls
             | Input::Topology { .. } => self.submit_to_all(&input, submit),

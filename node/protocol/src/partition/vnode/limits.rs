@@ -1,7 +1,11 @@
 //! How much a vnode keeps, and how much one operation, message or pass may take.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use crate::base::disk_space::Room;
 use crate::partition::retries::RetryWindow;
+use ring::BucketId;
 
 /// How much a vnode keeps, and how much one operation, message or pass may take.
 #[derive(Debug, Clone)]
@@ -58,9 +62,20 @@ pub struct Limits {
     pub events_per_summary: u64,
     /// All nodes understand archives, summaries and logs that are cut. Default false.
     pub is_gate_open: bool,
+    /// What else the cluster has agreed on.
+    pub policies: Arc<Policies>,
     /// How much free disk space there is: it decides which writes are accepted. Default
     /// [`Room::Ample`].
     pub room: Room,
+}
+
+/// The parts of the agreed state that housekeeping depends on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Policies {
+    /// All nodes understand format 5.
+    pub has_format_5: bool,
+    /// The buckets that show only the latest of concurrent values.
+    pub latest_buckets: BTreeSet<BucketId>,
 }
 
 impl Default for Limits {
@@ -86,6 +101,7 @@ impl Default for Limits {
             actors_per_archive: 8,
             events_per_summary: 256,
             is_gate_open: false,
+            policies: Arc::default(),
             room: Room::Ample,
         }
     }

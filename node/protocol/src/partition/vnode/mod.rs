@@ -62,7 +62,7 @@ use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};
 use crdt::{Actor, Clock};
 pub(crate) use donor::is_short;
-pub use limits::Limits;
+pub use limits::{Limits, Policies};
 pub use read::{Selected, read_rows, select};
 pub(crate) use recover::Remains;
 pub use recover::VnodeSetup;

@@ -6,9 +6,13 @@ use std::sync::Arc;
 use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
 use crate::node::replica::{Input, StrongScope};
-use crate::service::cluster::{Changed, ClusterReply, ClusterRequest, Event, Feature, Vote};
+use crate::partition::vnode::Policies;
+use crate::service::cluster::{
+    BucketRecord, Changed, ClusterReply, ClusterRequest, Event, Feature, Vote,
+};
 use common::time::Moment;
 use ring::NodeId;
+use wire::Siblings;
 
 impl Control {
     /// Handles the request of a peer. [`Effect::Reply`] answers it.
@@ -121,6 +125,7 @@ impl Control {
         self.publish_roles(now.time);
         self.publish_transfer_limit();
         self.publish_gate();
+        self.publish_policies();
         self.publish_strong_scope();
         self.follow_ring(now);
         self.ring.hurry(now.time);
@@ -141,6 +146,21 @@ impl Control {
             .is_some_and(|state| state.gate.has(Feature::BoundedGrowth));
         if is_open && !std::mem::replace(&mut self.is_gate_published, true) {
             self.emit(Effect::Submit(Input::GateOpened));
+        }
+    }
+
+    /// Tells the replica its policies, if they have changed.
+    pub(super) fn publish_policies(&mut self) {
+        let policies = self.state().map(|state| Policies {
+            has_format_5: state.gate.has(Feature::LastingExpiry),
+            latest_buckets: (state.buckets.iter())
+                .filter(|bucket| bucket.siblings == Siblings::Latest)
+                .map(BucketRecord::storage_id)
+                .collect(),
+        });
+        if let Some(policies) = policies.filter(|policies| *policies != self.policies) {
+            self.policies.clone_from(&policies);
+            self.emit(Effect::Submit(Input::Policies(Arc::new(policies))));
         }
     }
 

@@ -59,6 +59,7 @@ use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
 use crate::node::replica::StrongScope;
+use crate::partition::vnode::Policies;
 use crate::service::cluster::{
     ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError,
 };
@@ -96,6 +97,8 @@ pub struct Control {
     serving: Serving,
     /// The replica knows that the gate is open.
     is_gate_published: bool,
+    /// Those that the replica was told last.
+    policies: Policies,
     /// What the replica was told about strong keys.
     strong_scope: StrongScope,
     effects: VecDeque<Effect>,
@@ -165,6 +168,7 @@ impl Control {
             surveys: Surveys::default(),
             serving: Serving::default(),
             is_gate_published: false,
+            policies: Policies::default(),
             strong_scope: StrongScope::default(),
             effects: VecDeque::new(),
         };
@@ -176,6 +180,7 @@ impl Control {
             control.publish_transfer_limit();
             control.publish_stored_drops();
             control.publish_gate();
+            control.publish_policies();
             control.publish_strong_scope();
             control.follow_ring(now);
             control.postpone_upkeep(now.time);

@@ -136,6 +136,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::TransferLimit(_)
         | Input::Dropped(_)
         | Input::GateOpened
+        | Input::Policies(_)
         | Input::Poll { .. }
         | Input::InterruptPolls
         | Input::Strong { .. }
