@@ -32,7 +32,7 @@ pub struct Window {
 /// When a window ends. Of concurrent ends the greatest counts:
 ///
 /// ```text
-///   unset  <  closed at t  <  at t  <  closed at t + 1  <  …  <  never
+///   unset  <  closed at t  <  at t  <  closed at t + 1  <  …  <  unset again  <  never
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct End(pub(crate) i64);
@@ -40,6 +40,9 @@ pub struct End(pub(crate) i64);
 impl End {
     /// The window was opened without an end. Unlike [`End::NEVER`], this loses against a time.
     pub const UNSET: Self = Self(0);
+
+    /// The key was deleted, and created again without an end. This wins against the old end.
+    pub const UNSET_AGAIN: Self = Self(i64::MAX - 1);
 
     /// The window does not end.
     pub const NEVER: Self = Self(i64::MAX);
@@ -63,10 +66,16 @@ impl End {
         self.time_ms().is_some() && self == self.closed()
     }
 
+    /// Returns whether nobody has said if the window ends.
+    #[must_use]
+    pub fn is_unset(self) -> bool {
+        self == Self::UNSET || self == Self::UNSET_AGAIN
+    }
+
     /// Returns its time in milliseconds since the Unix epoch; `None` if it has none.
     #[must_use]
     pub fn time_ms(self) -> Option<u64> {
-        (self != Self::UNSET && self != Self::NEVER).then_some(self.0.unsigned_abs() / 2)
+        (!self.is_unset() && self != Self::NEVER).then_some(self.0.unsigned_abs() / 2)
     }
 
     /// Returns from when on readers hide the window; [`u64::MAX`] for never.

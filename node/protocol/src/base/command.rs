@@ -106,6 +106,8 @@ pub struct TargetExpiry {
     pub if_new: Expiry,
     /// If the key shows something.
     pub if_present: Expiry,
+    /// The client has asked for it. Otherwise it is the default of the bucket.
+    pub is_asked: bool,
     /// The client wants to know the result.
     pub is_reported: bool,
 }

@@ -41,3 +41,13 @@ fn five(hints: HintConfig) -> StepCluster {
 fn rows() -> u64 {
     number("STARLING_ROWS").unwrap_or(100_000)
 }
+
+/// Returns the configuration of replicas whose cluster has turned on all formats.
+fn in_newest_format() -> ReplicaConfig {
+    let mut config = ReplicaConfig::default();
+    config.limits.policies = std::sync::Arc::new(protocol::vnode::Policies {
+        has_format_5: true,
+        latest_buckets: [ring::BucketId(1)].into(),
+    });
+    config
+}

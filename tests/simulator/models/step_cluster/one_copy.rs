@@ -103,6 +103,7 @@ fn expiring(mut write: Command, expiry: Expiry) -> Command {
     write.targets[0].expiry = Some(TargetExpiry {
         if_new: expiry,
         if_present: expiry,
+        is_asked: true,
         is_reported: false,
     });
     write

@@ -68,6 +68,7 @@ impl Lifetimes {
             } else {
                 asked
             },
+            is_asked,
             is_reported: is_asked,
         };
         Ok(Self {

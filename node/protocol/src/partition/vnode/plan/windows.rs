@@ -98,7 +98,13 @@ impl Planner<'_> {
         if shown.is_some() {
             let last = open.iter().filter_map(|window| window.end.time_ms()).max();
             for window in &mut open {
-                let end = changed_end(window.end, last, expiry.if_present, began_ms);
+                // The bucket had no default when the key was written, and has one now.
+                let end = match window.end.is_unset() && !expiry.is_asked {
+                    true if expiry.if_present != Expiry::Default => {
+                        first_end(expiry.if_present, began_ms)
+                    }
+                    _ => changed_end(window.end, last, expiry.if_present, began_ms),
+                };
                 // The other owners must acknowledge an end that stays, if they lack it. And the end
                 // that a first try may have written needs an alias.
                 let is_unconfirmed = || -> Result<bool, SourceError> {
@@ -106,7 +112,13 @@ impl Planner<'_> {
                     Ok(self.is_lacking_there(&row) || self.retry.is_some())
                 };
                 let is_asked = expiry.if_present != Expiry::Default;
-                if end != window.end || Some(*window) == orphan || (is_asked && is_unconfirmed()?) {
+                // A concurrent end would win if this one were not written again.
+                let is_assigned = matches!(expiry.if_present, Expiry::At(_) | Expiry::Never);
+                if end != window.end
+                    || is_assigned
+                    || Some(*window) == orphan
+                    || (is_asked && is_unconfirmed()?)
+                {
                     window.end = end;
                     windows.changed.push(*window);
                 }
@@ -116,7 +128,11 @@ impl Planner<'_> {
             for window in &mut open {
                 mutant!(DeletedEndInherited => continue);
                 // "Unset" would lose against the old end if another owner closes the window.
-                window.end = if end == End::UNSET { End::NEVER } else { end };
+                window.end = match end {
+                    End::UNSET if self.limits.policies.has_format_5 => End::UNSET_AGAIN,
+                    End::UNSET => End::NEVER,
+                    end => end,
+                };
             }
             if open.is_empty() {
                 let id = new_id(command.operation, end, &windows.before);

@@ -1,6 +1,8 @@
 //! Keys that expire as a whole, under cuts, restarts and retries. Each rule of windows has a
 //! history that ends badly without it.
 
+mod ends;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,7 +16,6 @@ use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation};
 use protocol::keys::RowKey;
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Action, Command, TargetExpiry};
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, dots_of};
@@ -30,7 +31,7 @@ struct Owners {
 
 impl Owners {
     fn new() -> Self {
-        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(3, 3, super::in_newest_format());
         cluster.advance(3);
         Self {
             all: cluster.nodes(),
@@ -76,6 +77,7 @@ impl Owners {
         target.expiry = Some(TargetExpiry {
             if_new: expiry,
             if_present: expiry,
+            is_asked: true,
             is_reported: true,
         });
         command
