@@ -209,10 +209,7 @@ impl Vnode {
         let parts = (&self.state.clock, &**clears, &self.state.journals);
         let (mut changed, of_windows) = expiry.step(range, parts, now_ms, rows, stage)?;
         self.set_passed_ms(now_ms);
-        let mut sweeper = self.window_sweeper();
-        for keyed in &of_windows {
-            changed += usize::from(sweeper.inspect(keyed, stage)?);
-        }
+        changed += self.window_sweeper().inspect(&of_windows, stage)?;
         Ok(changed)
     }
 }

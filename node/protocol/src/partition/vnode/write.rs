@@ -178,6 +178,7 @@ impl Writer<'_> {
             false if command.finished.is_some() && limits.may_defer_records => Recording::Deferred,
             false => Recording::First,
         };
+        self.state.expect_unused_windows(command, stage)?;
         self.carry_out(hlc, command, plans, recording, stage)
             .map(Ok)
     }

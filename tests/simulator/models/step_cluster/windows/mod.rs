@@ -343,14 +343,21 @@ fn a_thousand_keys_leave_no_row_also_across_restarts() {
 }
 
 #[test]
-fn a_deleted_key_without_an_end_leaves_no_row() {
-    let mut owners = Owners::new();
-    owners.add(0, "x", Expiry::Never);
-    owners.cluster.advance(30);
-    assert_eq!(owners.elements(), ["x"]);
-    owners.delete(0);
-    owners.cluster.advance(30);
-    assert_eq!(owners.stored_rows(), [0; 3]);
+fn a_deleted_key_leaves_no_row_whenever_it_was_to_end() {
+    for expiry in [Expiry::Never, After(LATE)] {
+        for restarts in [false, true] {
+            let mut owners = Owners::new();
+            owners.add(0, "x", expiry);
+            owners.cluster.advance(30);
+            assert_eq!(owners.elements(), ["x"]);
+            owners.delete(0);
+            if restarts {
+                owners.cluster.restart(owners.all[0]);
+            }
+            owners.cluster.advance(10);
+            assert_eq!(owners.stored_rows(), [0; 3]);
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   its end has passed ──> closed ──┤──> its versions are removed ──┤──> its row is removed
-//!   it has no end and no versions ──────────────────────────────────┤──> its row is removed
+//!   it has no versions ─────────────────────────────────────────────┤──> its row is removed
 //!   a version has no window row ────────────────────────────────────┤──> the row is written
 //! ```
 //!
@@ -23,7 +23,7 @@ mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::command::Command;
+use crate::base::command::{Command, Target};
 use crate::base::keys::RowKey;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::windows::{Windows, last_end};
@@ -56,7 +56,7 @@ enum Step {
     RemoveVersions(Vec<u8>),
     /// To remove its row, now that its versions are gone.
     RemoveRow,
-    /// To remove its row, if it still has neither an end nor versions.
+    /// To remove its row, if it still has no versions.
     RemoveUnused,
     /// To write its row with the end that a version has noted.
     WriteRow(End),
@@ -98,6 +98,29 @@ impl State {
         let Some(at_ms) = extremum::end(row).and_then(|end| self.turn_ms(key, end)) else {
             return;
         };
+        self.expect_window_at(at_ms, key);
+    }
+
+    /// Has the windows looked at from which a command may have removed the last versions.
+    pub(super) fn expect_unused_windows(
+        &mut self,
+        command: &Command,
+        stage: &Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let removes = |target: &&Target| !target.grows() && !target.edits.is_empty();
+        let targets = command
+            .targets
+            .iter()
+            .filter(|target| target.expiry.is_some());
+        for target in targets.filter(removes) {
+            for window in Windows::read(stage, &target.prefix)?.iter() {
+                self.expect_window_at(0, &target.prefix.window(window.id));
+            }
+        }
+        Ok(())
+    }
+
+    fn expect_window_at(&mut self, at_ms: u64, key: &RowKey) {
         let due = &mut self.rows.windows.due;
         due.insert((at_ms, key.clone()));
         if due.len() > MAX_DUE {

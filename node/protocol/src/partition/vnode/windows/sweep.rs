@@ -1,5 +1,6 @@
 //! Finds the windows that have ended, closes them, and removes them.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::{Step, WindowQueue};
@@ -53,36 +54,70 @@ impl Swept {
 }
 
 impl WindowSweeper<'_> {
-    /// Looks at a row that the sweep for expired versions has found: that of a window, or one with
-    /// versions in windows. Returns whether that has brought new work.
+    /// Looks at the rows that the sweep for expired versions has found: those of windows, and those
+    /// with versions in windows. Returns how many have brought new work.
     pub(in crate::partition::vnode) fn inspect(
         &mut self,
-        KeyedRow { key, row }: &KeyedRow,
+        rows: &[KeyedRow],
         stage: &Stage<'_>,
-    ) -> Result<bool, SourceError> {
-        let mut has_work = false;
-        for (_, Window { id, end }) in row.versions().windows() {
-            let of_window = key.prefix().window(id);
-            if stage.row(&of_window)?.versions().is_empty() && shows_something(key, row) {
-                has_work |= self.queue().enqueue(&of_window, Step::WriteRow(end));
+    ) -> Result<usize, SourceError> {
+        let mut used = BTreeMap::new();
+        for KeyedRow { key, row } in rows {
+            if shows_something(key, row) {
+                let windows = row.versions().windows();
+                used.extend(windows.map(|(_, Window { id, end })| (key.prefix().window(id), end)));
             }
         }
-        let Some(end) = key.window().and_then(|_| extremum::end(row)) else {
-            return Ok(has_work);
+        let mut work = 0;
+        for KeyedRow { key, row } in rows.iter().filter(|keyed| keyed.key.window().is_some()) {
+            let is_used = used.remove(key).is_some();
+            work += usize::from(self.inspect_window(key, row, is_used, stage)?);
+        }
+        for (key, end) in used {
+            let row = stage.row(&key)?;
+            let is_missing = row.versions().is_empty();
+            work += usize::from(is_missing && self.queue().enqueue(&key, Step::WriteRow(end)));
+        }
+        Ok(work)
+    }
+
+    /// Returns whether the row of a window has brought new work. `is_used` if it is known to have
+    /// versions.
+    fn inspect_window(
+        &mut self,
+        key: &RowKey,
+        row: &Row,
+        is_used: bool,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        let Some(end) = extremum::end(row) else {
+            return Ok(false);
         };
         let passed_ms = self.queue().passed_ms;
-        Ok(match self.state.turn_ms(key, end) {
-            None => {
-                !self.has_versions(key, stage)? && self.queue().enqueue(key, Step::RemoveUnused)
-            }
-            Some(at_ms) if at_ms <= passed_ms && end.is_closed() => {
-                self.queue().enqueue(key, Step::RemoveVersions(Vec::new()))
-            }
-            Some(at_ms) => {
-                self.state.expect_window(key, row);
-                at_ms <= passed_ms && self.is_complete
-            }
+        let turn_ms = self.state.turn_ms(key, end);
+        let is_due = turn_ms.is_some_and(|at_ms| at_ms <= passed_ms);
+        if is_due && end.is_closed() {
+            return Ok(self.queue().enqueue(key, Step::RemoveVersions(Vec::new())));
+        }
+        if turn_ms.is_some() {
+            self.state.expect_window(key, row);
+        }
+        Ok(match is_due {
+            true => self.is_complete,
+            false => !is_used && self.enqueue_if_unused(key, row, stage)?,
         })
+    }
+
+    /// Lets an open window without versions wait for its removal. Returns whether that is new.
+    fn enqueue_if_unused(
+        &mut self,
+        key: &RowKey,
+        row: &Row,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        let is_open = extremum::end(row).is_some_and(|end| !end.is_closed());
+        let is_unused = is_open && !self.has_versions(key, stage)?;
+        Ok(is_unused && self.queue().enqueue(key, Step::RemoveUnused))
     }
 
     /// Takes the next steps that are due. `passed_ms` has passed by every wall clock.
@@ -162,7 +197,7 @@ impl WindowSweeper<'_> {
             }
             // The new version makes it due again.
             Some(end) => self.write_end(key, end.closed(), swept, stage),
-            None => Ok(()),
+            None => self.enqueue_if_unused(key, &row, stage).map(drop),
         }
     }
 
@@ -203,9 +238,7 @@ impl WindowSweeper<'_> {
                 });
                 self.queue().enqueue(&key, Step::RemoveVersions(Vec::new()));
             }
-            (Step::RemoveUnused, Some(end))
-                if end.time_ms().is_none() && !self.has_versions(&key, stage)? =>
-            {
+            (Step::RemoveUnused, Some(_)) if !self.has_versions(&key, stage)? => {
                 self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
             }
             (Step::WriteRow(end), None) if self.has_versions(&key, stage)? => {
