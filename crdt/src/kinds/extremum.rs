@@ -107,15 +107,25 @@ pub(crate) fn encode(number: i64) -> Bytes {
 }
 
 fn decode(bytes: &[u8]) -> Result<i64, DecodeError> {
+    decode_with_time(bytes).map(|(number, _)| number)
+}
+
+fn decode_with_time(bytes: &[u8]) -> Result<(i64, Option<u64>), DecodeError> {
     let mut decoder = Decoder::new(bytes);
-    decoder.format(FORMAT, "extremum")?;
+    let has_time = bytes.first() == Some(&FORMAT_WITH_TIME);
+    decoder.format(if has_time { FORMAT_WITH_TIME } else { FORMAT }, "extremum")?;
     let field = "extremum's value";
     let wide = decoder.signed(field)?;
+    let time_ms = has_time.then(|| decoder.varint("opening of a window"));
+    let time_ms = time_ms.transpose()?;
     decoder.finish()?;
-    i64::try_from(wide).map_err(|_too_wide| DecodeError::Invalid { field })
+    let number = i64::try_from(wide).map_err(|_too_wide| DecodeError::Invalid { field })?;
+    Ok((number, time_ms))
 }
 
 const FORMAT: u8 = 1;
+/// That of a window's end, followed by the time at which the window was opened.
+const FORMAT_WITH_TIME: u8 = 2;
 
 /// Returns the end in the row of a [window](crate::window); `None` if the row has none that can be
 /// decoded.
@@ -123,6 +133,28 @@ const FORMAT: u8 = 1;
 pub fn end(row: &Row) -> Option<End> {
     let number = max(row).ok().flatten();
     number.filter(|&number| number >= 0).map(End)
+}
+
+/// Returns when a window was opened, in milliseconds since the Unix epoch; `None` unless all
+/// versions of its row say so.
+#[must_use]
+pub fn opened_ms(row: &Row) -> Option<u64> {
+    let versions = row.versions().values();
+    let times = versions.map(|version| decode_with_time(&version.body).ok()?.1);
+    times.min().flatten()
+}
+
+/// Does the same as [`encode_end`], and adds when the window was opened.
+#[must_use]
+pub fn encode_window(end: End, opened_ms: Option<u64>) -> Bytes {
+    let Some(opened_ms) = opened_ms else {
+        return encode_end(end);
+    };
+    let mut encoder = Encoder::with_capacity(20);
+    encoder.u8(FORMAT_WITH_TIME);
+    encoder.signed(i128::from(end.0));
+    encoder.varint(opened_ms);
+    encoder.finish().into()
 }
 
 /// Returns the body of a version in the row of a window.

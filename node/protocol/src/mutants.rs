@@ -29,6 +29,8 @@ pub enum Mutant {
     DeletedEndInherited,
     /// A window is swept without a word from the other owners.
     SweptUnheard,
+    /// A window that an absent owner may know is swept without it.
+    KnownWindowSwept,
     /// The row of a deleted key's window is removed although the key was written again.
     RowRemovedBeforeVersions,
     /// A write to a key with windows hears no other owner.

@@ -19,6 +19,7 @@
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
 
 pub mod codec;
+mod comparison;
 mod encoded;
 mod reading;
 mod shortened;
@@ -37,6 +38,7 @@ use crdt::{Clock, Dot, Row};
 use ring::{NodeId, VnodeId};
 use wire::{Durability, Finished};
 
+pub use comparison::{Difference, Differences, Fingerprint, Outlook};
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{
@@ -319,58 +321,6 @@ impl KeyedRow {
         let bodies: usize = versions.map(|version| version.body.len() + VERSION).sum();
         self.key.as_bytes().len() + bodies
     }
-}
-
-/// The fingerprint of a vnode, which one owner sends to another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fingerprint {
-    /// The vnode.
-    pub vnode: VnodeId,
-    /// The nonce of the sender's actor. Messages of an earlier one are ignored from now on.
-    pub incarnation: u64,
-    /// A hash of the sender's clock.
-    pub clock: u64,
-    /// A hash of the receiver's durable clock, as the sender knows it.
-    pub known_durable: u64,
-    /// The name of an archive that the sender has, and that the answer may leave out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<u64>,
-}
-
-/// How the receiver's vnodes differ from the fingerprints. A vnode in neither list is equal and
-/// fully synced.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Differences {
-    /// Vnodes that differ, or whose durable clock has advanced, or that are not fully synced.
-    pub differing: Vec<Difference>,
-    /// Vnodes that the receiver does not have, or not yet.
-    pub unknown: Vec<VnodeId>,
-    /// The receiver's own wall clock, uncorrected, in milliseconds since the Unix epoch.
-    pub wall_ms: u64,
-    /// Pulls from other regions have brought the receiver something in the last seconds.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub pulls_from_afar: bool,
-}
-
-/// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Difference {
-    /// The vnode.
-    pub vnode: VnodeId,
-    /// The nonce of the answering actor. A new one replaces all that was known of the previous one.
-    pub incarnation: u64,
-    /// The clock of the answering vnode.
-    #[serde(with = "encoded")]
-    pub clock: Clock,
-    /// The part of the clock that survives a power loss.
-    #[serde(with = "encoded")]
-    pub durable: Clock,
-    /// It is fully synced: it has everything that each other owner had seen when it was first
-    /// heard.
-    pub whole: bool,
-    /// The name of the archive that was left out of both clocks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<u64>,
 }
 
 /// Asks for the rows of missing dots.

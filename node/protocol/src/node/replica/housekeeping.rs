@@ -171,15 +171,19 @@ impl Replica {
         let most = STEP_ENTRIES.max(2 * self.pending.len());
         let left = self.housekeeping.begin_step();
         let now = batch.now.time;
+        let has_silent_peers = !self.peers.silences(now).is_empty();
         self.vnodes.wake_due(now, passed_ms);
         // Each vnode counts as an entry, so the step ends before it needs more of them.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
         for id in ids.collect::<Vec<_>>() {
             // What has come for a waiting request must not be granted away before it has enough.
             let may_even_out = !self.rights_queue.is_waiting_in(id);
+            let absence = has_silent_peers
+                .then(|| (self.peers).absence_among(&self.vnodes.other_owners(id), batch.now));
             let cleaned =
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
+                        vnode.set_absence(absence.flatten());
                         let mut cleaned =
                             clean(vnode, hlc, now, passed_ms, reports, limits, stage)?;
                         if may_even_out {

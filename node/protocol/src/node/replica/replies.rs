@@ -17,6 +17,9 @@ impl Replica {
         reply: Option<PeerReply>,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
+        if reply.is_some() {
+            self.peers.handle_contact(from, batch.now.time);
+        }
         let Some(call) = self.peers.end_call(tag) else {
             return Ok(());
         };

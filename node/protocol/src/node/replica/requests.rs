@@ -1,8 +1,8 @@
 //! Answers to the requests of peers.
 
 use crate::base::messages::{
-    CopyJournal, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, Replicate, RowsRead,
-    Sync,
+    CopyJournal, Outlook, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, Replicate,
+    RowsRead, Sync,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
@@ -68,9 +68,13 @@ impl Replica {
                 PeerReply::Acked
             }
             PeerRequest::Compare(prints) => {
-                let differences = self
-                    .replication()
-                    .differences(batch.now.time, from, &prints);
+                let now = batch.now.time;
+                self.peers.handle_contact(from, now);
+                let mut differences = self.replication().differences(now, from, &prints);
+                differences.outlook = self.config.limits.policies.has_format_5.then(|| Outlook {
+                    silent: self.peers.silences(now),
+                    keeps_hints: !self.hints.is_empty(),
+                });
                 self.peers.compare_hurried(&mut self.vnodes, batch);
                 PeerReply::Differences(differences)
             }

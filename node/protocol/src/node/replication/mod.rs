@@ -1,6 +1,7 @@
 //! The path of every write: a vnode stores a client's write or the events of a peer, and new events
 //! go to the other owners. Repair, hints and bounded counters all store and send through it.
 
+mod absence;
 mod config;
 mod confirmation;
 mod pace;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::keys::KeyPrefix;
-use crate::base::messages::{CopyJournal, Fingerprint, PeerReply, PeerRequest};
+use crate::base::messages::{CopyJournal, Fingerprint, Outlook, PeerReply, PeerRequest};
 use crate::node::batch::{Batch, Output};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::confirmation::WaitingRequest;
@@ -16,7 +16,7 @@ use ring::{NodeId, VnodeId};
 /// The nodes that share a vnode with this one, and the calls under way.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    states: BTreeMap<NodeId, PeerState>,
+    pub(super) states: BTreeMap<NodeId, PeerState>,
     /// Calls that have not been answered yet, by their tags.
     calls: BTreeMap<u64, Call>,
     next_tag: u64,
@@ -226,6 +226,10 @@ pub(crate) struct PeerState {
     pub(crate) silent_since: Option<Time>,
     /// Since when the peer cannot be reached; `None` if the last comparison reached it.
     pub(crate) cut_since: Option<Time>,
+    /// When anything was last heard of the peer, or it became one.
+    pub(super) heard: Time,
+    /// What it has last said of other nodes, and when that arrived.
+    pub(crate) outlook: Option<(Outlook, Time)>,
     /// When the peer last said that it pulls from other regions.
     pub(crate) pulled_from_afar: Time,
     /// The vnodes in which the peer lags far behind this node, as last heard.
@@ -243,6 +247,8 @@ impl PeerState {
             compared: BTreeMap::new(),
             silent_since: Some(now),
             cut_since: None,
+            heard: now,
+            outlook: None,
             pulled_from_afar: Time::default(),
             behind: BTreeSet::new(),
             hurried: BTreeSet::new(),

@@ -330,6 +330,16 @@ impl Owners {
         self.peers.values().all(|view| clock.covers(&view.clock))
     }
 
+    /// Do all owners but the absent ones hold these events durably, and has this vnode all that
+    /// they had by then?
+    pub(crate) fn have_passed(&self, barrier: &DotSet, clock: &Clock, absent: &[NodeId]) -> bool {
+        let mut present = self.peers().filter(|(node, _)| !absent.contains(node));
+        self.are_known
+            && self.durable.dots().covers(barrier)
+            && present
+                .all(|(_, view)| view.durable.dots().covers(barrier) && clock.covers(&view.clock))
+    }
+
     /// Returns the events that every owner is known to hold durably.
     pub(crate) fn durable_everywhere(&self) -> DotSet {
         let mut everywhere = self.durable.dots().clone();

@@ -72,6 +72,7 @@ pub(crate) use state::State;
 pub use strong::forget_votes;
 use summary::Summarised;
 pub use trim::Trimmed;
+pub(crate) use windows::Absence;
 
 /// The replica of one partition on this node.
 #[derive(Debug)]

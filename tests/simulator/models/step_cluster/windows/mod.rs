@@ -2,6 +2,7 @@
 //! history that ends badly without it.
 
 mod ends;
+mod outages;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -365,11 +366,11 @@ fn a_window_that_is_used_again_while_it_waits_for_its_removal_keeps_its_end() {
     assert_catches(Mutant::RowRemovedBeforeVersions, || {
         let mut owners = Owners::new();
         // The window of another key waits for the missing owner, and all later ones behind it.
+        owners.add(0, "x", Expiry::Never);
         owners.cut(2);
         let other = owners.command("other", Some(add("x")), After(1_000));
         owners.send(0, other);
         owners.cluster.advance(30);
-        owners.add(0, "x", Expiry::Never);
         owners.delete(0);
         owners.cluster.advance(30);
         owners.add(0, "y", Expiry::Never);

@@ -232,6 +232,7 @@ fn replies() -> Vec<PeerReply> {
         unknown: vec![vnode],
         wall_ms: 1_700_000_000_000,
         pulls_from_afar: false,
+        outlook: None,
     };
     let rows = RowsRead {
         rows: bundle().rows,

@@ -218,6 +218,7 @@ impl AntiEntropy<'_> {
         if differences.pulls_from_afar {
             peer.pulled_from_afar = batch.now.time;
         }
+        peer.outlook = differences.outlook.map(|outlook| (outlook, batch.now.time));
         peer.silent_since = None;
         peer.cut_since = None;
         let mut equal = std::mem::take(&mut peer.compared);

@@ -34,6 +34,8 @@ pub(super) struct KeyWindows {
     pub(super) joined: Option<Window>,
     /// The ends to write.
     changed: Vec<Window>,
+    /// The window that the write opens while an owner is absent, and when it was first tried.
+    opened: Option<(WindowId, u64)>,
 }
 
 impl KeyWindows {
@@ -137,6 +139,8 @@ impl Planner<'_> {
             if open.is_empty() {
                 let id = new_id(command.operation, end, &windows.before);
                 open.push(Window { id, end });
+                let is_noted = rows.windows.absence.is_some() && self.limits.policies.has_format_5;
+                windows.opened = is_noted.then_some((id, began_ms));
             }
             windows.changed.extend(&open);
             // A reader whose clock is behind must not see the old window beside the new one.
@@ -161,16 +165,19 @@ impl Planner<'_> {
     pub(super) fn write_windows(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
         mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
         mutant!(OpeningRemoves => self.remove_ended(key)?);
-        for window in std::mem::take(&mut self.windows).changed {
+        let KeyWindows {
+            changed, opened, ..
+        } = std::mem::take(&mut self.windows);
+        for window in changed {
             let key = key.window(window.id);
             let row = self.stage.row(&key)?;
             let replaced = versions_of(&row);
-            self.push(
-                key,
-                row,
-                Body::Bytes(extremum::encode_end(window.end)),
-                replaced,
-            );
+            let opened_ms = match opened {
+                Some((id, opened_ms)) if id == window.id => Some(opened_ms),
+                Some(_) | None => extremum::opened_ms(&row),
+            };
+            let body = extremum::encode_window(window.end, opened_ms);
+            self.push(key, row, Body::Bytes(body), replaced);
         }
         Ok(())
     }

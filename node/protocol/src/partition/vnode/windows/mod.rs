@@ -15,9 +15,9 @@
 //! others if it has not done so some seconds later. The vnode remembers the windows that end next,
 //! and the sweep for expired versions finds the others.
 //!
-//! No barrier is passed while an owner is down. A rate limiter would then pile up windows that each
-//! request has to read. So a key keeps only its oldest and its newest closed windows: those are the
-//! ones that the missing owner may know, and may have extended.
+//! A window that a missing owner may know waits for that owner, which may have extended it. All
+//! others would fill the disks during a long outage. So a window that is opened while an owner is
+//! silent notes the time. If no node has heard that owner since, the barriers do without it.
 
 mod sweep;
 
@@ -27,6 +27,7 @@ use crate::base::command::{Command, Target};
 use crate::base::keys::RowKey;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::windows::{Windows, last_end};
+use crate::mutants::mutant;
 use crate::partition::vnode::{State, Vnode};
 use crdt::Row;
 use crdt::dots::DotSet;
@@ -42,11 +43,35 @@ pub(super) struct WindowQueue {
     passed_ms: u64,
     /// Those that end next, each with its time. Some were extended since.
     due: BTreeSet<(u64, RowKey)>,
+    /// Those that wait for all owners, and those that wait only for the present ones.
+    lanes: [Lane; 2],
+    /// The owners that do not answer.
+    pub(super) absence: Option<Absence>,
+}
+
+/// Owners of a vnode that do not answer.
+#[derive(Debug)]
+pub(crate) struct Absence {
+    pub(crate) owners: Vec<NodeId>,
+    /// They know no window that was opened after this time.
+    pub(crate) since_ms: u64,
+}
+
+/// Windows that wait for barriers with the same owners.
+#[derive(Debug, Default)]
+struct Lane {
     /// Those that wait for `barrier`.
     waiting: BTreeMap<RowKey, Step>,
     barrier: DotSet,
     /// Those that need a later barrier.
     next: BTreeMap<RowKey, Step>,
+}
+
+/// For whom a window waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Awaited {
+    AllOwners,
+    PresentOwners,
 }
 
 /// What is to be done with a window after a barrier.
@@ -76,16 +101,38 @@ impl WindowQueue {
 
     /// Does no window wait for a barrier?
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.next.is_empty()
+        let is_empty = |lane: &Lane| lane.waiting.is_empty() && lane.next.is_empty();
+        self.lanes.iter().all(is_empty)
+    }
+
+    /// Returns for whom the window with this row has to wait.
+    fn awaited_by(&self, row: &Row) -> Awaited {
+        let Some(absence) = &self.absence else {
+            return Awaited::AllOwners;
+        };
+        mutant!(KnownWindowSwept => return Awaited::PresentOwners);
+        match extremum::opened_ms(row) {
+            Some(opened_ms) if opened_ms > absence.since_ms => Awaited::PresentOwners,
+            Some(_) | None => Awaited::AllOwners,
+        }
+    }
+
+    fn lane(&mut self, awaited: Awaited) -> &mut Lane {
+        let [all, present] = &mut self.lanes;
+        match awaited {
+            Awaited::AllOwners => all,
+            Awaited::PresentOwners => present,
+        }
     }
 
     /// Lets a window wait for the next barrier. False if it waits already, or too many others do:
     /// then the sweep finds it again.
-    fn enqueue(&mut self, key: &RowKey, step: Step) -> bool {
-        let is_known = self.waiting.contains_key(key) || self.next.contains_key(key);
-        let is_taken = !is_known && self.waiting.len() + self.next.len() < MAX_WAITING;
+    fn enqueue(&mut self, key: &RowKey, row: &Row, step: Step) -> bool {
+        let Lane { waiting, next, .. } = self.lane(self.awaited_by(row));
+        let is_known = waiting.contains_key(key) || next.contains_key(key);
+        let is_taken = !is_known && waiting.len() + next.len() < MAX_WAITING;
         if is_taken {
-            self.next.insert(key.clone(), step);
+            next.insert(key.clone(), step);
         }
         is_taken
     }
@@ -148,6 +195,11 @@ impl Vnode {
     /// Notes a time that has passed by every wall clock.
     pub(crate) fn set_passed_ms(&mut self, passed_ms: u64) {
         self.state.rows.windows.passed_ms = passed_ms;
+    }
+
+    /// Notes which owners do not answer.
+    pub(crate) fn set_absence(&mut self, absence: Option<Absence>) {
+        self.state.rows.windows.absence = absence;
     }
 
     /// Returns the end of a command's first key, if its client wants it and the key exists.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use super::{Step, WindowQueue};
+use super::{Awaited, Step, WindowQueue};
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{Change, KeyedRow};
@@ -76,7 +76,8 @@ impl WindowSweeper<'_> {
         for (key, end) in used {
             let row = stage.row(&key)?;
             let is_missing = row.versions().is_empty();
-            work += usize::from(is_missing && self.queue().enqueue(&key, Step::WriteRow(end)));
+            work +=
+                usize::from(is_missing && self.queue().enqueue(&key, &row, Step::WriteRow(end)));
         }
         Ok(work)
     }
@@ -97,7 +98,9 @@ impl WindowSweeper<'_> {
         let turn_ms = self.state.turn_ms(key, end);
         let is_due = turn_ms.is_some_and(|at_ms| at_ms <= passed_ms);
         if is_due && end.is_closed() {
-            return Ok(self.queue().enqueue(key, Step::RemoveVersions(Vec::new())));
+            return Ok(self
+                .queue()
+                .enqueue(key, row, Step::RemoveVersions(Vec::new())));
         }
         if turn_ms.is_some() {
             self.state.expect_window(key, row);
@@ -117,7 +120,7 @@ impl WindowSweeper<'_> {
     ) -> Result<bool, SourceError> {
         let is_open = extremum::end(row).is_some_and(|end| !end.is_closed());
         let is_unused = is_open && !self.has_versions(key, stage)?;
-        Ok(is_unused && self.queue().enqueue(key, Step::RemoveUnused))
+        Ok(is_unused && self.queue().enqueue(key, row, Step::RemoveUnused))
     }
 
     /// Takes the next steps that are due. `passed_ms` has passed by every wall clock.
@@ -146,17 +149,19 @@ impl WindowSweeper<'_> {
         {
             self.close(&key, &mut swept, stage)?;
         }
-        if !self.queue().waiting.is_empty() && self.has_passed_barrier() {
-            while !swept.has_more()
-                && let Some((key, step)) = self.queue().waiting.pop_first()
-            {
-                self.take_step(key, step, &mut swept, stage)?;
+        for awaited in [Awaited::AllOwners, Awaited::PresentOwners] {
+            if !self.queue().lane(awaited).waiting.is_empty() && self.has_passed_barrier(awaited) {
+                while !swept.has_more()
+                    && let Some((key, step)) = self.queue().lane(awaited).waiting.pop_first()
+                {
+                    self.take_step(key, step, awaited, &mut swept, stage)?;
+                }
             }
-        }
-        let queue = &mut self.state.rows.windows;
-        if queue.waiting.is_empty() && !queue.next.is_empty() {
-            queue.waiting = std::mem::take(&mut queue.next);
-            queue.barrier = self.state.clock.dots().clone();
+            let lane = self.state.rows.windows.lane(awaited);
+            if lane.waiting.is_empty() && !lane.next.is_empty() {
+                lane.waiting = std::mem::take(&mut lane.next);
+                lane.barrier = self.state.clock.dots().clone();
+            }
         }
         Ok(swept)
     }
@@ -165,14 +170,19 @@ impl WindowSweeper<'_> {
         &mut self.state.rows.windows
     }
 
-    fn has_passed_barrier(&self) -> bool {
+    fn has_passed_barrier(&mut self, awaited: Awaited) -> bool {
         mutant!(SweptUnheard => return true);
-        let owners = &self.state.owners;
-        owners.are_known()
-            && owners.are_covered_by(&self.state.clock)
-            && owners
-                .durable_everywhere()
-                .covers(&self.state.rows.windows.barrier)
+        let State {
+            rows,
+            owners,
+            clock,
+            ..
+        } = &mut *self.state;
+        let absence = rows.windows.absence.as_ref();
+        let absence = absence.filter(|_| awaited == Awaited::PresentOwners);
+        let absent = absence.map(|absence| absence.owners.clone());
+        let barrier = &rows.windows.lane(awaited).barrier;
+        owners.have_passed(barrier, clock, &absent.unwrap_or_default())
     }
 
     /// Closes a window whose turn has come, and lets it wait for a barrier.
@@ -192,8 +202,9 @@ impl WindowSweeper<'_> {
         };
         match extremum::end(&row).filter(is_due) {
             Some(end) if end.is_closed() => {
-                self.queue().enqueue(key, Step::RemoveVersions(Vec::new()));
-                self.thin_out(&key.prefix(), swept, stage)
+                self.queue()
+                    .enqueue(key, &row, Step::RemoveVersions(Vec::new()));
+                Ok(())
             }
             // The new version makes it due again.
             Some(end) => self.write_end(key, end.closed(), swept, stage),
@@ -205,25 +216,35 @@ impl WindowSweeper<'_> {
         &mut self,
         key: RowKey,
         step: Step,
+        awaited: Awaited,
         swept: &mut Swept,
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
         swept.spend(1);
         let row = self.state.rows.get(&key, &self.state.clock, stage)?;
-        let barrier = &self.state.rows.windows.barrier;
-        if !row.versions().keys().all(|&dot| barrier.contains(dot)) {
-            // It has changed since. If it is still closed, it begins again.
+        let queue = self.queue();
+        let needs_absent = queue.absence.is_some() && queue.awaited_by(&row) == Awaited::AllOwners;
+        let barrier = &queue.lane(awaited).barrier;
+        if !row.versions().keys().all(|&dot| barrier.contains(dot))
+            || (needs_absent && awaited == Awaited::PresentOwners)
+        {
+            // It has changed since, or an absent owner was heard. If it is still closed, it begins
+            // again.
             if extremum::end(&row).is_some_and(End::is_closed) {
-                self.queue().enqueue(&key, Step::RemoveVersions(Vec::new()));
+                self.queue()
+                    .enqueue(&key, &row, Step::RemoveVersions(Vec::new()));
             }
             return Ok(());
         }
         match (step, extremum::end(&row)) {
             (Step::RemoveVersions(from), Some(end)) if end.is_closed() => {
                 match self.remove_versions(&key, &from, swept, stage)? {
-                    Removal::Done => drop(self.queue().next.insert(key, Step::RemoveRow)),
+                    Removal::Done => {
+                        self.queue().lane(awaited).next.insert(key, Step::RemoveRow);
+                    }
                     Removal::Until(from) => {
-                        self.queue().waiting.insert(key, Step::RemoveVersions(from));
+                        let lane = self.queue().lane(awaited);
+                        lane.waiting.insert(key, Step::RemoveVersions(from));
                     }
                     Removal::Blocked => {}
                 }
@@ -234,9 +255,10 @@ impl WindowSweeper<'_> {
             // It was used again while it waited. Without the row its versions would come back.
             (Step::RemoveUnused, Some(end)) if end.is_closed() => {
                 mutant!(RowRemovedBeforeVersions => {
-                    return self.take_step(key, Step::RemoveRow, swept, stage)
+                    return self.take_step(key, Step::RemoveRow, awaited, swept, stage)
                 });
-                self.queue().enqueue(&key, Step::RemoveVersions(Vec::new()));
+                self.queue()
+                    .enqueue(&key, &row, Step::RemoveVersions(Vec::new()));
             }
             (Step::RemoveUnused, Some(_)) if !self.has_versions(&key, stage)? => {
                 self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
@@ -245,35 +267,6 @@ impl WindowSweeper<'_> {
                 self.write_end(&key, end, swept, stage)?;
             }
             _ => {}
-        }
-        Ok(())
-    }
-
-    /// Removes closed windows without a barrier if a key has too many.
-    fn thin_out(
-        &mut self,
-        key: &KeyPrefix,
-        swept: &mut Swept,
-        stage: &mut Stage<'_>,
-    ) -> Result<(), SourceError> {
-        let windows = Windows::read(stage, key)?;
-        let mut closed = Vec::from_iter(windows.iter().filter(|window| window.end.is_closed()));
-        closed.sort_by_key(|window| window.end);
-        closed.truncate(closed.len().saturating_sub(KEPT_AT_EACH_END));
-        for window in closed.into_iter().skip(KEPT_AT_EACH_END) {
-            let key = key.window(window.id);
-            // A key that is too large for one step gets new windows only slowly.
-            let mut extra = Swept {
-                hlc: swept.hlc,
-                rows_left: MAX_ROWS_THINNED_OUT,
-                made: Vec::new(),
-            };
-            if let Removal::Done = self.remove_versions(&key, &[], &mut extra, stage)? {
-                let dots = stage.row(&key)?.versions().keys().copied().collect();
-                self.remove(&key, dots, &mut extra, stage)?;
-            }
-            swept.spend(extra.made.len());
-            swept.made.append(&mut extra.made);
         }
         Ok(())
     }
@@ -327,9 +320,8 @@ impl WindowSweeper<'_> {
         swept: &mut Swept,
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
-        let change =
-            self.state
-                .overwrite(swept.hlc, key, Some(extremum::encode_end(end)), None, stage)?;
+        let body = extremum::encode_window(end, extremum::opened_ms(&stage.row(key)?));
+        let change = (self.state).overwrite(swept.hlc, key, Some(body), None, stage)?;
         swept.made.push(change);
         Ok(())
     }
@@ -393,9 +385,3 @@ fn has_open_alias(
 
 /// The most rows that one call reads, so that no write waits long.
 const MAX_ROWS: usize = 256;
-
-/// A key keeps so many of its oldest closed windows, and so many of its newest.
-const KEPT_AT_EACH_END: usize = 16;
-
-/// The most rows that are read to remove a window in between.
-const MAX_ROWS_THINNED_OUT: usize = 4_096;

@@ -1,0 +1,94 @@
+//! The messages by which owners compare their clocks.
+
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::encoded;
+use crdt::Clock;
+use ring::{NodeId, VnodeId};
+
+/// The fingerprint of a vnode, which one owner sends to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint {
+    /// The vnode.
+    pub vnode: VnodeId,
+    /// The nonce of the sender's actor. Messages of an earlier one are ignored from now on.
+    pub incarnation: u64,
+    /// A hash of the sender's clock.
+    pub clock: u64,
+    /// A hash of the receiver's durable clock, as the sender knows it.
+    pub known_durable: u64,
+    /// The name of an archive that the sender has, and that the answer may leave out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
+}
+
+/// How the receiver's vnodes differ from the fingerprints. A vnode in neither list is equal and
+/// fully synced.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct Differences {
+    /// Vnodes that differ, or whose durable clock has advanced, or that are not fully synced.
+    pub differing: Vec<Difference>,
+    /// Vnodes that the receiver does not have, or not yet.
+    pub unknown: Vec<VnodeId>,
+    /// The receiver's own wall clock, uncorrected, in milliseconds since the Unix epoch.
+    pub wall_ms: u64,
+    /// Pulls from other regions have brought the receiver something in the last seconds.
+    #[serde(default)]
+    pub pulls_from_afar: bool,
+    /// What the receiver knows of other nodes. Only sent behind the gate.
+    #[serde(default)]
+    pub outlook: Option<Outlook>,
+}
+
+/// Leaves out the last fields while they are empty, because the first release does not accept them.
+impl Serialize for Differences {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.outlook {
+            Some(_) => 5,
+            None if self.pulls_from_afar => 4,
+            None => 3,
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.differing)?;
+        fields.serialize_element(&self.unknown)?;
+        fields.serialize_element(&self.wall_ms)?;
+        if length > 3 {
+            fields.serialize_element(&self.pulls_from_afar)?;
+        }
+        if length > 4 {
+            fields.serialize_element(&self.outlook)?;
+        }
+        fields.end()
+    }
+}
+
+/// What a node knows of other nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outlook {
+    /// The peers that do not answer it, each with the milliseconds since it was last heard.
+    pub silent: Vec<(NodeId, u64)>,
+    /// It keeps hints, and so may pass on writes of vnodes that it does not own.
+    pub keeps_hints: bool,
+}
+
+/// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// The vnode.
+    pub vnode: VnodeId,
+    /// The nonce of the answering actor. A new one replaces all that was known of the previous one.
+    pub incarnation: u64,
+    /// The clock of the answering vnode.
+    #[serde(with = "encoded")]
+    pub clock: Clock,
+    /// The part of the clock that survives a power loss.
+    #[serde(with = "encoded")]
+    pub durable: Clock,
+    /// It is fully synced: it has everything that each other owner had seen when it was first
+    /// heard.
+    pub whole: bool,
+    /// The name of the archive that was left out of both clocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
+}

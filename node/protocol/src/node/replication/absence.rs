@@ -1,0 +1,64 @@
+//! Since when no node has heard an owner. What was written after that is unknown to it.
+
+use std::time::Duration;
+
+use crate::base::messages::Outlook;
+use crate::node::replication::Peers;
+use crate::partition::vnode::Absence;
+use common::time::{Moment, Time};
+use ring::NodeId;
+
+impl Peers {
+    /// Notes that a peer has sent something.
+    pub(crate) fn handle_contact(&mut self, peer: NodeId, now: Time) {
+        if let Some(state) = self.states.get_mut(&peer) {
+            state.heard = now;
+        }
+    }
+
+    /// Returns the peers that do not answer, each with the milliseconds since it was last heard.
+    pub(crate) fn silences(&self, now: Time) -> Vec<(NodeId, u64)> {
+        let silent = self.iter().filter(|&(peer, _)| self.is_silent(peer));
+        let silences = silent.map(|(peer, state)| (peer, milliseconds(now.since(state.heard))));
+        silences.collect()
+    }
+
+    /// Returns which of the other owners of a vnode do not answer; `None` if all do.
+    pub(crate) fn absence_among(&self, owners: &[NodeId], now: Moment) -> Option<Absence> {
+        let mut absent = owners.to_vec();
+        absent.retain(|&owner| self.is_silent(owner));
+        let mut shortest_ms = u64::MAX;
+        for (peer, state) in self.iter() {
+            let outlook = state.outlook.as_ref();
+            let keeps_hints = outlook.is_some_and(|(outlook, _)| outlook.keeps_hints);
+            if absent.contains(&peer) {
+                shortest_ms = shortest_ms.min(milliseconds(now.time.since(state.heard)));
+            } else if owners.contains(&peer) || keeps_hints {
+                let told = absent
+                    .iter()
+                    .map(|&owner| silence_ms(outlook, owner, now.time));
+                shortest_ms = told.fold(shortest_ms, u64::min);
+            }
+        }
+        (!absent.is_empty()).then(|| Absence {
+            owners: absent,
+            since_ms: now.wall_ms.saturating_sub(shortest_ms) + MARGIN_MS,
+        })
+    }
+}
+
+/// Returns how long ago a peer has last heard a node, by what it has told; 0 if it still does.
+fn silence_ms(outlook: Option<&(Outlook, Time)>, node: NodeId, now: Time) -> u64 {
+    let told = outlook.and_then(|(outlook, at)| {
+        let (_, silent_ms) = outlook.silent.iter().find(|(silent, _)| *silent == node)?;
+        Some(silent_ms.saturating_add(milliseconds(now.since(*at))))
+    });
+    told.unwrap_or(0)
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Writes may reach a node for a while after it was last heard, and clocks differ.
+const MARGIN_MS: u64 = 10_000;
