@@ -154,7 +154,7 @@ impl EventLoop {
         if let Some(survey) = self
             .control
             .state()
-            .and_then(|state| SizeSurvey::of(state, filled))
+            .and_then(|state| SizeSurvey::of(state, filled, self.clock.now().wall_ms))
             && let Some(mut gauge) = self.size_gauge.take()
         {
             let store = self.handler.store.clone();

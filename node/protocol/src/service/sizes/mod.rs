@@ -4,7 +4,9 @@
 //! sample of every bucket. A node walks through its vnodes, one bounded step a second, and scales
 //! the bytes that it finds by the share of all tokens that it has passed. An estimate rests on as
 //! few of the latest steps as have enough keys of its bucket, so it follows a growing one quickly.
+//! Only rows that readers see count: what has expired or was deleted may wait for an absent owner.
 
+mod shown;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +17,7 @@ use crate::base::keys::{Bounds, bucket_of, data_range, token_of};
 use crate::base::storage::{Budget, Source, SourceError, Table};
 use crate::service::cluster::ClusterState;
 use ring::{BucketId, QBits, ReplicaCount, Token, VnodeId};
+use shown::{StoredRow, shown};
 
 /// The bytes of buckets at each replica, by the ids in their row keys.
 pub type BucketSizes = BTreeMap<BucketId, u64>;
@@ -29,6 +32,7 @@ pub struct SizeSurvey {
     bits: QBits,
     buckets: BTreeMap<ReplicaCount, BTreeSet<BucketId>>,
     vnodes: Vec<VnodeId>,
+    now_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -61,7 +65,11 @@ struct Found {
 
 impl SizeSurvey {
     /// Returns `None` if no bucket has a limit. `vnodes` are those that hold all their data.
-    pub fn of(state: &ClusterState, vnodes: impl Iterator<Item = VnodeId>) -> Option<Self> {
+    pub fn of(
+        state: &ClusterState,
+        vnodes: impl Iterator<Item = VnodeId>,
+        now_ms: u64,
+    ) -> Option<Self> {
         let mut buckets = BTreeMap::<_, BTreeSet<_>>::new();
         for bucket in state
             .buckets
@@ -78,6 +86,7 @@ impl SizeSurvey {
             bits,
             buckets,
             vnodes: vnodes.collect(),
+            now_ms,
         })
     }
 }
@@ -103,7 +112,7 @@ impl SizeGauge {
             let vnodes = survey.vnodes.iter().filter(|vnode| vnode.n == n);
             let mut ranges = Vec::from_iter(vnodes.map(|&vnode| data_range(vnode, survey.bits)));
             ranges.sort();
-            walk.step(&ranges, source)?;
+            walk.step(&ranges, survey.now_ms, source)?;
             let owned = ranges
                 .iter()
                 .map(|(from, to)| tokens_between(from, to))
@@ -119,7 +128,12 @@ impl SizeGauge {
 }
 
 impl Walk {
-    fn step(&mut self, ranges: &[Bounds], source: &dyn Source) -> Result<(), SourceError> {
+    fn step(
+        &mut self,
+        ranges: &[Bounds],
+        now_ms: u64,
+        source: &dyn Source,
+    ) -> Result<(), SourceError> {
         let mut step = Step {
             is_whole: true,
             ..Step::default()
@@ -131,13 +145,18 @@ impl Walk {
         for (from, to) in behind.chain(before).filter(|(from, to)| from < to) {
             // A range that cannot be read must not stop the walk for good.
             self.next.clone_from(to);
+            let mut rows = Vec::new();
             let last = source.pass(Table::Data, from, to, &mut budget, &mut |key, value| {
-                if let Some(bucket) = bucket_of(key).filter(|bucket| self.buckets.contains(bucket))
-                {
-                    step.found.entry(bucket).or_default().add(key, value);
+                if bucket_of(key).is_some_and(|bucket| self.buckets.contains(&bucket)) {
+                    rows.push(StoredRow::new(key, value));
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
+            for row in shown(&rows, now_ms, source)? {
+                if let Some(bucket) = bucket_of(&row.key) {
+                    step.found.entry(bucket).or_default().add(row);
+                }
+            }
             step.tokens += tokens_between(from, last.as_ref().unwrap_or(to));
             if let Some(last) = last {
                 self.next = [&last[..], &[0]].concat();
@@ -186,9 +205,9 @@ impl Walk {
 }
 
 impl Found {
-    fn add(&mut self, key: &[u8], value: &[u8]) {
-        let bytes = (key.len() + value.len()) as u64;
-        let token = token_of(key).unwrap_or(Token(0));
+    fn add(&mut self, row: &StoredRow) {
+        let bytes = row.bytes;
+        let token = token_of(&row.key).unwrap_or(Token(0));
         let before = self
             .last
             .filter(|&(last, _)| last == token)

@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{SizeGauge, SizeSurvey};
 use crate::base::keys::KeyPrefix;
-use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit};
+use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit, encode_row};
+use crdt::kinds::{Leaf, extremum};
+use crdt::window::{End, Window, WindowId};
+use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 use ring::{BucketId, QBits, ReplicaCount, Token, VnodeId};
 
 const CACHE: BucketId = BucketId(1);
 const OTHER: BucketId = BucketId(2);
 const ROW_BYTES: u64 = 200;
+const NOW_MS: u64 = 1_000;
 
 #[derive(Default)]
 struct Rows(BTreeMap<Vec<u8>, Vec<u8>>);
@@ -52,6 +56,7 @@ fn estimates(gauge: &mut SizeGauge, rows: &Rows, every: usize, steps: usize) -> 
     let n = ReplicaCount::DEFAULT;
     let survey = SizeSurvey {
         bits,
+        now_ms: NOW_MS,
         buckets: BTreeMap::from([(n, BTreeSet::from([CACHE]))]),
         vnodes: bits
             .partitions()
@@ -92,4 +97,35 @@ fn one_large_key_is_not_scaled_up() {
         all.iter().all(|rows| (18_000..45_000).contains(rows)),
         "{all:?}"
     );
+}
+
+#[test]
+fn only_keys_count_that_have_neither_expired_nor_been_deleted() {
+    let size = |end: End, value: Option<usize>| {
+        let key = KeyPrefix::new(3, Token(5), CACHE, b"k", b"");
+        let row = |body| {
+            let version = Version::new(Hlc::at(0), None, body);
+            Row::write(
+                Dot::new(Actor { node: 1, nonce: 1 }, 1),
+                version,
+                Context::default(),
+            )
+        };
+        let id = WindowId::MIN;
+        let noted = Window {
+            id,
+            end: End::NEVER,
+        };
+        let value = value.map(|length| row(vec![0; length].into()).in_window(noted));
+        let value = value.map(|row| (key.row(Leaf::Register, &[]), row));
+        let all = [(key.window(id), row(extremum::encode_end(end)))]
+            .into_iter()
+            .chain(value);
+        let stored =
+            all.map(|(key, row)| (key.as_bytes().to_vec(), encode_row(key.as_bytes(), &row)));
+        estimates(&mut SizeGauge::default(), &Rows(stored.collect()), 1, 1)[0]
+    };
+    assert!(size(End::at(NOW_MS + 1), Some(2_000)) >= 10);
+    assert_eq!(size(End::at(NOW_MS), Some(2_000)), 0);
+    assert_eq!(size(End::NEVER, None), 0);
 }
