@@ -40,6 +40,8 @@ impl FailureCode {
     pub const OVER_QUOTA: Self = Self::of("over_quota");
     /// The bucket has reached the limit on its size. The disks themselves are not full.
     pub const BUCKET_FULL: Self = Self::of("bucket_full");
+    /// The request depends on a time to live, and the node's clock is not confirmed.
+    pub const TIME_UNKNOWN: Self = Self::of("time_unknown");
     /// The key has fewer owners than the request asks for, even with all of them up.
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
 

@@ -55,6 +55,10 @@ pub struct Vitals {
     /// The buckets that have a limit on their size.
     #[serde(default)]
     pub limited_buckets: Vec<LimitedBucket>,
+    /// A member whose wall clock differs so much that the node refuses times to live, and by how
+    /// many milliseconds the node's clock is ahead of it.
+    #[serde(default)]
+    pub clock_dispute: Option<(String, i64)>,
 }
 
 /// How much of its limit a bucket uses, as one node estimates it.

@@ -1,11 +1,12 @@
 //! The clocks of the node. No other file reads them; state machines get a [`Moment`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
+use protocol::replica::Certainty;
 use protocol::time::{Moment, Time};
 
 /// A monotonic clock that starts at zero. Copies share the start.
@@ -36,6 +37,15 @@ pub struct Clock {
     /// correction reads the wall clock again. So a change of the system's clock has no effect until
     /// it has been compared with the other nodes.
     began_ms: Arc<AtomicI64>,
+    confirmation: Arc<Confirmation>,
+}
+
+/// How far the corrected wall clock can be relied on.
+#[derive(Debug)]
+struct Confirmation {
+    /// From which millisecond of the steady clock on it has had the agreed time.
+    agreed_from_ms: AtomicU64,
+    is_alone: AtomicBool,
 }
 
 impl Clock {
@@ -44,6 +54,10 @@ impl Clock {
         let clock = Self {
             steady: Steady::start(),
             began_ms: Arc::default(),
+            confirmation: Arc::new(Confirmation {
+                agreed_from_ms: AtomicU64::new(u64::MAX),
+                is_alone: AtomicBool::new(false),
+            }),
         };
         clock.correct(clock.own(), 0);
         clock
@@ -66,6 +80,31 @@ impl Clock {
         let passed = i64::try_from(milliseconds(own.time)).unwrap_or(i64::MAX);
         self.began_ms
             .store(right.saturating_sub(passed), Ordering::Relaxed);
+    }
+
+    /// Sets how far the wall clock can be relied on, after it was corrected.
+    pub(crate) fn confirm(&self, certainty: Certainty) {
+        let Confirmation {
+            agreed_from_ms,
+            is_alone,
+        } = &*self.confirmation;
+        is_alone.store(certainty == Certainty::Alone, Ordering::Relaxed);
+        if certainty != Certainty::Agreed {
+            agreed_from_ms.store(u64::MAX, Ordering::Relaxed);
+        } else if agreed_from_ms.load(Ordering::Relaxed) == u64::MAX {
+            agreed_from_ms.store(milliseconds(self.time()) + 1, Ordering::Release);
+        }
+    }
+
+    /// Returns how far the wall clock could be relied on when it was read at this time.
+    pub(crate) fn certainty_at(&self, time: Time) -> Certainty {
+        if self.confirmation.agreed_from_ms.load(Ordering::Acquire) <= milliseconds(time) {
+            Certainty::Agreed
+        } else if self.confirmation.is_alone.load(Ordering::Relaxed) {
+            Certainty::Alone
+        } else {
+            Certainty::Unknown
+        }
     }
 
     /// Both clocks, the wall clock uncorrected.

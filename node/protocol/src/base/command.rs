@@ -441,6 +441,8 @@ pub enum Rejected {
     },
     /// The key has expired since the first try, which may have extended it.
     ExpiredSinceFirstTry,
+    /// It sets or depends on a time to live, and this node does not know the time.
+    TimeUnknown,
     /// The coordinator has to hear other owners first. No client is told so.
     Unheard,
     /// A full sync has brought a row of an earlier attempt, and may not have brought the others.

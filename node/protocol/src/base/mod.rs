@@ -11,6 +11,7 @@
 //! | [`proposals`] | what the rows of strong keys hold: claims, proposals, queues of leases |
 
 pub mod archives;
+pub(crate) mod certainty;
 pub(crate) mod command;
 pub mod disk_space;
 pub mod event;

@@ -135,6 +135,8 @@ impl EventLoop {
                     .collect(),
                 settings: self.config.borrow().shared_settings(),
                 limited_buckets: self.handler.api.limited_buckets(),
+                clock_dispute: (statistics.clock_dispute)
+                    .map(|(peer, ahead_ms)| (self.handler.api.name_of(peer), ahead_ms)),
             }),
             status,
             ready: readiness.is_ready,

@@ -69,6 +69,8 @@ pub(crate) struct Statistics {
     /// How far the wall clock is ahead of the cluster's median time, in milliseconds; 0 if they
     /// agree.
     pub(crate) clock_ahead_ms: i64,
+    /// A peer whose clock contradicts this node's, and how far that is ahead of it.
+    pub(crate) clock_dispute: Option<(NodeId, i64)>,
     /// Which writes the free disk space allows.
     pub(crate) room: Room,
     /// The free bytes of the disk. `None` if the store is in memory.
@@ -167,6 +169,7 @@ impl Statistics {
             stalls: engine.stalls,
             stamps_ahead: replica.stamps_ahead(),
             clock_ahead_ms: replica.wall_ahead_ms(),
+            clock_dispute: replica.clock_dispute(),
             room: Room::Ample,
             free_bytes: None,
             backlog: Backlog::default(),

@@ -7,8 +7,9 @@ use crdt::Hlc;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::repair::hints::HintConfig;
+use protocol::replica::WriteError;
 use protocol::storage::Table;
-use protocol::vnode::Action;
+use protocol::vnode::{Action, Rejected};
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 use store::Engine;
@@ -60,6 +61,7 @@ fn a_clock_that_is_a_day_behind_continues_from_the_last_timestamp() {
 fn a_wrong_clock_does_not_expire_versions_or_records() {
     let mut cluster = five(HintConfig::default());
     let [wrong, ..] = cluster.nodes::<5>();
+    cluster.advance(1);
     let mut command = command(1, Action::Put(Bytes::from_static(b"for an hour")));
     command.ttl_ms = Some(3_600_000);
     let written = cluster.coordinate(wrong, command, 1, 1, false);
@@ -92,5 +94,30 @@ fn clock_jumps_of_an_isolated_node_do_not_change_its_timestamps() {
         cluster.set_clock(node, ahead);
         cluster.advance(1);
         assert!(timestamp_error(&mut cluster, node, sequence).abs() <= 500);
+    }
+}
+
+#[test]
+fn a_node_sets_no_time_to_live_before_it_has_compared_its_clock() {
+    for others_up in [1, 2] {
+        let mut cluster = StepCluster::new(3, 3, super::in_newest_format());
+        let [wrong, _, third] = cluster.nodes();
+        cluster.advance(3);
+        if others_up == 1 {
+            cluster.cut(third);
+        }
+        cluster.set_clock(wrong, DAY);
+        cluster.restart(wrong);
+        let put = |cluster: &mut StepCluster, sequence, ttl_ms| {
+            let mut command = command(sequence, Action::Put(Bytes::new()));
+            command.ttl_ms = ttl_ms;
+            cluster.write_at(wrong, command, false).map(drop)
+        };
+        let refused = Err(WriteError::Rejected(Rejected::TimeUnknown));
+        assert_eq!(put(&mut cluster, 1, Some(2_000)), refused);
+        assert_eq!(put(&mut cluster, 2, None), Ok(()));
+        cluster.advance(1);
+        assert_eq!(put(&mut cluster, 3, Some(2_000)), Ok(()));
+        assert!(timestamp_error(&mut cluster, wrong, 4).abs() <= 500);
     }
 }

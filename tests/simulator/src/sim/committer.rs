@@ -55,6 +55,7 @@ impl Simulation {
         let known = self.known_operations(node);
         let here = &mut self.nodes[node];
         let moment = here.moment(now);
+        here.batch_wall_ahead = here.wall_ahead;
         let Some(process) = &mut here.process else {
             return;
         };

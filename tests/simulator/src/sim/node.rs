@@ -13,7 +13,7 @@ use protocol::control::StoredState;
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::event::Event;
 use protocol::keys::RowKey;
-use protocol::replica::{Input, Output, Past, ReplicaConfig};
+use protocol::replica::{Certainty, Input, Output, Past, ReplicaConfig};
 use protocol::storage::WriteBatch;
 use protocol::time::{Moment, Time};
 use ring::{NodeId, VnodeId};
@@ -38,6 +38,8 @@ pub(crate) struct SimNode {
     pub(crate) started_at: Instant,
     /// How far the wall clock is ahead, in milliseconds.
     pub(crate) wall_ahead: i64,
+    /// What that was when the replica took its last batch.
+    pub(crate) batch_wall_ahead: i64,
     pub(crate) paused_until: Instant,
     /// Until then its disk writes nothing.
     pub(crate) stalled_until: Instant,
@@ -119,6 +121,7 @@ impl SimNode {
             incarnation: 0,
             started_at: 0,
             wall_ahead: 0,
+            batch_wall_ahead: 0,
             paused_until: 0,
             stalled_until: 0,
             is_held_down: false,
@@ -186,6 +189,25 @@ impl SimNode {
         let time = Time::at(Duration::from_micros(now.saturating_sub(self.started_at)));
         let wall_ms = wall_ms(now).saturating_add_signed(self.wall_ahead);
         Moment { time, wall_ms }
+    }
+
+    /// Returns the time by which the node accepts requests, and how far it can be relied on. As in
+    /// the runtime, the steady clock carries on what the replica has found in its last batch.
+    pub(crate) fn corrected_moment(&self, now: Instant) -> (Moment, Certainty) {
+        let Moment {
+            time,
+            wall_ms: own_ms,
+        } = self.moment(now);
+        let process = self.process.as_ref();
+        let corrected = process.and_then(|process| {
+            let ahead_ms = self.batch_wall_ahead - process.replica.timekeeper().wall_ahead_ms();
+            let wall_ms = wall_ms(now).saturating_add_signed(ahead_ms);
+            process
+                .has_topology
+                .then(|| (wall_ms, process.replica.timekeeper().certainty()))
+        });
+        let (wall_ms, certainty) = corrected.unwrap_or((own_ms, Certainty::Unknown));
+        (Moment { time, wall_ms }, certainty)
     }
 
     /// Converts a time of the process's monotonic clock to virtual time.

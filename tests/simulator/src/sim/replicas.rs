@@ -198,6 +198,11 @@ impl Replicas {
         errors.fold(None, Option::or)
     }
 
+    /// Returns the replica that keeps the time of the node.
+    pub(crate) fn timekeeper(&self) -> &Replica {
+        &self.shards[0]
+    }
+
     pub(crate) fn past(&self) -> Past {
         let pasts = self.shards.iter().map(Replica::past);
         pasts.fold(Past::default(), |one, other| Past {

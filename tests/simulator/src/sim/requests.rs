@@ -122,8 +122,11 @@ impl Simulation {
             let until = here.paused_until;
             return self.queue.at(until, SimEvent::RequestArrives(sent));
         }
-        let moment = here.moment(now);
+        let (moment, certainty) = here.corrected_moment(now);
         let requester = self.requester_of(caller);
+        if let Some(stack) = self.stack_mut(node) {
+            stack.api.set_certainty(certainty);
+        }
         let Some(stack) = self.stack(node).filter(|_| self.is_served(&sent)) else {
             return;
         };

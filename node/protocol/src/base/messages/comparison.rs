@@ -70,6 +70,8 @@ pub struct Outlook {
     pub silent: Vec<(NodeId, u64)>,
     /// It keeps hints, and so may pass on writes of vnodes that it does not own.
     pub keeps_hints: bool,
+    /// The time that it has agreed on with other nodes, in milliseconds since the Unix epoch.
+    pub agreed_ms: Option<u64>,
 }
 
 /// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.

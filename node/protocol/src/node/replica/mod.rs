@@ -44,6 +44,7 @@ use ring::{NodeId, ReplicaCount, Ring, VnodeId};
 use timers::Syncs;
 use wire::Durability;
 
+pub use crate::base::certainty::Certainty;
 pub use crate::base::storage::ReadAhead;
 pub use crate::node::batch::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub use crate::node::lifecycle::{Quarantine, Unreadable};
@@ -142,6 +143,7 @@ impl Replica {
         source: &dyn Source,
     ) -> Result<Commit, SourceError> {
         let mut batch = Batch::new(self.hlc.correct(now), inputs.len(), source);
+        self.config.limits.certainty = self.hlc.certainty();
         self.hints.handle_time(batch.now.time);
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
@@ -405,6 +407,7 @@ impl Replica {
         }
         self.peers.set(&peers, batch.now.time);
         self.hlc.expect_peers(&peers);
+        self.config.limits.certainty = self.hlc.certainty();
         self.strong().handle_topology(batch);
         if self.hints.are_loaded() {
             let topology = &self.vnodes.topology;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::node::lifecycle::{Quarantine, Unreadable};
 use crate::node::repair::hints::Hints;
 use crate::node::repair::scrub::ScrubCounts;
+use crate::node::replica::Certainty;
 use crate::node::replica::Replica;
 use crate::node::replication::Past;
 use crate::node::shards::Shard;
@@ -212,6 +213,19 @@ impl Replica {
     #[must_use]
     pub fn wall_ahead_ms(&self) -> i64 {
         self.hlc.wall_ahead_ms()
+    }
+
+    /// Returns how far this node can rely on its corrected wall clock.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        self.hlc.certainty()
+    }
+
+    /// Returns a peer whose wall clock contradicts this node's so that nothing decides which is
+    /// right, and by how many milliseconds this node's is ahead of it.
+    #[must_use]
+    pub fn clock_dispute(&self) -> Option<(NodeId, i64)> {
+        self.hlc.dispute()
     }
 
     /// Returns how many stamps of peers were too far ahead to be followed: some node's clock is

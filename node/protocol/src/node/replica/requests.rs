@@ -74,7 +74,12 @@ impl Replica {
                 differences.outlook = self.config.limits.policies.has_format_5.then(|| Outlook {
                     silent: self.peers.silences(now),
                     keeps_hints: !self.hints.is_empty(),
+                    agreed_ms: self.hlc.agreed_ms(),
                 });
+                // Times to live are refused until the clock of this peer is known.
+                if let Some(peer) = self.peers.get_mut(&from).filter(|_| self.hlc.awaits(from)) {
+                    peer.next_compare = now;
+                }
                 self.peers.compare_hurried(&mut self.vnodes, batch);
                 PeerReply::Differences(differences)
             }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::base::certainty::Certainty;
+use crate::base::messages::Differences;
 use crate::node::replication::wall_clock::WallClock;
 use common::time::{Moment, Time};
 use crdt::Hlc;
@@ -42,7 +44,8 @@ impl Stamps {
     pub(crate) fn correct(&mut self, now: Moment) -> Moment {
         let now = self.wall_clock.correct(now);
         let farthest = now.wall_ms.saturating_add(self.max_drift_ms);
-        if self.wall_clock.are_most_heard() && self.hlc.last().milliseconds() > farthest {
+        let is_confirmed = self.wall_clock.are_most_heard() || self.agreed_ms().is_some();
+        if is_confirmed && self.hlc.last().milliseconds() > farthest {
             self.hlc.set_back(Hlc::at(now.wall_ms));
         }
         now
@@ -66,8 +69,38 @@ impl Stamps {
     }
 
     /// Records what a peer's wall clock says, in the answer to what it was asked at `asked`.
-    pub(crate) fn observe_wall_clock(&mut self, asked: Time, peer: NodeId, wall_ms: u64) {
-        self.wall_clock.observe(asked, peer, wall_ms);
+    pub(crate) fn observe_wall_clock(&mut self, asked: Time, peer: NodeId, answer: &Differences) {
+        let agreed_ms = answer
+            .outlook
+            .as_ref()
+            .and_then(|outlook| outlook.agreed_ms);
+        self.wall_clock
+            .observe(asked, peer, answer.wall_ms, agreed_ms);
+    }
+
+    /// Records that a peer has not said what its wall clock says.
+    pub(crate) fn handle_silence(&mut self, peer: NodeId) {
+        self.wall_clock.handle_silence(peer);
+    }
+
+    /// Is the wall clock of a peer still wanted to find the agreed time?
+    pub(crate) fn awaits(&self, peer: NodeId) -> bool {
+        self.wall_clock.awaits(peer)
+    }
+
+    /// Returns how far the time can be relied on.
+    pub(crate) fn certainty(&self) -> Certainty {
+        self.wall_clock.certainty()
+    }
+
+    /// Returns the agreed time, if this node has it.
+    pub(crate) fn agreed_ms(&self) -> Option<u64> {
+        self.wall_clock.agreed_ms()
+    }
+
+    /// Returns a peer whose wall clock contradicts this node's, and how far that is ahead of it.
+    pub(crate) fn dispute(&self) -> Option<(NodeId, i64)> {
+        self.wall_clock.dispute()
     }
 
     /// Returns what this node's own wall clock says, right or wrong, for its peers to compare.

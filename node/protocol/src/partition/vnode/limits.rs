@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::base::certainty::Certainty;
 use crate::base::disk_space::Room;
 use crate::partition::retries::RetryWindow;
 use ring::BucketId;
@@ -62,6 +63,8 @@ pub struct Limits {
     pub events_per_summary: u64,
     /// All nodes understand archives, summaries and logs that are cut. Default false.
     pub is_gate_open: bool,
+    /// How far the time can be relied on. Default [`Certainty::Agreed`].
+    pub certainty: Certainty,
     /// What else the cluster has agreed on.
     pub policies: Arc<Policies>,
     /// How much free disk space there is: it decides which writes are accepted. Default
@@ -101,6 +104,7 @@ impl Default for Limits {
             actors_per_archive: 8,
             events_per_summary: 256,
             is_gate_open: false,
+            certainty: Certainty::Agreed,
             policies: Arc::default(),
             room: Room::Ample,
         }

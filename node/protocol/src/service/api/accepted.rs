@@ -7,6 +7,7 @@ use super::failure::Work;
 use super::fields::FieldPage;
 use super::kinds::StateQuery;
 use super::token::Subject;
+use crate::base::certainty::Certainty;
 use crate::base::keys::StrongRow;
 use crate::coordinator::ClientOperation;
 use crate::service::cluster::{BucketProperties, BucketRecord};
@@ -91,6 +92,8 @@ pub struct ResponseFormat {
     pub(super) session: Option<SessionSeal>,
     /// Whether the client may read the bucket. If not, a failure must not tell what a key holds.
     pub(super) may_read: bool,
+    /// How far the time in the answer can be relied on.
+    pub(super) certainty: Certainty,
 }
 
 /// The kind of answer, with what is needed to make it.
@@ -220,6 +223,7 @@ impl Accepted {
             answer,
             session: None,
             may_read: false,
+            certainty: Certainty::default(),
         };
         Self::Operation { operation, format }
     }

@@ -9,6 +9,7 @@ use super::failure;
 use super::kinds::{VisibleRow, fingerprint_of};
 use super::token::{SealedDots, TokenKey};
 use crate::base::archives::Archives;
+use crate::base::certainty::Certainty;
 use crate::base::messages::ExpandsArchives;
 use crate::coordinator;
 use crate::partition::vnode::Limits;
@@ -37,6 +38,7 @@ pub struct ClientApi {
     /// The limits of this node's vnodes.
     pub(super) limits: Limits,
     pub(super) bucket_sizes: BucketSizes,
+    pub(super) certainty: Certainty,
 }
 
 /// Whether a node accepts operations.
@@ -82,6 +84,7 @@ impl ClientApi {
             archives: FxHashMap::default(),
             limits: Limits::default(),
             bucket_sizes: BucketSizes::new(),
+            certainty: Certainty::default(),
         }
     }
 
@@ -128,6 +131,11 @@ impl ClientApi {
             Some(name) => self.archives.get(&vnode)?.expand(name, dots.rest.clone()),
             None => Some(dots.rest.clone()),
         }
+    }
+
+    /// Sets how far the time can be relied on that the next requests are accepted with.
+    pub fn set_certainty(&mut self, certainty: Certainty) {
+        self.certainty = certainty;
     }
 
     /// Sets whether the node accepts operations.

@@ -3,6 +3,7 @@
 use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat};
 use super::client_api::ClientApi;
 use super::contents::contents;
+use super::expiry::check_time;
 use super::keys::keys;
 use super::restore::notes_written;
 use super::sample::sample;
@@ -46,7 +47,10 @@ impl ClientApi {
             let may_read = policy.is_unrestricted(role) || request.bucket().is_some_and(reads);
             let mut accepted = self.accept_request(now, role, request)?;
             match &mut accepted {
-                Accepted::Operation { format, .. } => format.may_read = may_read,
+                Accepted::Operation { format, .. } => {
+                    format.may_read = may_read;
+                    format.certainty = self.certainty;
+                }
                 Accepted::Reply(response) => self.conceal(requester, response),
                 Accepted::Task(_) => {}
             }
@@ -73,6 +77,7 @@ impl ClientApi {
             Request::Backup(request) => self.accept_backup(now, role, request),
             Request::Load(load) => self.accept_load(now, load),
             Request::Restore(restore) => self.accept_restore(now, restore),
+            Request::Time if !self.certainty.suffices(false) => Err(failure::time_unknown()),
             Request::Time => Ok(Accepted::Reply(Response::Time(now.wall_ms))),
             Request::Write(write) => self.accept_write(now, write),
             Request::Inspect(inspect) => self.accept_inspect(now, &inspect),
@@ -100,7 +105,10 @@ impl ClientApi {
 
     /// Makes the response to a client from the result of its operation.
     #[must_use]
-    pub fn respond(&self, format: &ResponseFormat, result: OperationResult) -> Response {
+    pub fn respond(&self, format: &ResponseFormat, mut result: OperationResult) -> Response {
+        if let Err(failure) = check_time(format, &mut result) {
+            return Response::Failed(failure);
+        }
         let seen = format
             .session
             .and_then(|seal| self.seal_seen(seal, &result));

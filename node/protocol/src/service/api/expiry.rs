@@ -6,12 +6,20 @@
 //! | they do | the key |
 //! | they do, and the write has a change of the key's expiry | the versions that it writes |
 
+use std::collections::BTreeMap;
+
+use super::accepted::{Answer, ResponseFormat};
 use super::failure;
 use super::kinds::VisibleRow;
+use crate::base::certainty::depends_on_time;
 use crate::base::fingerprint::shows_something;
+use crate::base::keys::RowKey;
+use crate::base::messages::{KeyUpdate, PollAnswer};
 use crate::base::windows::last_end;
+use crate::coordinator::OperationResult;
 use crate::partition::vnode::TargetExpiry;
 use crate::service::cluster::BucketRecord;
+use crdt::Row;
 use crdt::window::End;
 use wire::{Content, Edit, Expiry, Failure, KeyExpiry, Kind, MAX_TTL_MS, Mutation, NO_TTL};
 
@@ -123,6 +131,39 @@ pub(super) fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failu
              created with --key-expiry (`key_expiry` in a program)"
         ))),
         None => Ok(()),
+    }
+}
+
+/// Refuses to judge times to live by a clock that is not confirmed. A write has been applied by
+/// now, and only does without its state.
+pub(super) fn check_time(
+    format: &ResponseFormat,
+    result: &mut OperationResult,
+) -> Result<(), Failure> {
+    let lacks_time = |involves_others: bool, rows: &BTreeMap<RowKey, Row>| {
+        !format.certainty.suffices(involves_others) && rows.values().any(depends_on_time)
+    };
+    let is_refused = match (&format.answer, result) {
+        (_, OperationResult::Read(Ok(done))) => lacks_time(done.answered > 1, &done.rows),
+        (_, OperationResult::Written(Ok(done))) => {
+            let involves_others = done.acks > 1;
+            done.rows.take_if(|rows| lacks_time(involves_others, rows));
+            false
+        }
+        (_, OperationResult::Polled(Ok(PollAnswer::Page(page)))) => {
+            page.updates.iter().any(|update| match update {
+                KeyUpdate::Whole(_, rows) | KeyUpdate::Part(_, rows) => lacks_time(false, rows),
+                KeyUpdate::Cleared(_) | KeyUpdate::TooLarge(_) => false,
+            })
+        }
+        (Answer::StrongContents(_), OperationResult::Strong(Ok(entry))) => {
+            entry.ttl_ms().is_some() && !format.certainty.suffices(true)
+        }
+        _ => false,
+    };
+    match is_refused {
+        true => Err(failure::time_unknown()),
+        false => Ok(()),
     }
 }
 

@@ -199,6 +199,7 @@ impl Worker {
         if self.parts.replica.shard().is_first() {
             let ahead_ms = self.parts.replica.wall_ahead_ms();
             self.parts.clock.correct(now, ahead_ms);
+            self.parts.clock.confirm(self.parts.replica.certainty());
         }
         let mut commit = handled.map_err(|error| BatchError::Read { error, reshapes })?;
         let stall = self.disk.as_ref().and_then(Disk::stall);

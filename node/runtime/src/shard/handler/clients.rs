@@ -37,6 +37,8 @@ impl RequestHandler {
         // The timeout counts from the arrival, so it includes the wait in the event queue.
         let mut account = Account::new(Arc::clone(client), arrived.time);
         let mut summary = None;
+        self.api
+            .set_certainty(self.clock.certainty_at(arrived.time));
         let api = &self.api;
         let accepted = api.accept_with(arrived, &client.requester, &body, |request, decision| {
             summary = envelope.and_then(|envelope| Some((RequestSummary::of(request)?, envelope)));

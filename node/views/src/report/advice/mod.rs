@@ -74,7 +74,11 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
             let overdue = overdue(&cluster.reports, member.node);
             advice.extend(lag_advice(&member.name, overdue));
         }
-        advice.extend(clock_advice(member));
+        let dispute = report.and_then(|report| report.vitals.as_ref()?.clock_dispute.as_ref());
+        advice.extend(match dispute {
+            Some((other, ahead_ms)) => Some(dispute_advice(&member.name, other, *ahead_ms)),
+            None => clock_advice(member),
+        });
         advice.extend(hint_advice(&member.name, member.hints_damaged));
     }
     advice
@@ -221,6 +225,17 @@ fn clock_advice(member: &MemberStatus) -> Option<String> {
              instead.\n  Next: correct the clock of that machine (timedatectl, chronyc tracking)"
         )
     })
+}
+
+/// Advice on two wall clocks of which either may be wrong.
+fn dispute_advice(name: &str, other: &str, ahead_ms: i64) -> String {
+    let by = format_age(ahead_ms.unsigned_abs());
+    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    format!(
+        "→ the clock of {name} is {by} {side} that of {other}, and nothing tells which is right. \
+         {name} refuses requests that depend on a time to live.\n  Next: correct the wrong clock \
+         (timedatectl, chronyc tracking), or start another node"
+    )
 }
 
 /// Advice on hints that a stand-in cannot deliver.

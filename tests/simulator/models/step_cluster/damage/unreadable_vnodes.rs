@@ -231,6 +231,8 @@ fn filled() -> (StepCluster, NodeId) {
     let value = Action::Put(Bytes::from_static(b"short"));
     let mut command = Command::single(cluster.prefix("k5x"), value, Context::default(), operation);
     command.ttl_ms = Some(1_000);
+    // The nodes compare their clocks first.
+    cluster.advance(1);
     cluster
         .write_at(first, command, false)
         .expect("the write is accepted");

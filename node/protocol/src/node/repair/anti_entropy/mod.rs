@@ -212,8 +212,7 @@ impl AntiEntropy<'_> {
             return;
         };
         if let Some(asked) = peer.compares_since.take() {
-            let wall_ms = differences.wall_ms;
-            self.hlc.observe_wall_clock(asked, from, wall_ms);
+            self.hlc.observe_wall_clock(asked, from, &differences);
         }
         if differences.pulls_from_afar {
             peer.pulled_from_afar = batch.now.time;
@@ -381,6 +380,7 @@ impl AntiEntropy<'_> {
         let Some(state) = self.peers.get_mut(&peer) else {
             return;
         };
+        self.hlc.handle_silence(peer);
         state.compares_since = None;
         let silent_since = *state.silent_since.get_or_insert(now);
         let is_unreachable = match unanswered {

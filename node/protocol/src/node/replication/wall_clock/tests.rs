@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::node::replication::wall_clock::{Moment, NodeId, Time, WallClock};
+use crate::node::replication::wall_clock::{Certainty, Moment, NodeId, Time, WallClock};
 
 const START: u64 = 1_700_000_000_000;
 const DAY: i64 = 24 * 3_600 * 1_000;
@@ -43,8 +43,13 @@ impl Node {
             let theirs = (START + self.now + 10).saturating_add_signed(ahead);
             self.now += 20;
             self.corrected();
-            self.clock.observe(asked, NodeId(peer), theirs);
+            self.clock.observe(asked, NodeId(peer), theirs, None);
         }
+    }
+
+    /// Asks a peer until it counts as down.
+    fn miss(&mut self, peer: u64) {
+        (0..2).for_each(|_| self.clock.handle_silence(NodeId(peer)));
     }
 
     /// Returns by how many milliseconds the time that has certainly passed is behind the right
@@ -94,8 +99,8 @@ fn no_answer_and_no_jump_of_the_clock_overflows() {
         for own in [0, START, u64::MAX] {
             let time = Time::at(Duration::from_millis(node.now));
             node.clock.correct(Moment { time, wall_ms: own });
-            node.clock.observe(time, NodeId(2), wall_ms);
-            node.clock.observe(time, NodeId(3), wall_ms);
+            node.clock.observe(time, NodeId(2), wall_ms, Some(0));
+            node.clock.observe(time, NodeId(3), wall_ms, None);
         }
     }
 }
@@ -150,5 +155,60 @@ fn less_than_half_of_the_nodes_prove_nothing() {
     node.ask(&[(2, 0), (3, 0)]);
     assert_eq!(node.corrected(), DAY);
     node.ask(&[(4, 0)]);
+    assert!(node.corrected().abs() < 50);
+}
+
+#[test]
+fn the_time_is_unknown_until_most_clocks_agree_or_no_peer_answers() {
+    let mut node = Node::new(3, 0);
+    assert_eq!(node.clock.certainty(), Certainty::Unknown);
+    node.miss(2);
+    assert_eq!(node.clock.certainty(), Certainty::Unknown);
+    node.miss(3);
+    assert_eq!(node.clock.certainty(), Certainty::Alone);
+    node.ask(&[(2, 0)]);
+    assert_eq!(node.clock.certainty(), Certainty::Agreed);
+    assert_eq!(Node::new(1, DAY).clock.certainty(), Certainty::Agreed);
+}
+
+#[test]
+fn a_region_that_is_cut_off_agrees_on_the_time_by_itself() {
+    let mut node = Node::new(6, DAY);
+    node.ask(&[(2, 0), (3, 0)]);
+    (4..=6).for_each(|peer| node.miss(peer));
+    assert_eq!(node.clock.certainty(), Certainty::Agreed);
+    assert!(node.corrected().abs() < 50);
+}
+
+#[test]
+fn of_two_clocks_the_one_counts_that_has_agreed_or_is_not_in_the_past() {
+    let two = |ahead| {
+        let mut node = Node::new(3, ahead);
+        node.miss(3);
+        node.ask(&[(2, 0)]);
+        node
+    };
+    let mut ahead = two(DAY);
+    assert_eq!(ahead.clock.certainty(), Certainty::Unknown);
+    assert_eq!(ahead.clock.dispute(), Some((NodeId(2), DAY)));
+    let (asked, right_ms) = (
+        Time::at(Duration::from_millis(ahead.now)),
+        START + ahead.now,
+    );
+    ahead
+        .clock
+        .observe(asked, NodeId(2), right_ms, Some(right_ms));
+    for mut node in [ahead, two(-DAY)] {
+        assert_eq!(node.clock.certainty(), Certainty::Agreed);
+        assert!(node.corrected().abs() < 50 && node.clock.dispute().is_none());
+    }
+}
+
+#[test]
+fn the_agreed_time_outlasts_a_jump_with_only_one_peer() {
+    let mut node = Node::new(3, 0);
+    node.ask(&[(2, 0)]);
+    node.ahead = DAY;
+    node.ask(&[(2, 0)]);
     assert!(node.corrected().abs() < 50);
 }

@@ -14,6 +14,7 @@ mod disagreement;
 mod late_attempts;
 mod results;
 mod size;
+mod unknown_time;
 mod windows;
 #[cfg(feature = "mutants")]
 mod wrong;
@@ -172,6 +173,9 @@ impl<'a> Planner<'a> {
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
     pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Vec<Plan>> {
         self.now_ms = now_ms;
+        if !self.limits.certainty.suffices(command.can_hear) && self.needs_time(command)? {
+            return Ok(Err(Rejected::TimeUnknown));
+        }
         // A stand-in knows of no owners.
         let is_quorum = u8::from(self.vnode.id.n) == 1 && self.vnode.owners.are_known();
         self.retry = Retry::of(command, is_quorum, now_ms);

@@ -271,6 +271,17 @@ pub(super) fn starting() -> Failure {
     )
 }
 
+/// The request needs the time, and the node has not agreed on it with others.
+pub(super) fn time_unknown() -> Failure {
+    let failure = refused(
+        FailureKind::Unavailable,
+        "the request depends on a time to live, and no other node has confirmed this node's clock \
+         yet; nothing was done: try again, or ask another owner. If it lasts, `starling status` \
+         names the clock to correct",
+    );
+    with_code(FailureCode::TIME_UNKNOWN, failure)
+}
+
 /// A session token belongs to another partition, or no node of this cluster made it.
 pub(super) fn bad_session(bad: &BadToken) -> Failure {
     tracing::debug!(%bad, "a session token was refused");

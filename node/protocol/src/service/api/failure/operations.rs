@@ -5,7 +5,7 @@ use std::fmt;
 use super::strong::of_strong;
 use super::{
     OVERLOAD_PASSES_MS, OWNER_IS_HEARD_MS, OWNERS_RETURN_MS, RECORDS_EXPIRE_MS, RIGHTS_MOVE_MS,
-    busy, refused, starting, with_code,
+    busy, refused, starting, time_unknown, with_code,
 };
 use crate::base::messages::Refusal;
 use crate::coordinator::OperationError;
@@ -213,6 +213,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::OwnersDiffer | Rejected::Unheard => {
             refused(FailureKind::Unavailable, OWNERS_DIFFER)
         }
+        Rejected::TimeUnknown => time_unknown(),
         Rejected::StillCopying => still_copying(),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
         Rejected::TooManyRecords { limit } => busy(

@@ -7,6 +7,7 @@ use serde_bytes::ByteBuf;
 use super::{
     ClientApi, Dot, accepted, api, api_of, cluster, dot, now, put, read, refused, row, write,
 };
+use crate::base::certainty::Certainty;
 use crate::base::keys::KeyPrefix;
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone, WriteDone};
 use crate::service::access::Requester;
@@ -44,13 +45,8 @@ fn dots(all: &[Dot]) -> DotSet {
     dots
 }
 
-/// Returns the session token and the state in the response to a read of a value that may expire.
-fn answer(
-    api: &ClientApi,
-    format: &ResponseFormat,
-    seen: DotSet,
-    expires_ms: Option<u64>,
-) -> (ByteBuf, State) {
+/// Returns the result of a read of a value that may expire, from two owners.
+fn result(seen: DotSet, expires_ms: Option<u64>) -> OperationResult {
     let prefix = KeyPrefix::new(3, Token(1), BucketId(2), b"ada", b"");
     let mut shown = row(dot(1, 1), "v");
     if let Some(at_ms) = expires_ms {
@@ -72,7 +68,17 @@ fn answer(
         answered: 2,
         seen,
     };
-    match api.respond(format, OperationResult::Read(Ok(done))) {
+    OperationResult::Read(Ok(done))
+}
+
+/// Returns the session token and the state in the response to such a read.
+fn answer(
+    api: &ClientApi,
+    format: &ResponseFormat,
+    seen: DotSet,
+    expires_ms: Option<u64>,
+) -> (ByteBuf, State) {
+    match api.respond(format, result(seen, expires_ms)) {
         Response::InSession(session) => match session.done {
             SessionDone::Read(ReadResponse { state, .. }) => (session.seen, state),
             done => panic!("{done:?}"),
@@ -138,6 +144,22 @@ fn an_expired_value_does_not_come_back_at_a_node_whose_clock_is_behind() {
     let (_, format) = accepted(&api, &reading(&[]));
     let (_, state) = answer(&api, &format, DotSet::default(), expiry);
     assert_eq!(state, State::Value(vec![ByteBuf::from("v")]));
+}
+
+#[test]
+fn a_node_that_does_not_know_the_time_shows_only_what_never_expires() {
+    for certainty in [Certainty::Unknown, Certainty::Alone] {
+        let mut api = api();
+        api.set_certainty(certainty);
+        let (_, format) = accepted(&api, &reading(&[]));
+        // The time of the answer is that of the request.
+        api.set_certainty(Certainty::Agreed);
+        let response = api.respond(&format, result(DotSet::default(), Some(1)));
+        let code = Some(wire::FailureCode::TIME_UNKNOWN);
+        assert!(matches!(response, Response::Failed(failure) if failure.code == code));
+        let (_, state) = answer(&api, &format, DotSet::default(), None);
+        assert_eq!(state, State::Value(vec![ByteBuf::from("v")]));
+    }
 }
 
 #[test]
