@@ -347,6 +347,11 @@ fn clean(
             .journal_writer()
             .expire_journals(hlc, passed_ms, stage)?,
     );
+    made.extend(
+        vnode
+            .state_mut()
+            .remove_outlasting(hlc, passed_ms, limits, stage)?,
+    );
     let windows = vnode
         .window_sweeper()
         .sweep(hlc, passed_ms, limits, stage)?;

@@ -377,6 +377,12 @@ impl Owners {
         self.durable.contains(dot) && self.peers.values().all(|view| view.durable.contains(dot))
     }
 
+    /// Do this vnode and another owner hold an event durably, if there is another?
+    pub(crate) fn has_second_copy(&self, dot: Dot) -> bool {
+        let is_alone = self.are_known && self.peers.is_empty();
+        self.durable.contains(dot) && (is_alone || !self.durable_holders(&[dot]).is_empty())
+    }
+
     /// Has this vnode all that a majority of its region had at some time after an event was made?
     pub(crate) fn is_settled(&self, dot: Dot, clock: &Clock) -> bool {
         let near = self.peers.values().filter(|view| !view.is_distant);

@@ -196,6 +196,7 @@ impl Vnode {
             && self.state.records.is_idle()
             && self.clears().is_empty()
             && self.state.rows.windows.is_idle()
+            && self.state.rows.contested.is_empty()
             && !self.state.has_uneven_rights()
             && !self.copies_journals()
     }

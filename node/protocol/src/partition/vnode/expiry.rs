@@ -28,6 +28,7 @@ use crate::partition::journal::Journals;
 use crate::partition::retries::RowChange;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::journals::JournalWriter;
+use crate::partition::vnode::outlasting::Contested;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::{Clock, Context, Hlc, Row};
 
@@ -103,7 +104,7 @@ impl ExpirySweep {
     }
 
     /// Sweeps the next `rows` of a range. Returns how many rows lost a version, and the rows that
-    /// have to do with windows.
+    /// have to do with windows or have concurrent values that expire.
     fn step(
         &mut self,
         (start, end): Bounds,
@@ -112,7 +113,7 @@ impl ExpirySweep {
         rows: usize,
         stage: &mut Stage<'_>,
     ) -> Result<(usize, Vec<KeyedRow>), SourceError> {
-        let mut of_windows = Vec::new();
+        let mut found = Vec::new();
         let from = self.next.clone().max(start);
         let step = stage.step(Table::Data, &from, &end, rows)?;
         self.next = Vec::new();
@@ -129,11 +130,13 @@ impl ExpirySweep {
             let mut row = decode_row(key, stored)?;
             self.observe(&row);
             if !row.versions().is_empty()
-                && (is_in_window(&row) || ends_like_window(key) && row_key()?.window().is_some())
+                && (is_in_window(&row)
+                    || Contested::may_include(&row)
+                    || ends_like_window(key) && row_key()?.window().is_some())
             {
                 self.expect_more();
                 let key = row_key()?;
-                of_windows.push(KeyedRow {
+                found.push(KeyedRow {
                     key,
                     row: row.clone(),
                 });
@@ -159,7 +162,7 @@ impl ExpirySweep {
             self.is_needed = std::mem::take(&mut self.has_found);
             self.sweeps_wanted = self.sweeps_wanted.saturating_sub(1);
         }
-        Ok((changed, of_windows))
+        Ok((changed, found))
     }
 
     /// Returns when the next row of a watched bucket is known to expire.
@@ -207,9 +210,12 @@ impl Vnode {
         let expiry = &mut self.state.rows.expiry;
         let clears = &self.state.rows.clears;
         let parts = (&self.state.clock, &**clears, &self.state.journals);
-        let (mut changed, of_windows) = expiry.step(range, parts, now_ms, rows, stage)?;
+        let (mut changed, found) = expiry.step(range, parts, now_ms, rows, stage)?;
         self.set_passed_ms(now_ms);
-        changed += self.window_sweeper().inspect(&of_windows, stage)?;
+        for KeyedRow { key, row } in &found {
+            self.state.rows.contested.observe(key, row);
+        }
+        changed += self.window_sweeper().inspect(&found, stage)?;
         Ok(changed)
     }
 }

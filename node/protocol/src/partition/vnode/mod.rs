@@ -33,6 +33,7 @@ mod handlers;
 mod journals;
 mod limits;
 mod operations;
+mod outlasting;
 mod plan;
 mod poll;
 mod read;

@@ -12,6 +12,7 @@ use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::expiry::ExpirySweep;
+use crate::partition::vnode::outlasting::Contested;
 use crate::partition::vnode::windows::WindowQueue;
 use crdt::kinds::Leaf;
 use crdt::window::Window;
@@ -29,6 +30,7 @@ pub(crate) struct Rows {
     pub(super) are_archives_new: bool,
     pub(super) expiry: ExpirySweep,
     pub(super) windows: WindowQueue,
+    pub(super) contested: Contested,
 }
 
 impl Rows {
@@ -41,6 +43,7 @@ impl Rows {
             archives: Arc::new(archives),
             expiry: ExpirySweep::default(),
             windows: WindowQueue::default(),
+            contested: Contested::default(),
         }
     }
 
@@ -137,6 +140,7 @@ impl Rows {
             self.are_archives_new = true;
         }
         self.expiry.observe(row);
+        self.contested.observe(key, row);
         stage.put_row(key, row);
     }
 }

@@ -1,7 +1,14 @@
 //! Which end a key gets.
 
+use bytes::Bytes;
+
 use super::{LATE, Owners, SOON, add};
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
+use protocol::messages::Selection;
+use protocol::vnode::Action;
 use wire::Expiry::{self, After, AtLeast};
+use wire::Siblings;
 
 #[test]
 fn a_write_without_an_end_wins_against_a_concurrent_expiry() {
@@ -32,5 +39,33 @@ fn a_renewal_gives_an_old_key_the_new_default_unless_it_was_told_to_last() {
         renewal.targets[0].expiry.as_mut().unwrap().is_asked = false;
         let end = owners.send(0, renewal).unwrap();
         assert_eq!(end.time_ms().is_some(), before == Expiry::Default);
+    }
+}
+
+#[test]
+fn a_value_that_has_lost_does_not_show_again_when_the_winner_expires() {
+    let assign = Action::one(Leaf::Register, Update::Assign(Bytes::new()));
+    for action in [assign, Action::Put(Bytes::new())] {
+        for has_windows in [true, false] {
+            let mut owners = Owners::new();
+            owners.cut(2);
+            for (owner, ttl_ms) in [(2, None), (0, Some(20_000))] {
+                let expiry = ttl_ms.map_or(Expiry::Never, After);
+                let mut write = owners.command("k", Some(action.clone()), expiry);
+                write.targets[0].siblings = Siblings::Latest;
+                if !has_windows {
+                    write.targets[0].expiry = None;
+                    write.ttl_ms = ttl_ms;
+                }
+                owners.send(owner, write);
+                owners.cluster.advance(1);
+            }
+            owners.heal();
+            let key = Selection::Key(owners.cluster.prefix("k"));
+            for is_shown in [true, false] {
+                owners.cluster.advance(10);
+                assert_eq!(!owners.read(key.clone()).is_empty(), is_shown);
+            }
+        }
     }
 }
