@@ -29,6 +29,12 @@ pub enum Mutant {
     DeletedEndInherited,
     /// A window is swept without a word from the other owners.
     SweptUnheard,
+    /// Shares are folded although other owners may not have them as they are here.
+    FoldedWithoutBarrier,
+    /// Shares are moved into one that was not announced.
+    MovedUnannounced,
+    /// Shares are folded and removed while a stand-in keeps a hint.
+    FoldedDespiteHints,
     /// A window that an absent owner may know is swept without it.
     KnownWindowSwept,
     /// The row of a deleted key's window is removed although the key was written again.

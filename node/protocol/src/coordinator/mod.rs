@@ -452,6 +452,7 @@ impl Coordinator {
                 | PeerReply::Page(_)
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)
+                | PeerReply::Surveyed(_)
                 | PeerReply::Journal(_),
             )
             | None => OperationError::UNREACHABLE,

@@ -73,6 +73,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         replies.extend(voters.ask(c, a, request.clone()));
         requests.push(request);
     }
+    let [first, second, _] = voters.nodes();
+    let survey = PeerRequest::Survey(voters.vnode());
+    replies.extend(voters.ask(first, second, survey.clone()));
+    requests.push(survey);
     assert_complete(&requests, &replies);
     let seeds = requests
         .iter()
@@ -98,6 +102,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Sync(_)
             | PeerRequest::Examine(_)
             | PeerRequest::Strong(..)
+            | PeerRequest::Survey(_)
             | PeerRequest::Journal(_)
             | PeerRequest::Relay(_)
     );
@@ -111,6 +116,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerReply::Examined(_)
             | PeerReply::Refused(_)
             | PeerReply::Strong(_)
+            | PeerReply::Surveyed(_)
             | PeerReply::Journal(_)
             | PeerReply::Relayed(_)
     );

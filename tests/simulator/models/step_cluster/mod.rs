@@ -8,6 +8,7 @@ mod catching_up;
 mod damage;
 mod dropped_buckets;
 mod finished;
+mod folds;
 mod gaps;
 mod health;
 mod hints;

@@ -132,8 +132,12 @@ impl Counter<'_> {
         });
         let (there, lost): (Vec<_>, Vec<_>) = resets.into_iter().partition(is_here);
         let is_reset_by = |resets: &[&LedgerEntry], dot: &Dot| {
+            let places = self.places_of(*dot, clock, ledger);
             let mut resets = resets.iter().copied().filter_map(reset_of);
-            resets.any(|(actor, upto)| actor == dot.actor && dot.counter <= upto)
+            resets.any(|(actor, upto)| {
+                let mut places = places.iter();
+                places.any(|place| actor == place.actor && place.counter <= upto)
+            })
         };
         let is_reset = |dot: &&Dot| is_reset_by(&there, dot);
         let of_it = increments.iter().filter(|e| e.operation == Some(operation));
@@ -163,6 +167,29 @@ impl Counter<'_> {
             (all, reset) if all == reset => 0..=carried,
             _ => 0..=i128::from(ledger.has_loss) + carried,
         }
+    }
+
+    /// Returns an increment, and those of the shares into which folds have moved it.
+    fn places_of(&self, increment: Dot, clock: &Clock, ledger: &Ledger) -> Vec<Dot> {
+        let mut places = vec![increment];
+        for LedgerEntry { event, .. } in self.events(ledger) {
+            let upto = ledger
+                .moves
+                .get(&event.dot)
+                .filter(|_| clock.contains(event.dot));
+            let is_moved = |place: &Dot| {
+                event.row.actor() == Some(place.actor)
+                    && upto.is_some_and(|&upto| place.counter <= upto)
+            };
+            let first = Dot::new(event.dot.actor, event.first);
+            if places.iter().any(is_moved) && !ledger.moves.contains_key(&first) {
+                let into = ledger
+                    .entry(first)
+                    .and_then(|entry| entry.event.row.actor());
+                places.extend(into.map(|actor| Dot::new(actor, 1)));
+            }
+        }
+        places
     }
 
     /// Returns all events of this counter.

@@ -86,7 +86,7 @@ fn was_collected(increment: Dot, share: &RowKey, ledger: &Ledger) -> bool {
         let dot = entry.event.dot;
         let is_alone = entry.event.first == entry.event.last;
         let is_removal = entry.operation.is_none() && is_alone && entry.covers.contains(dot);
-        is_removal && dot.actor == increment.actor && dot.counter > increment.counter
+        is_removal && (dot.actor != increment.actor || dot.counter > increment.counter)
     })
 }
 

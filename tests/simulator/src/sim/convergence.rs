@@ -68,6 +68,8 @@ impl Simulation {
         if has(Feature::StoreFaults) {
             timeout += 60 * SECOND;
         }
+        // A fold takes several surveys, with a pause of four timeouts of the plan between them.
+        timeout += 6 * 4 * self.plan.call_timeout;
         let mut to_lose = has(Feature::Scrubs);
         let mut lost = None;
         while self.queue.now() < healed_at + timeout {

@@ -148,6 +148,8 @@ pub const SOMETIMES: &[&str] = &[
     "a dotlog entry was trimmed unread",
     "a duplicate increment was cancelled",
     "a full sync was finished",
+    "a share was folded",
+    "the share of a fold was written",
     "a full sync went on after a restart",
     "a hint was dropped",
     "a hint was kept",

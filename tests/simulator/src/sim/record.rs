@@ -9,6 +9,7 @@ use super::queue::{Instant, SECOND};
 use super::simulation::Simulation;
 use super::summaries::EventSummary;
 use crate::invariants::Observation;
+use crdt::kinds::counter::Share;
 use crdt::kinds::{Leaf, cleared};
 use crdt::{Context, Dot, Row};
 use protocol::event::{Effect, Event};
@@ -230,7 +231,14 @@ impl Simulation {
             let strong = change.event.row.strong();
             let is_operators = change.event.operation.is_some() && strong.is_none();
             let is_removal = change.delta.versions().is_empty();
+            let share = Share::of(&change.delta).ok();
+            let folded = share.filter(|share| is_share && !share.has_no_total());
+            let reset = folded.as_ref().filter(|share| share.is_reset());
+            let moved = reset.map(|share| (change.event.dot, share.added().upto));
+            self.ledger.moves.extend(moved);
             self.coverage.count(match (is_share, is_removal) {
+                _ if moved.is_some() => "a share was folded",
+                _ if folded.is_some() => "the share of a fold was written",
                 _ if change.event.row.subscribed_bucket().is_some() => "a subscription changed",
                 _ if change.event.row.window().is_some() => "the row of a window changed",
                 _ if strong == Some(StrongRow::Term) => "a term was claimed",

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::encoded;
 use crdt::Clock;
+use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 
 /// The fingerprint of a vnode, which one owner sends to another.
@@ -93,4 +94,20 @@ pub struct Difference {
     /// The name of the archive that was left out of both clocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<u64>,
+}
+
+/// What an owner has of a vnode.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holdings {
+    /// The nonce of its actor.
+    pub incarnation: u64,
+    /// Its clock.
+    #[serde(with = "encoded")]
+    pub clock: Clock,
+    /// The part of the clock that survives a power loss.
+    #[serde(with = "encoded")]
+    pub durable: Clock,
+    /// The events of operations that its records know to be applied more than once.
+    #[serde(with = "encoded")]
+    pub duplicates: DotSet,
 }

@@ -17,6 +17,7 @@
 //! | [`Examine`] | [`PeerReply::Examined`] | scrub: digests of ranges of rows |
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
+//! | [`PeerRequest::Survey`] | [`PeerReply::Surveyed`] | folds: what a node has of a vnode |
 
 pub mod codec;
 mod comparison;
@@ -38,7 +39,7 @@ use crdt::{Clock, Dot, Row};
 use ring::{NodeId, VnodeId};
 use wire::{Durability, Finished};
 
-pub use comparison::{Difference, Differences, Fingerprint, Outlook};
+pub use comparison::{Difference, Differences, Fingerprint, Holdings, Outlook};
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{
@@ -88,6 +89,9 @@ pub enum PeerRequest {
     Journal(CopyJournal),
     /// Stores new deltas, and forwards them. Only sent behind the gate.
     Relay(Box<Relay>),
+    /// Asks what the receiver has of a vnode whose first owner the sender is. Only sent behind the
+    /// gate.
+    Survey(VnodeId),
 }
 
 impl PeerRequest {
@@ -135,6 +139,8 @@ pub enum PeerReply {
     Journal(ChangedRows),
     /// Answers [`PeerRequest::Relay`] with the owners that have acknowledged.
     Relayed(Vec<NodeId>),
+    /// Answers [`PeerRequest::Survey`]. `None` from a node that has nothing of the vnode.
+    Surveyed(Option<Box<Holdings>>),
 }
 
 impl PeerReply {

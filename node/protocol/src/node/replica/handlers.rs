@@ -3,6 +3,7 @@
 use crate::node::repair::anti_entropy::AntiEntropy;
 use crate::node::repair::hints::StandIn;
 use crate::node::repair::scrub::Scrubber;
+use crate::node::repair::surveys::Surveyor;
 use crate::node::replica::Replica;
 use crate::node::replication::Replication;
 use crate::node::rights_queue::RightsHandler;
@@ -48,6 +49,19 @@ impl Replica {
             pace: &self.pace,
             vnodes: &mut self.vnodes,
             peers: &mut self.peers,
+        }
+    }
+
+    pub(super) fn surveyor(&mut self) -> Surveyor<'_> {
+        Surveyor {
+            surveys: &mut self.surveys,
+            hints: &self.hints,
+            replication: Replication {
+                config: &self.config,
+                hlc: &mut self.hlc,
+                vnodes: &mut self.vnodes,
+                peers: &mut self.peers,
+            },
         }
     }
 

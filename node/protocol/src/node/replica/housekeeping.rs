@@ -5,7 +5,7 @@
 //!   a step      2 ms after the last one; it ends after 64 entries, so that no write waits long
 //!   the end     damaged vnodes, the cap, unreadable hints; more expired versions, if any
 //!
-//!   a sweep     every 500 ms: reads the next rows, removes expired versions, and finds damage
+//!   a sweep     every 500 ms: removes expired versions from the next rows, finds damage, folds
 //! ```
 //!
 //! While clients write, each of them reads an eighth as much at a time, and a sweep comes every
@@ -127,6 +127,7 @@ impl Replica {
             self.housekeeping
                 .end_sweep(now, self.pace.parts_per_round(now));
             self.remove_expired(&config.limits, batch)?;
+            self.surveyor().drive(&config.limits, batch)?;
             self.vnodes.verify(config.verify_rows, batch)?;
             let next = self.vnodes.next_to_verify(config.verify_rows);
             batch.read_ahead.extend(next);

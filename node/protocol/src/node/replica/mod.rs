@@ -32,6 +32,7 @@ use crate::node::repair::anti_entropy::Pulls;
 use crate::node::repair::hints::Hints;
 use crate::node::repair::ring_change::RingWork;
 use crate::node::repair::scrub::Scrub;
+use crate::node::repair::surveys::Surveys;
 use crate::node::replication::{Pace, Peers, Stamps};
 use crate::node::rights_queue::{RightsQueue, Spend};
 use crate::node::strong::StrongKeys;
@@ -66,6 +67,7 @@ pub struct Replica {
     /// What a change of the ring asks of the vnodes.
     ring_work: RingWork,
     scrub: Scrub,
+    surveys: Surveys,
     hints: Hints,
     /// Requests that wait for rights of bounded counters.
     rights_queue: RightsQueue,
@@ -113,6 +115,7 @@ impl Replica {
             config,
             pulls: Pulls::new(random),
             scrub: Scrub::default(),
+            surveys: Surveys::default(),
             rights_queue: RightsQueue::default(),
             strong: StrongKeys::default(),
             watches: Watches::default(),
@@ -406,6 +409,7 @@ impl Replica {
             }
         }
         self.peers.set(&peers, batch.now.time);
+        self.surveys.give_up();
         self.hlc.expect_peers(&peers);
         self.config.limits.certainty = self.hlc.certainty();
         self.strong().handle_topology(batch);

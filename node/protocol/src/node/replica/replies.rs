@@ -48,6 +48,9 @@ impl Replica {
             self.watches()
                 .handle_copy(from, &asked, reply.as_ref(), batch);
             return Ok(());
+        } else if let Purpose::Survey(id, begun) = call.purpose {
+            self.surveys.handle_reply(id, begun, from, reply);
+            return Ok(());
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)
     }
@@ -96,6 +99,7 @@ impl Replica {
                 | Purpose::Scrub(_)
                 | Purpose::Strong(..)
                 | Purpose::Confirm(_)
+                | Purpose::Survey(..)
                 | Purpose::Journal(_),
                 _,
             ) => {
@@ -129,6 +133,7 @@ impl Replica {
             | Purpose::Sync(_)
             | Purpose::Strong(..)
             | Purpose::Confirm(_)
+            | Purpose::Survey(..)
             | Purpose::Journal(_) => {}
         }
     }

@@ -87,6 +87,7 @@ impl Replica {
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
             PeerRequest::Sync(sync) => self.answer_sync(&sync, batch)?,
             PeerRequest::Journal(copy) => self.answer_copy(&copy, batch)?,
+            PeerRequest::Survey(id) => self.surveyor().answer(from, id),
             PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
         };
         Ok(Some(reply))

@@ -317,6 +317,8 @@ pub(crate) enum Purpose {
     Confirm(VnodeId),
     /// To copy entries of a journal.
     Journal(Box<CopyJournal>),
+    /// To learn what a node has of a vnode, for the survey that began at this time.
+    Survey(VnodeId, Time),
 }
 
 /// What a call about strong keys is for.
@@ -365,6 +367,7 @@ impl Purpose {
             | Self::Hint(_)
             | Self::Strong(..)
             | Self::Confirm(_)
+            | Self::Survey(..)
             | Self::Journal(_) => false,
         }
     }
@@ -386,6 +389,7 @@ impl Call {
             | Purpose::Hint(_)
             | Purpose::Strong(..)
             | Purpose::Confirm(_)
+            | Purpose::Survey(..)
             | Purpose::Journal(_) => None,
         }
     }

@@ -196,7 +196,9 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::Grant(grant) => grant.vnode,
         PeerRequest::Absorb(absorb) => absorb.vnode,
         PeerRequest::Read(read) => read.vnode,
-        PeerRequest::Repair { vnode, .. } | PeerRequest::Strong(vnode, _) => *vnode,
+        PeerRequest::Repair { vnode, .. }
+        | PeerRequest::Survey(vnode)
+        | PeerRequest::Strong(vnode, _) => *vnode,
         PeerRequest::Pull(pull) => pull.vnode,
         PeerRequest::PullKey(pull) => pull.vnode,
         PeerRequest::Sync(sync) => sync.vnode,

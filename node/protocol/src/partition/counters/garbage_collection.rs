@@ -10,9 +10,8 @@
 //!
 //! - *No increment is missed.* The actor alone makes the increments of its row, in order, and has
 //!   all of them in its own store. So at the removal every one of them is reset, wherever it is.
-//!   The row of an actor that has ended stays: a stand-in or an unreachable disk may still have an
-//!   increment that nobody has seen, and its running total would bring the past back.
-//!   Such a row has some 80 bytes, and no listing shows it.
+//!   The row of an actor that has ended has to wait for all nodes (`vnode/folds`): a stand-in may
+//!   still have an increment that nobody has seen, and its running total would bring the past back.
 //! - *What is left elsewhere shows nothing.* Events of others in the row are resets and cancelled
 //!   increments. A reset shows 0 by itself, and a cancelled increment holds no total. They may come
 //!   from an owner that has not seen the reset yet, or from a disk that was put back.

@@ -11,6 +11,7 @@ use crate::mutants::mutant;
 use crate::partition::counters::rights::Inheritance;
 use crate::partition::owners::Filling;
 use crate::partition::retries::Record;
+use crate::partition::vnode::folds::Folds;
 use crate::partition::vnode::{State, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -36,6 +37,10 @@ impl Vnode {
         if self.state.counters.first_owner != first_owner {
             self.state.counters.first_owner = first_owner;
             self.state.counters.heard_as_first_owner = Filling::default();
+            self.state.rows.folds = Folds::default();
+            if self.state.folds_shares() {
+                self.state.rows.expiry.repeat();
+            }
         }
     }
 

@@ -16,6 +16,7 @@
 //! find any, it goes through as many vnodes at a time as its bound allows.
 //!
 //! Keys that expire as a whole are removed by events too. The sweep only finds them (`windows`).
+//! At the first owner it also finds the counters to fold (`folds`).
 
 use std::collections::BTreeSet;
 
@@ -30,6 +31,7 @@ use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::journals::JournalWriter;
 use crate::partition::vnode::outlasting::Contested;
 use crate::partition::vnode::{Limits, Vnode};
+use crdt::kinds::Leaf;
 use crdt::{Clock, Context, Hlc, Row};
 
 /// The sweep for expired versions of one vnode.
@@ -104,13 +106,14 @@ impl ExpirySweep {
     }
 
     /// Sweeps the next `rows` of a range. Returns how many rows lost a version, and the rows that
-    /// have to do with windows or have concurrent values that expire.
+    /// have to do with windows or have concurrent values that expire. Shares go into `shares`.
     fn step(
         &mut self,
         (start, end): Bounds,
         (clock, clears, journals): (&Clock, &Clears, &Journals),
         now_ms: u64,
         rows: usize,
+        mut shares: Option<&mut Vec<KeyedRow>>,
         stage: &mut Stage<'_>,
     ) -> Result<(usize, Vec<KeyedRow>), SourceError> {
         let mut found = Vec::new();
@@ -129,6 +132,13 @@ impl ExpirySweep {
             }
             let mut row = decode_row(key, stored)?;
             self.observe(&row);
+            if let Some(shares) = shares.as_mut().filter(|_| !row.versions().is_empty()) {
+                let key = row_key()?;
+                if key.leaf() == Leaf::Share {
+                    let row = row.clone();
+                    shares.push(KeyedRow { key, row });
+                }
+            }
             if !row.versions().is_empty()
                 && (is_in_window(&row)
                     || Contested::may_include(&row)
@@ -207,10 +217,13 @@ impl Vnode {
     ) -> Result<usize, SourceError> {
         let range = self.state.rows.range();
         let rows = limits.rows_at_once;
+        let mut shares = self.state.folds_shares().then(Vec::new);
         let expiry = &mut self.state.rows.expiry;
         let clears = &self.state.rows.clears;
         let parts = (&self.state.clock, &**clears, &self.state.journals);
-        let (mut changed, found) = expiry.step(range, parts, now_ms, rows, stage)?;
+        let (mut changed, found) =
+            expiry.step(range, parts, now_ms, rows, shares.as_mut(), stage)?;
+        changed += self.state.note_shares(&shares.unwrap_or_default());
         self.set_passed_ms(now_ms);
         for KeyedRow { key, row } in &found {
             self.state.rows.contested.observe(key, row);

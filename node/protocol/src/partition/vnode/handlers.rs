@@ -6,6 +6,7 @@ use crate::partition::vnode::bounded_counters::RightsWriter;
 use crate::partition::vnode::cap::LogCutter;
 use crate::partition::vnode::clears::purge::Purger;
 use crate::partition::vnode::donor::Donor;
+use crate::partition::vnode::folds::Folder;
 use crate::partition::vnode::journals::JournalWriter;
 use crate::partition::vnode::poll::WatchReader;
 use crate::partition::vnode::strong::StrongRows;
@@ -80,6 +81,12 @@ impl Vnode {
     pub(crate) fn window_sweeper(&mut self) -> WindowSweeper<'_> {
         WindowSweeper {
             is_complete: self.may_be_compared(),
+            state: &mut self.state,
+        }
+    }
+
+    pub(crate) fn folder(&mut self) -> Folder<'_> {
+        Folder {
             state: &mut self.state,
         }
     }

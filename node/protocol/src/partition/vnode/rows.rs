@@ -12,6 +12,7 @@ use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::expiry::ExpirySweep;
+use crate::partition::vnode::folds::Folds;
 use crate::partition::vnode::outlasting::Contested;
 use crate::partition::vnode::windows::WindowQueue;
 use crdt::kinds::Leaf;
@@ -31,6 +32,7 @@ pub(crate) struct Rows {
     pub(super) expiry: ExpirySweep,
     pub(super) windows: WindowQueue,
     pub(super) contested: Contested,
+    pub(super) folds: Folds,
 }
 
 impl Rows {
@@ -44,6 +46,7 @@ impl Rows {
             expiry: ExpirySweep::default(),
             windows: WindowQueue::default(),
             contested: Contested::default(),
+            folds: Folds::default(),
         }
     }
 

@@ -18,6 +18,7 @@ use crate::partition::vnode::rows::Rows;
 #[cfg(feature = "mutants")]
 use crate::partition::vnode::wrong;
 use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Dot, Hlc, OpId, Row, Version};
 use ring::VnodeId;
 
@@ -98,6 +99,10 @@ impl State {
         self.counters.handle_row(key);
         if key.window().is_some() {
             self.expect_window(key, row);
+        } else if key.leaf() == Leaf::Share {
+            if self.folds_shares() {
+                self.rows.expiry.expect_more();
+            }
         } else if self.journals.has_row(key.as_bytes()) {
             self.rows.expiry.expect(key, row);
         } else if let Some(bucket) = key.subscribed_bucket() {

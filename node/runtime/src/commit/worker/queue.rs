@@ -113,6 +113,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
             PeerRequest::Pull(pull) => pull.want.len() > FEW_DOTS,
             PeerRequest::Absorb(_) => *bytes > FEW_BYTES,
             PeerRequest::Compare(_)
+            | PeerRequest::Survey(_)
             | PeerRequest::PullKey(_)
             | PeerRequest::Repair { .. }
             | PeerRequest::Replicate(_)

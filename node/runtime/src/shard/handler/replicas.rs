@@ -233,6 +233,7 @@ impl RequestHandler {
                 | PeerReply::Differences(_)
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)
+                | PeerReply::Surveyed(_)
                 | PeerReply::Journal(_)
                 | PeerReply::Relayed(_)
                 | PeerReply::Refused(_),

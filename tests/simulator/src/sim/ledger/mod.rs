@@ -65,6 +65,8 @@ pub(crate) struct Ledger {
     pub(crate) has_lost_state: bool,
     /// Whether an event log was cut at its cap.
     pub(crate) has_cuts: bool,
+    /// The events by which a fold has reset a share, each with the last increment that it moved.
+    pub(crate) moves: BTreeMap<Dot, u64>,
     /// Whether a record was freed early.
     pub(crate) has_freed_records: bool,
     /// The nodes whose disk was replaced by an empty one or an older copy.
@@ -281,6 +283,7 @@ impl Ledger {
             has_loss: false,
             has_lost_state: false,
             has_cuts: false,
+            moves: BTreeMap::new(),
             has_freed_records: false,
             new_disks: BTreeSet::new(),
             removed: BTreeSet::new(),

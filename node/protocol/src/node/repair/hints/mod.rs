@@ -30,6 +30,7 @@ mod store;
 
 use std::collections::BTreeMap;
 
+use crate::mutants::mutant;
 use crate::node::lifecycle::Slots;
 use crate::node::shards::Shard;
 use crate::partition::vnode::Vnode;
@@ -115,6 +116,12 @@ impl Hints {
     /// The vnodes for which hints are kept.
     pub(crate) fn vnodes_mut(&mut self) -> impl Iterator<Item = &mut Vnode> {
         self.stores.values_mut().map(|store| &mut store.vnode)
+    }
+
+    /// May there be a hint for a vnode, perhaps one that cannot be read?
+    pub(crate) fn may_keep(&self, id: VnodeId) -> bool {
+        mutant!(FoldedDespiteHints => return false);
+        !self.are_loaded || self.list_error.is_some() || self.stores.contains(id)
     }
 
     /// Does the hint store of a vnode hold all of these events?

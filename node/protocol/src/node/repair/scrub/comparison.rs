@@ -130,6 +130,7 @@ impl Question {
                     | PeerReply::Page(_)
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
+                    | PeerReply::Surveyed(_)
                     | PeerReply::Journal(_)
                     | PeerReply::Relayed(_)
                     | PeerReply::Refused(_),

@@ -1,0 +1,218 @@
+//! The barriers between the steps by which a first owner folds counters (`partition/vnode/folds`).
+//!
+//! It asks every node of the ring. An owner tells its actor and its clocks, and any other node that
+//! it has nothing of the vnode. A node refuses if it keeps a hint, or knows of another first owner.
+//! The barrier is passed when the vnode has all that the owners have told.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::base::messages::{Holdings, PeerReply, PeerRequest, Refusal};
+use crate::base::storage::SourceError;
+use crate::node::batch::Batch;
+use crate::node::repair::hints::Hints;
+use crate::node::replication::{Purpose, Replication};
+use crate::partition::vnode::{Barrier, Limits, Vnode};
+use common::time::Time;
+use crdt::Actor;
+use crdt::dots::DotSet;
+use ring::{NodeId, VnodeId};
+
+/// The surveys of a replica.
+#[derive(Debug, Default)]
+pub(crate) struct Surveys {
+    under_way: BTreeMap<VnodeId, Survey>,
+    /// When each vnode may begin its next one.
+    next: BTreeMap<VnodeId, Time>,
+}
+
+#[derive(Debug)]
+struct Survey {
+    begun: Time,
+    /// The vnode's actor, and its events, at that time.
+    actor: Actor,
+    events: DotSet,
+    unanswered: BTreeSet<NodeId>,
+    answers: BTreeMap<NodeId, Option<Box<Holdings>>>,
+}
+
+/// The parts of a replica that make and answer surveys.
+pub(crate) struct Surveyor<'a> {
+    pub(crate) surveys: &'a mut Surveys,
+    pub(crate) hints: &'a Hints,
+    pub(crate) replication: Replication<'a>,
+}
+
+impl Surveys {
+    /// Handles a node's answer to the survey that began at this time.
+    pub(crate) fn handle_reply(
+        &mut self,
+        id: VnodeId,
+        begun: Time,
+        from: NodeId,
+        reply: Option<PeerReply>,
+    ) {
+        let survey = self.under_way.get_mut(&id);
+        if let Some(survey) = survey.filter(|survey| survey.begun == begun)
+            && let Some(PeerReply::Surveyed(holdings)) = reply
+        {
+            survey.unanswered.remove(&from);
+            survey.answers.insert(from, holdings);
+        }
+    }
+
+    /// Ends all surveys, because the ring has changed.
+    pub(crate) fn give_up(&mut self) {
+        self.under_way.clear();
+    }
+}
+
+impl Survey {
+    /// Returns the barrier, if it is passed. `removed` are the nodes that nobody listens to.
+    fn barrier(&self, vnode: &Vnode, removed: &BTreeSet<NodeId>) -> Option<Barrier> {
+        let is_complete = self.unanswered.is_empty() && vnode.actor() == self.actor;
+        let own = is_complete.then(|| vnode.holdings())??;
+        let here = NodeId(self.actor.node);
+        let mut barrier = Barrier {
+            settled: self.events.intersection(own.durable.dots()),
+            running: BTreeSet::from([self.actor]),
+            duplicated: BTreeSet::new(),
+            nodes: self
+                .answers
+                .keys()
+                .chain(removed)
+                .copied()
+                .chain([here])
+                .collect(),
+        };
+        for (owner, _) in vnode.peers() {
+            let holdings = self.answers.get(&owner)?.as_ref()?;
+            if !own.clock.covers(&holdings.clock) {
+                return None;
+            }
+            barrier.settled = barrier.settled.intersection(holdings.durable.dots());
+            barrier.duplicated.extend(holdings.duplicates.actors());
+            barrier.running.insert(Actor {
+                node: owner.0,
+                nonce: holdings.incarnation,
+            });
+        }
+        Some(barrier)
+    }
+}
+
+impl Surveyor<'_> {
+    /// Answers the survey of a node that takes itself for the first owner of a vnode.
+    pub(crate) fn answer(&self, from: NodeId, id: VnodeId) -> PeerReply {
+        let vnodes = &self.replication.vnodes;
+        let holdings = vnodes.get(&id).and_then(Vnode::holdings);
+        let is_certain = vnodes.topology.stable_first_owner(id) == Some(from)
+            && holdings.is_some() == vnodes.topology.is_owner(id)
+            && !self.hints.may_keep(id);
+        match is_certain {
+            true => PeerReply::Surveyed(holdings.map(Box::new)),
+            false => PeerReply::Refused(Refusal::Behind),
+        }
+    }
+
+    /// Ends and begins surveys, and folds some counters.
+    pub(crate) fn drive(
+        &mut self,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        if limits.policies.has_format_5 {
+            self.end_surveys(batch.now.time);
+            self.fold(limits, batch)?;
+            self.begin_surveys(batch);
+        }
+        Ok(())
+    }
+
+    fn end_surveys(&mut self, now: Time) {
+        let Replication { vnodes, config, .. } = &mut self.replication;
+        let Some(removed) = vnodes.topology.ring().map(|ring| ring.removed().clone()) else {
+            return;
+        };
+        self.surveys.under_way.retain(|id, survey| {
+            let barrier = vnodes
+                .get(id)
+                .and_then(|vnode| survey.barrier(vnode, &removed));
+            let is_over = barrier.is_some() || now.since(survey.begun) >= config.call_timeout;
+            if let Some(barrier) = barrier
+                && let Some(vnode) = vnodes.get_mut(id)
+            {
+                vnode.pass_barrier(barrier);
+            }
+            // What was sent before this survey has arrived by the next one.
+            self.surveys
+                .next
+                .insert(*id, now.after(2 * config.call_timeout));
+            !is_over
+        });
+    }
+
+    fn begin_surveys(&mut self, batch: &mut Batch<'_>) {
+        let now = batch.now.time;
+        let Replication { vnodes, peers, .. } = &mut self.replication;
+        let is_everyone_up = peers.iter().all(|(peer, _)| peers.is_reachable(peer));
+        let Some(ring) = vnodes.topology.ring().filter(|_| is_everyone_up) else {
+            return;
+        };
+        for vnode in vnodes.values().filter(|vnode| vnode.awaits_barrier()) {
+            let id = vnode.id();
+            let surveys = &mut *self.surveys;
+            if surveys.under_way.len() >= MAX_SURVEYS
+                || surveys.under_way.contains_key(&id)
+                || surveys.next.get(&id).is_some_and(|&at| now < at)
+                || self.hints.may_keep(id)
+            {
+                continue;
+            }
+            let others = ring.newest().owning_nodes();
+            let others = others.filter(|&node| node != vnodes.topology.node());
+            let survey = Survey {
+                begun: now,
+                actor: vnode.actor(),
+                events: vnode.clock().dots().clone(),
+                unanswered: others.filter(|&node| !ring.is_removed(node)).collect(),
+                answers: BTreeMap::new(),
+            };
+            for &node in &survey.unanswered {
+                peers.call(
+                    node,
+                    Purpose::Survey(id, now),
+                    PeerRequest::Survey(id),
+                    batch,
+                );
+            }
+            surveys.under_way.insert(id, survey);
+        }
+    }
+
+    fn fold(&mut self, limits: &Limits, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let due = self.replication.vnodes.values();
+        let due = due.filter(|vnode| vnode.has_folds_due() && vnode.may_be_compared());
+        // Each row that is read may become an event, which costs more than to read it.
+        let mut rows_left = limits.rows_at_once.div_ceil(4);
+        for id in Vec::from_iter(due.map(Vnode::id)) {
+            if rows_left == 0 {
+                break;
+            }
+            let hlc = self.replication.hlc.stamp(batch.now.wall_ms);
+            let made = self
+                .replication
+                .vnodes
+                .change(id, limits, batch, |vnode, _, stage| {
+                    vnode.folder().fold(hlc, &mut rows_left, stage)
+                })?;
+            if let Some(made) = made.ok().filter(|made| !made.is_empty()) {
+                batch.touched.push(id);
+                self.replication.spread(id, &made, batch);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The most surveys that are under way at a time.
+const MAX_SURVEYS: usize = 32;
