@@ -220,6 +220,15 @@ impl Command {
         self.targets.iter().filter(has_range)
     }
 
+    /// Is it the removal of one key or field, without a context or a condition?
+    pub(crate) fn is_one_delete(&self) -> bool {
+        let [target] = &self.targets[..] else {
+            return false;
+        };
+        let is_delete = matches!(&target.edits[..], [edit] if edit.action.is_of_range());
+        is_delete && target.is_blind() && !target.only_if_current
+    }
+
     /// Does it increment a field of a map that expires as a whole?
     pub(crate) fn counts_in_expiring_map(&self) -> bool {
         let mut edits = self.targets.iter().flat_map(|target| &target.edits);
@@ -394,6 +403,8 @@ pub struct Written {
     pub contexts: Vec<Context>,
     /// The operation had been applied before: this is a retry, and it counts once.
     pub repeated: bool,
+    /// This was one step of a delete, which has to be sent again.
+    pub is_unfinished: bool,
     /// The rows of [`Command::read_back`]. `None` too if they cannot be read.
     pub rows: Option<Box<RowsRead>>,
     /// The end of the first key, if that is [reported](TargetExpiry::is_reported) and exists.

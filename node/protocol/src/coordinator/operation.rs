@@ -367,6 +367,8 @@ pub enum OperationError {
     /// The deadline passed before this node knew whether its replica entered the write. The write
     /// may be applied.
     Unknown,
+    /// A delete has removed a part of its key, and has to be sent again.
+    Unfinished,
     /// The write is entered at this node, but too few nodes have it yet. It will reach all owners.
     BelowQuorum {
         /// The number of nodes that have the write.

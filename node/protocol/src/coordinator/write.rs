@@ -63,6 +63,7 @@ struct Entered {
     contexts: Vec<Context>,
     dots: DotSet,
     repeated: bool,
+    is_unfinished: bool,
     rows: Option<Box<RowsRead>>,
     end: Option<End>,
     at_ms: u64,
@@ -210,6 +211,7 @@ impl Write {
             sending,
             contexts,
             repeated,
+            is_unfinished,
             rows,
             end,
             at_ms,
@@ -233,6 +235,7 @@ impl Write {
             contexts,
             dots,
             repeated,
+            is_unfinished,
             rows,
             end,
             at_ms,
@@ -398,7 +401,14 @@ impl Write {
                 required,
                 lacking: self.tally.lacking_region(required),
             };
-            return (self.timed_out || is_impossible).then_some(Err(below));
+            let error = if entered.is_unfinished {
+                OperationError::Unfinished
+            } else {
+                below
+            };
+            return (self.timed_out || is_impossible).then_some(Err(error));
+        } else if entered.is_unfinished {
+            return Some(Err(OperationError::Unfinished));
         }
         let rows = entered.rows.take().map(|read| {
             let mut joined = Joined::default();

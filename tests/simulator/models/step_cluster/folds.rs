@@ -1,6 +1,8 @@
 //! Counters do not grow with restarts, and no fold changes a value.
 
+use crdt::kinds::map::Path;
 use crdt::kinds::{Leaf, counter};
+use protocol::coordinator::OperationError;
 use protocol::keys::RowKey;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::storage::decode_row;
@@ -218,4 +220,39 @@ fn a_retry_counts_once_whenever_its_first_attempt_turns_up() {
             }
         }
     }
+}
+
+#[test]
+fn a_map_with_more_counters_than_one_batch_takes_is_deleted_in_steps() {
+    let mut config = super::in_newest_format();
+    config.limits.rows_per_operation = 100;
+    let mut owners = Owners::among(3);
+    owners.cluster = StepCluster::new(3, 3, config);
+    owners.cluster.advance(3);
+    for field in 0..350 {
+        let mut increment = owners.command(Action::Increment(1));
+        let name = field.to_string();
+        increment.targets[0].edits[0].path = Path::new(vec![name.into()]).unwrap();
+        let written = owners
+            .cluster
+            .coordinate(owners.all[0], increment, 2, 0, false);
+        written.unwrap();
+    }
+    let delete = owners.command(Action::Clear(None));
+    let results = (0..5_u8).map(|attempt| {
+        let again = Command {
+            age_ms: attempt.into(),
+            ..delete.clone()
+        };
+        let owner = owners.all[usize::from(attempt % 3)];
+        let written = owners.cluster.coordinate(owner, again, 2, 0, false);
+        written.map(|done| done.repeated)
+    });
+    let unfinished = Err(OperationError::Unfinished);
+    assert_eq!(
+        Vec::from_iter(results),
+        [unfinished, unfinished, unfinished, Ok(false), Ok(true)]
+    );
+    assert!(owners.stays_at(0, 30));
+    assert_eq!(owners.counters(), [(0, 0); 3]);
 }

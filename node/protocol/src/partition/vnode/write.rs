@@ -7,7 +7,7 @@ use crate::base::keys::RowKey;
 use crate::base::messages::{Change, KeyedRow, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
 use crate::partition::retries::{Record, RowChange};
-use crate::partition::vnode::plan::{Body, Plan, Planner};
+use crate::partition::vnode::plan::{Body, Plan, Planned, Planner};
 use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::dots::DotSet;
@@ -169,11 +169,12 @@ impl Writer<'_> {
             }));
         }
         let planner = Planner::new(self.state, limits, stage);
-        let plans = match planner.plan(hlc.milliseconds(), command)? {
-            Ok(plans) => plans,
+        let Planned { plans, is_step } = match planner.plan(hlc.milliseconds(), command)? {
+            Ok(planned) => planned,
             Err(rejected) => return Ok(Err(rejected)),
         };
         let recording = match earlier.is_recorded {
+            _ if is_step => Recording::Never,
             true => Recording::Again,
             false if command.finished.is_some() && limits.may_defer_records => Recording::Deferred,
             false => Recording::First,
@@ -270,6 +271,7 @@ impl Writer<'_> {
                 Sending::Held(self.state.owners.durable_holders(dots))
             },
             repeated: true,
+            is_unfinished: false,
             rows: None,
             end: None,
             at_ms: 0,
@@ -301,7 +303,7 @@ impl Writer<'_> {
                 first,
                 last,
                 hlc,
-                operation: Some(Operation {
+                operation: (recording != Recording::Never).then_some(Operation {
                     id: command.operation,
                     digest: command.digest,
                     effect: plan.body.effect(),
@@ -321,7 +323,7 @@ impl Writer<'_> {
             }
             let origin = if recording == Recording::Deferred {
                 EventOrigin::Deferred
-            } else if command.age_ms > 0 && changes.is_empty() {
+            } else if command.age_ms > 0 && changes.is_empty() && recording != Recording::Never {
                 EventOrigin::Retry
             } else {
                 EventOrigin::Other
@@ -335,6 +337,7 @@ impl Writer<'_> {
             Recording::Again => self.state.record_events(&events, stage)?,
             Recording::First => self.state.record_first_events(id, &events, stage),
             Recording::Deferred => self.state.defer_record(id, &events),
+            Recording::Never => {}
         }
         // This comes last, since removals of aliases take further dots of this vnode.
         for (key, before, covered) in &changed_rows {
@@ -355,6 +358,7 @@ impl Writer<'_> {
             },
             contexts,
             repeated: false,
+            is_unfinished: recording == Recording::Never,
             rows: None,
             end: None,
             at_ms: 0,
@@ -379,6 +383,8 @@ enum Recording {
     First,
     /// It gets one, which is not stored yet.
     Deferred,
+    /// It gets none: the events are a step of a delete, whose next attempt has to continue.
+    Never,
 }
 
 /// Returns the delta of an event. Its version expires `ttl_ms` after its stamp.

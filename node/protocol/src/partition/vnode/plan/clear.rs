@@ -7,6 +7,9 @@
 //! A clear also takes over if some rows that have to go may exist only at other owners, because it
 //! does not have to name them. A counter cannot be reset without its increments, so a vnode that
 //! may lack some refuses.
+//!
+//! A delete that has more rows to change than one batch may takes **steps**. Each attempt removes
+//! some, leaves no record, and fails as unfinished. The last one is the operation itself.
 
 use std::collections::BTreeSet;
 
@@ -192,10 +195,12 @@ impl Planner<'_> {
     fn erase_all(&mut self, target: &Target, mut step: Step, end: &[u8]) -> Checked<()> {
         let mut room = self.limits.rows_per_operation;
         loop {
-            let Some(left) = room.checked_sub(step.entries.len()) else {
-                return Ok(Err(self.too_many_rows()));
-            };
-            room = left;
+            if !self.may_take_steps {
+                let Some(left) = room.checked_sub(step.entries.len()) else {
+                    return Ok(Err(self.too_many_rows()));
+                };
+                room = left;
+            }
             for (key, stored) in step.entries.iter() {
                 let KeyedRow { key, row } = decode_keyed(key, stored)?;
                 mutant!(DeleteRemovesWindows => if key.window().is_some() {
@@ -205,6 +210,9 @@ impl Planner<'_> {
                 // A concurrent write that survives the delete still needs the end of its window.
                 if key.leaf() != Leaf::Cleared && key.window().is_none() {
                     self.erase(target, key, row)?;
+                }
+                if self.is_step {
+                    return Ok(Ok(()));
                 }
             }
             let size = self.check_size();
@@ -217,6 +225,11 @@ impl Planner<'_> {
 
     /// Plans the removal of one row of a whole.
     fn erase(&mut self, target: &Target, key: RowKey, mut row: Row) -> Result<(), SourceError> {
+        let is_reset = key.leaf() == Leaf::Share && share_of(&key, &row)?.is_reset();
+        if !is_reset && self.is_full(&key) {
+            self.is_step = true;
+            return Ok(());
+        }
         mutant!(DeleteSparesHidden => row.hide(&self.windows.ended(&row, self.now_ms)));
         self.vnode
             .rows
@@ -266,7 +279,13 @@ impl Planner<'_> {
             |key: &[u8]| RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error));
         if path.names().is_empty() {
             let (from, to) = target.prefix.leaf_range(path, Leaf::Share);
-            for (key, _) in self.stage.range(Table::Data, &from, &to, limit + 1)? {
+            // Those that are reset take no room in a step, and must not hide the others.
+            let most = if self.may_take_steps {
+                usize::MAX
+            } else {
+                limit + 1
+            };
+            for (key, _) in self.stage.range(Table::Data, &from, &to, most)? {
                 keys.insert(decode(&key)?);
             }
         }
@@ -274,12 +293,15 @@ impl Planner<'_> {
         for (entry, _) in self.stage.range(Table::Meta, &from, &to, limit + 1)? {
             keys.insert(decode(in_maps::row_of_mark(&entry))?);
         }
-        if keys.len() > limit {
+        if keys.len() > limit && !self.may_take_steps {
             return Ok(Err(self.too_many_rows()));
         }
         for key in keys {
             let row = self.stage.row(&key)?;
             self.erase(target, key, row)?;
+            if self.is_step {
+                break;
+            }
         }
         Ok(Ok(()))
     }

@@ -104,6 +104,17 @@ pub(crate) struct Planner<'a> {
     places: BTreeMap<RowKey, usize>,
     /// The bytes of the bodies that these other plans keep of their rows.
     rewritten_bytes: usize,
+    /// The command is one delete without a context or a condition.
+    may_take_steps: bool,
+    /// The plans are only a part of it.
+    is_step: bool,
+}
+
+/// The changes of a command.
+pub(crate) struct Planned {
+    pub(super) plans: Vec<Plan>,
+    /// They are one step of a delete that needs more.
+    pub(super) is_step: bool,
 }
 
 impl Plan {
@@ -167,11 +178,13 @@ impl<'a> Planner<'a> {
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
             rewritten_bytes: 0,
+            may_take_steps: false,
+            is_step: false,
         }
     }
 
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
-    pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Vec<Plan>> {
+    pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Planned> {
         self.now_ms = now_ms;
         if !self.limits.certainty.suffices(command.can_hear) && self.needs_time(command)? {
             return Ok(Err(Rejected::TimeUnknown));
@@ -180,6 +193,7 @@ impl<'a> Planner<'a> {
         let is_quorum = u8::from(self.vnode.id.n) == 1 && self.vnode.owners.are_known();
         self.retry = Retry::of(command, is_quorum, now_ms);
         self.heard = command.heard.as_deref();
+        self.may_take_steps = command.is_one_delete();
         self.is_unheard = command.can_hear && self.heard.is_none();
         self.earlier = late_attempts::earlier_events(command);
         if self.is_unheard && self.retry.is_some() {
@@ -222,7 +236,10 @@ impl<'a> Planner<'a> {
         }
         self.leave_record(command)?;
         self.plans.sort_by_key(Plan::depends_on_rows);
-        Ok(Ok(self.plans))
+        Ok(Ok(Planned {
+            plans: self.plans,
+            is_step: self.is_step,
+        }))
     }
 
     fn edit(&mut self, target: &Target, edit: &FieldEdit) -> Checked<()> {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::base::command::Rejected;
+use crate::base::keys::RowKey;
 use crate::partition::vnode::plan::Planner;
 use crdt::{Context, Row};
 
@@ -21,7 +22,7 @@ impl Planner<'_> {
 
     /// Refuses the command if the plans so far are over a limit.
     pub(super) fn check_size(&self) -> Result<(), Rejected> {
-        if self.plans.len() > self.limits.rows_per_operation {
+        if self.plans.len() > self.limits.rows_per_operation && !self.may_take_steps {
             return Err(self.too_many_rows());
         }
         let limit = self.limits.rewritten_bytes;
@@ -31,9 +32,18 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Does a delete that may take steps have no room for a further row with such a key?
+    pub(super) fn is_full(&self, key: &RowKey) -> bool {
+        let fitting = wire::MAX_MESSAGE / 2 / (key.as_bytes().len() + BYTES_PER_CHANGE);
+        self.may_take_steps && self.plans.len() >= fitting.min(self.limits.rows_per_operation)
+    }
+
     pub(super) fn too_many_rows(&self) -> Rejected {
         Rejected::TooManyRows {
             limit: self.limits.rows_per_operation,
         }
     }
 }
+
+/// At least what the event and the delta of a removal usually take beside the key of their row.
+const BYTES_PER_CHANGE: usize = 200;

@@ -334,14 +334,18 @@ fn a_clear_of_a_field_resets_no_counters_outside_of_it() {
 }
 
 #[test]
-fn a_clear_of_more_counters_than_one_write_may_change_is_refused() {
+fn a_clear_of_more_counters_than_one_write_may_change_is_refused_in_a_batch() {
     let [mut one, ..] = owners();
     let names = [["a"], ["b"], ["c"], ["d"]];
     let add = names.map(|name| edit(&name, Action::Increment(5)));
     one.run(&command(1, add.to_vec())).unwrap();
     one.limits.rows_per_operation = 3;
     let clear = |op| command(op, vec![edit(&[], Action::Clear(None))]);
-    let refused = one.run(&clear(2));
+    let batch = vec![
+        edit(&["e"], Action::Increment(1)),
+        edit(&[], Action::Clear(None)),
+    ];
+    let refused = one.run(&command(2, batch));
     assert_eq!(refused, Err(Rejected::TooManyRows { limit: 3 }));
     assert_eq!(one.counter_at(&key(), &["a"]), 5);
     let resets = ["a", "b"].map(|name| edit(&[name], Action::Clear(Some(Leaf::Share))));
@@ -362,7 +366,7 @@ fn a_clear_with_a_context_takes_one_event_and_spares_later_writes() {
 }
 
 #[test]
-fn with_too_many_clears_in_effect_rows_are_removed_one_by_one_up_to_the_limit() {
+fn with_too_many_clears_in_effect_rows_are_removed_one_by_one_and_in_steps() {
     let [mut one, ..] = owners();
     one.limits.clears = 0;
     write(&mut one, 1, add(&["a", "b", "c"]));
@@ -370,8 +374,11 @@ fn with_too_many_clears_in_effect_rows_are_removed_one_by_one_up_to_the_limit() 
     write(&mut one, 3, add(&["a", "b", "c"]));
     one.limits.rows_per_operation = 2;
     let none = Context::default();
-    let refused = one.write(4, &none, Action::Clear(Some(Leaf::Element)));
-    assert_eq!(refused, Err(Rejected::TooManyRows { limit: 2 }));
+    for (is_unfinished, left) in [(true, 1), (false, 0)] {
+        let step = one.write(4, &none, Action::Clear(Some(Leaf::Element)));
+        assert_eq!(step.unwrap().is_unfinished, is_unfinished);
+        assert_eq!(elements(&one).len(), left);
+    }
 }
 
 #[test]

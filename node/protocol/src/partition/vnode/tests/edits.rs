@@ -319,7 +319,8 @@ fn a_command_that_changes_too_many_rows_is_refused_and_changes_nothing() {
     assert_eq!(owner.stored(Table::Data), 0);
     owner.run(&add(2, 3)).unwrap();
     owner.limits.rows_per_operation = 2;
-    let clear = command(3, vec![edit(&[], Action::Clear(Some(Leaf::Element)))]);
+    let mut clear = command(3, vec![edit(&[], Action::Clear(Some(Leaf::Element)))]);
+    clear.targets[0].context = Context::of(owner.vnode.clock().dots().clone());
     let refused = Err(Rejected::TooManyRows { limit: 2 });
     assert_eq!(owner.run(&clear), refused);
     assert_eq!(owner.stored(Table::Data), 3);

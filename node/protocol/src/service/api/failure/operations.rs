@@ -70,6 +70,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
                  applied, and would then reach all replicas: try again with the same operation id",
             )
         },
+        OperationError::Unfinished => unfinished(),
         OperationError::BelowQuorum { acks, required, .. } => below_quorum(acks, required),
     }
 }
@@ -141,6 +142,17 @@ fn below_quorum(acks: u8, required: u8) -> Failure {
     }
 }
 
+fn unfinished() -> Failure {
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(
+            FailureKind::Unavailable,
+            "the key is too large to be deleted at once, and only a part of it is gone: send the \
+             delete again to finish it",
+        )
+    }
+}
+
 fn too_few_owners(owners: u8, required: u8) -> Failure {
     let message = format!(
         "{required} replicas were asked for, but the nodes here are enough for only {owners}; \
@@ -168,10 +180,13 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
              it, and write one value with the context of that read. The limit is the lower of the \
              bucket's siblings and the node's `limits.siblings`"
         )),
-        Rejected::TooManyRows { limit } => too_large(format!(
-            "the operation touches more than {limit} rows; nothing was written: remove the \
-             elements in smaller batches"
-        )),
+        Rejected::TooManyRows { limit } => with_code(
+            FailureCode::TOO_MANY_ROWS,
+            too_large(format!(
+                "the operation touches more than {limit} rows; nothing was written: change the \
+             key in smaller batches, or delete it by itself, without context or condition"
+            )),
+        ),
         Rejected::RewritesTooMuch { limit } => too_large(format!(
             "the operation touches more than {limit} bytes of values that its context does not \
              cover; nothing was written: read the key again, or change it in smaller steps"
