@@ -42,6 +42,8 @@ impl FailureCode {
     pub const BUCKET_FULL: Self = Self::of("bucket_full");
     /// The request depends on a time to live, and the node's clock is not confirmed.
     pub const TIME_UNKNOWN: Self = Self::of("time_unknown");
+    /// A write would change more rows than one batch may.
+    pub const TOO_MANY_ROWS: Self = Self::of("too_many_rows");
     /// The key has fewer owners than the request asks for, even with all of them up.
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
 

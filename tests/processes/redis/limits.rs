@@ -188,3 +188,27 @@ async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Res
     until_set("+OK").await?;
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let mut redis = front.connect().await?;
+    redis.expect("SET small 1", "+OK").await?;
+    let hashes = cluster.client().await?.bucket("redis-0");
+    for (command, reply, value) in [("DEL views", ":1", "nil"), ("SET views v", "+OK", "v")] {
+        // Each counter stands for one of the shares that restarts leave.
+        for first in (0..21_000).step_by(500) {
+            let count = hashes.map("views").update(|key| {
+                for field in first..first + 500 {
+                    key.map("c").counter(format!("{field:0200}")).add(1);
+                }
+            });
+            count.await?;
+        }
+        redis.expect("HLEN views", "-ERR").await?;
+        redis.expect("KEYS v*", "[views]").await?;
+        redis.expect(command, reply).await?;
+        redis.expect("GET views", value).await?;
+    }
+    cluster.finish()
+}

@@ -326,7 +326,7 @@ const STRING: &[u8] = b"s";
 const COUNTER: &[u8] = b"n";
 const HASH: &[u8] = b"h";
 const HASH_COUNTERS: &[u8] = b"c";
-const MEMBERS: &[u8] = b"e";
+pub(crate) const MEMBERS: &[u8] = b"e";
 const TOUCHED: &[u8] = b"t";
 /// Beyond these, a counter could overflow although its sum with the base does not.
 const LARGEST_INCREMENT: i128 = 1 << 48;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::resp::Reply;
-pub(crate) use fields::Fields;
+pub(crate) use fields::{Fields, MEMBERS};
 
 /// A key. Time stands still while commands run on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::buckets::Database;
 use super::{Job, Store};
-use crate::commands::{Access, Call};
+use crate::commands::{Access, Call, MAY_BE_APPLIED};
 use crate::entry::{Entry, Fields};
 use crate::resp::Reply;
 use starling::wire::{Edit, Mutation};
@@ -117,9 +117,20 @@ impl Commit<'_> {
     async fn overwrite(&self) -> Result<Vec<Reply>, Failure> {
         let (entry, replies) = self.run_calls(self.missing()).await?;
         let edits = Fields::unread().edits(&entry);
-        if !edits.is_empty() {
-            let written = self.database.maps.change_all(&self.key, edits).await;
-            written.map_err(Failure::Write)?;
+        if edits.is_empty() {
+            return Ok(replies);
+        }
+        let write = || self.database.maps.change_all(&self.key, edits.clone());
+        match write().await {
+            Err(error) if has_too_many_rows(&error) => {
+                // Only a delete by itself can take steps.
+                let deleted = self.database.maps.delete(&self.key).await;
+                deleted.map_err(Failure::Write)?;
+                let halfway = |error| format!("{MAY_BE_APPLIED} the old value is gone: {error}");
+                let written = write().await;
+                written.map_err(|error| Failure::Refused(Reply::Error(halfway(error))))?;
+            }
+            written => drop(written.map_err(Failure::Write)?),
         }
         Ok(replies)
     }
@@ -160,6 +171,7 @@ impl Commit<'_> {
                 .unwrap_or(replies));
         }
         let only_expiry = Fields::only_expiry(&edits);
+        let is_delete = !entry.exists();
         let write = |edits| {
             bucket
                 .change_all(&self.key, edits)
@@ -168,6 +180,10 @@ impl Commit<'_> {
         let written = match (write(edits).await, only_expiry) {
             // A full bucket must still let its keys expire.
             (Err(error), Some(edits)) if error.kind() == ErrorKind::DiskFull => write(edits).await,
+            // Only a delete without a condition can take steps.
+            (Err(error), _) if has_too_many_rows(&error) && is_delete => {
+                bucket.delete(&self.key).await
+            }
             (written, _) => written,
         };
         written.map(|_| replies).map_err(Failure::Write)
@@ -277,9 +293,16 @@ impl Failure {
                 let is_lasting = !error.is_retryable() || error.kind() == ErrorKind::DiskFull;
                 is_lasting && error.outcome() == Outcome::NotApplied
             }
-            Self::Refused(reply) => *reply != Reply::Error(CONTENDED.to_owned()),
+            Self::Refused(Reply::Error(text)) => {
+                text != CONTENDED && !text.starts_with(MAY_BE_APPLIED)
+            }
+            Self::Refused(_) => true,
         }
     }
+}
+
+fn has_too_many_rows(error: &Error) -> bool {
+    error.code() == Some(&FailureCode::TOO_MANY_ROWS)
 }
 
 /// Has a node refused a request because it, or its cluster, is not upgraded yet?

@@ -8,9 +8,9 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use super::buckets::Database;
 use super::{MAX_REPLY, Store, glob};
-use crate::entry::{Entry, Fields};
+use crate::entry::{Entry, Fields, MEMBERS};
 use crate::resp::Reply;
-use starling::{Error, Key, Kind};
+use starling::{Error, ErrorKind, Key, Kind};
 
 /// Which keys a scan returns.
 #[derive(Debug, Default)]
@@ -90,8 +90,15 @@ impl Store {
                 .and_then(|stored| Entry::default().with_whole(&stored.value, None))
                 .unwrap_or_default()
         } else {
-            let state = database.maps.state(&key, Kind::Map).await?.into_value();
-            Fields::of(state).show(Entry::default(), None)
+            match database.maps.state(&key, Kind::Map).await {
+                // One key that cannot be read must not fail the listing of the others.
+                Err(error) if error.kind() == ErrorKind::TooLarge => {
+                    let members = database.maps.map(&key).set(MEMBERS);
+                    let is_set = members.approximate_len().await? > 0;
+                    return Ok((key, if is_set { "set" } else { "hash" }));
+                }
+                found => Fields::of(found?.into_value()).show(Entry::default(), None),
+            }
         };
         Ok((key, entry.type_name()))
     }

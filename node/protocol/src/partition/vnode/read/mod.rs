@@ -19,6 +19,7 @@ use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
 use crdt::{Clock, Row};
 
 /// The rows of a selection.
@@ -264,6 +265,9 @@ fn read_range(
     });
     // One byte more than fits into a message tells that the rows are too large.
     let mut shown = Budget::whole(limit).within(limits.message_bytes.saturating_add(1));
+    // A counter has a few rows, and more while they are folded. They use what a message has left.
+    let spare_bytes = range.limit.map_or(limits.message_bytes / 8 * 5, |_| 0);
+    let mut spare = Budget::whole(usize::MAX).within(spare_bytes);
     let mut hidden = Budget::whole(MAX_HIDDEN_ROWS).within(limits.message_bytes);
     let mut last = Vec::new();
     let mut is_cut = false;
@@ -280,7 +284,8 @@ fn read_range(
                 if clears.hide(&keyed.key, &mut keyed.row) && keyed.row.is_empty() {
                     hidden.spend(key, stored);
                 } else {
-                    shown.spend(key, stored);
+                    let is_spare = keyed.key.leaf() == Leaf::Share && !spare.is_spent();
+                    (if is_spare { &mut spare } else { &mut shown }).spend(key, stored);
                     selected.rows.push(keyed);
                 }
             }
