@@ -86,6 +86,9 @@ pub struct BucketDetails {
     /// Its [limit](BucketSetting::MaxSize) in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_size: Option<u64>,
+    /// How many bytes count towards that limit, once the node has estimated them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_size: Option<u64>,
 }
 
 /// Counts the keys of a bucket at the start of one partition of the ring, at one replica.

@@ -2,14 +2,15 @@
 
 use std::fmt;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use bytesize::ByteSize;
+use futures_util::{StreamExt, TryStreamExt, future, stream};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::text::milliseconds;
 use starling::{
-    BucketProperties, BucketTtl, Client, Durability, Error, ErrorKind, FailureCode, KeyExpiry,
-    Kind, NewBucket,
+    BucketDetails, BucketProperties, BucketTtl, Client, Durability, Error, ErrorKind, FailureCode,
+    KeyExpiry, Kind, NewBucket,
 };
 
 /// The properties of a bucket.
@@ -36,6 +37,10 @@ pub struct BucketView {
     pub ttl_ms: Option<u64>,
     /// `fixed` or `renewed` if its keys expire as a whole.
     pub key_expiry: Option<&'static str>,
+    /// The limit on its size in bytes.
+    pub max_size: Option<u64>,
+    /// About how many bytes count towards that limit.
+    pub used_size: Option<u64>,
 }
 
 impl BucketView {
@@ -46,10 +51,11 @@ impl BucketView {
     /// When no node answers.
     pub async fn load(client: &Client, buckets: Vec<BucketProperties>) -> Result<Vec<Self>, Error> {
         let views = buckets.into_iter().map(|bucket| {
-            let request = client.bucket_ttl(&bucket.name);
+            let ttl = client.bucket_ttl(&bucket.name).into_future();
+            let details = client.bucket_details(&bucket.name).into_future();
             async move {
-                match request.await {
-                    Ok(ttl) => Ok(Some(Self::of(&bucket, ttl))),
+                match future::try_join(ttl, details).await {
+                    Ok((ttl, details)) => Ok(Some(Self::of(&bucket, ttl).with_limit(&details))),
                     Err(error) if error.kind() == ErrorKind::UnknownBucket => Ok(None),
                     // An older node has no such defaults.
                     Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
@@ -86,7 +92,28 @@ impl BucketView {
             sloppy: bucket.sloppy,
             ttl_ms: ttl.default.map(milliseconds),
             key_expiry: ttl.key_expiry.map(KeyExpiry::name),
+            max_size: None,
+            used_size: None,
         }
+    }
+
+    /// Adds the limit on its size.
+    #[must_use]
+    pub fn with_limit(self, details: &BucketDetails) -> Self {
+        Self {
+            max_size: details.max_size,
+            used_size: details.used_size,
+            ..self
+        }
+    }
+
+    /// Says how much of its limit it uses; `None` if it has none.
+    pub fn usage(&self) -> Option<String> {
+        let limit = ByteSize(self.max_size?);
+        Some(match self.used_size {
+            Some(used) => format!("{} of {limit}", ByteSize(used)),
+            None => format!("? of {limit}"),
+        })
     }
 }
 

@@ -50,6 +50,14 @@ async fn status_warns_then_growth_fails_and_deletes_make_room() -> anyhow::Resul
         put(number).await?;
     }
     shows(&cluster, "bucket cache uses about 85 %").await?;
+    shows(&cluster, "note: bucket locks uses about").await?;
+    for (line, text) in [("list", "KiB of 1.0 MiB"), ("show cache", "KiB are used")] {
+        let shown = async || {
+            let output = cluster.run_line(&format!("bucket {line}")).await.ok()?;
+            output.out.contains(text).then_some(())
+        };
+        until(text, shown).await?;
+    }
     cache.register("large").set(vec![7; 900_000]).await?;
     locks.put("large", vec![7; 1 << 20]).await?;
     // The limit is stored, and measured again after a start.

@@ -14,14 +14,17 @@ use views::text::{format_age, group_digits};
 /// Prints the details of a bucket, and its size if that can be found out.
 pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
     let details = client.bucket_details(name).await?;
-    let size = client.bucket_size(name).await;
-    let bucket = &BucketView::of(&details.properties, client.bucket_ttl(name).await?);
+    let size = client.bucket_size(name).await.map(|mut size| {
+        size.bytes = details.used_size.unwrap_or(size.bytes);
+        size
+    });
+    let bucket = BucketView::of(&details.properties, client.bucket_ttl(name).await?);
+    let bucket = &bucket.with_limit(&details);
     if output.is_json() {
         let size = size.as_ref().ok();
         let mut value = json!(bucket);
         value["v"] = json!(1);
         value["since_ms"] = json!(details.since_ms);
-        value["max_size"] = json!(details.max_size);
         value["keys"] = json!(size.map(|size| size.keys));
         value["bytes"] = json!(size.map(|size| size.bytes));
         value["exact"] = json!(size.is_some_and(|size| size.is_exact));
@@ -37,9 +40,15 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
                     .map_or_else(|_| "unknown".to_owned(), describe),
             ),
         ];
-        let limit = details
-            .max_size
-            .map(|bytes| ("max-size", ByteSize(bytes).to_string()));
+        let limit = details.max_size.map(|bytes| {
+            let used = details
+                .used_size
+                .map(|used| format!(", of which {} are used", ByteSize(used)));
+            (
+                "max-size",
+                format!("{}{}", ByteSize(bytes), used.unwrap_or_default()),
+            )
+        });
         for (what, text) in HEADINGS
             .into_iter()
             .zip(cells(bucket))
@@ -77,8 +86,17 @@ pub(super) fn list(buckets: &[BucketView], output: Output) -> anyhow::Result<()>
              NAME --kind KIND",
         );
     } else {
-        let row = |bucket| cells(bucket).map(TableCell::from).into();
-        output.table(&HEADINGS, buckets.iter().map(row).collect())?;
+        let has_limits = buckets.iter().any(|bucket| bucket.max_size.is_some());
+        let row = |bucket: &BucketView| {
+            let usage = has_limits.then(|| bucket.usage().unwrap_or_else(|| "no limit".to_owned()));
+            cells(bucket)
+                .into_iter()
+                .chain(usage)
+                .map(TableCell::from)
+                .collect()
+        };
+        let headings = Vec::from_iter(HEADINGS.into_iter().chain(has_limits.then_some("USED")));
+        output.table(&headings, buckets.iter().map(row).collect())?;
     }
     Ok(())
 }

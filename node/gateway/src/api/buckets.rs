@@ -97,7 +97,9 @@ pub(super) async fn get_bucket(
 ) -> Result<Json<BucketView>, Problem> {
     let details = gateway.client.bucket_details(&path.bucket).await?;
     let ttl = gateway.client.bucket_ttl(&path.bucket).await?;
-    Ok(Json(BucketView::of(&details.properties, ttl)))
+    Ok(Json(
+        BucketView::of(&details.properties, ttl).with_limit(&details),
+    ))
 }
 
 /// Creates a bucket, or confirms one with the same properties.

@@ -77,9 +77,12 @@ fn row(bucket: &BucketView, size: Option<&BucketSize>) -> Markup {
                         @if !size.is_exact { "about " }
                         (group_digits(size.keys))
                         @if size.keys == 1 { " key, " } @else { " keys, " }
-                        (ByteSize(size.bytes))
+                        (bucket.usage().unwrap_or_else(|| ByteSize(size.bytes).to_string()))
                     },
-                    None => a href=(choice.link("buckets")) { "Estimate" },
+                    None => {
+                        @if let Some(usage) = bucket.usage() { (usage) " · " }
+                        a href=(choice.link("buckets")) { "Estimate" }
+                    },
                 }
             }
         }

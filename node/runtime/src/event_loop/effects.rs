@@ -146,6 +146,8 @@ impl EventLoop {
     /// Lets another thread take the next step of the gauge, because that may wait for the disk.
     fn measure_sizes(&mut self) {
         let statistics = self.health.statistics();
+        self.metrics
+            .show_limited_buckets(&self.handler.api.limited_buckets());
         let filled = statistics
             .each
             .iter()

@@ -1,7 +1,7 @@
 //! The state of the cluster and of its members, in words.
 
 use super::ClusterReport;
-use super::advice::{advice, bucket_notes};
+use super::advice::{advice, bucket_notes, size_notes};
 use crate::Style;
 use common::health::{Verdict, is_urgent};
 use ring::MemberState;
@@ -13,7 +13,8 @@ impl ClusterReport {
         let settings = [self.upgrade_note(), self.access_note()]
             .into_iter()
             .flatten();
-        settings.chain(bucket_notes(&self.health)).collect()
+        let buckets = bucket_notes(&self.health).chain(size_notes(&self.reports));
+        settings.chain(buckets).collect()
     }
 
     /// Returns a paragraph for each problem, with what to do about it.

@@ -80,6 +80,8 @@ impl ClientApi {
             ttl: record.life.defaults.ttl_ms.map(Duration::from_millis),
             since_ms: record.stamp.wall_ms,
             max_size: record.life.defaults.max_size,
+            used_size: (record.life.defaults.max_size)
+                .and_then(|_| self.bucket_sizes.get(&record.storage_id()).copied()),
         };
         Ok(match record.life.defaults.key_expiry {
             Some(key_expiry) => Response::ExpiringBucket(details, key_expiry),

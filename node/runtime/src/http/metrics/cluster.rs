@@ -77,6 +77,21 @@ impl Metrics {
         }
     }
 
+    /// Shows how much of their limits the buckets use.
+    pub(crate) fn show_limited_buckets(&self, buckets: &[wire::LimitedBucket]) {
+        self.bucket_used_bytes.clear();
+        self.bucket_limit_used_ratio.clear();
+        for bucket in buckets {
+            let labels = [("bucket", bucket.name.clone())];
+            let bytes = i64::try_from(bucket.size).unwrap_or(i64::MAX);
+            self.bucket_used_bytes.get_or_create(&labels).set(bytes);
+            let ratio = bucket.size as f64 / bucket.max_size.max(1) as f64;
+            self.bucket_limit_used_ratio
+                .get_or_create(&labels)
+                .set(ratio);
+        }
+    }
+
     pub(super) fn show_region_lags(&self, lags: &BTreeMap<Region, Duration>) {
         self.region_lag_seconds.clear();
         for (region, lag) in lags {

@@ -181,6 +181,11 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     metrics.show_member(&member);
     metrics.show_region_members(&[member]);
     metrics.show_region_lags(&[(Region::DEFAULT, Duration::ZERO)].into());
+    metrics.show_limited_buckets(&[wire::LimitedBucket {
+        name: "cache".to_owned(),
+        size: 0,
+        max_size: 1,
+    }]);
     let groups = metrics.groups().into_iter();
     groups
         .map(|(heading, registry)| (heading, text_of([registry])))

@@ -301,6 +301,10 @@ table! {
         /// Nodes with data in another `region` that this node considers up. 0 if the region is down
         /// or cut off.
         region_nodes_up: Family<Names<1>, Gauge>;
+        /// The share of its limit that a `bucket` uses. At 1, writes that add data fail.
+        bucket_limit_used_ratio: Family<Names<1>, FloatGauge>;
+        /// The bytes of a `bucket` that count towards its limit.
+        bucket_used_bytes: Family<Names<1>, Gauge>;
     }
 }
 

@@ -15,28 +15,49 @@ pub(super) fn bucket_advice(health: &Assessment) -> Vec<String> {
 
 /// Returns a paragraph for each bucket that some node finds near the limit on its size.
 pub(super) fn size_advice(reports: &MemberReports) -> Vec<String> {
-    let vitals = reports.values().filter_map(|report| report.vitals.as_ref());
-    let percent = |bucket: &LimitedBucket| bucket.size / (bucket.max_size / 100).max(1);
-    let all = vitals.flat_map(|vitals| &vitals.limited_buckets);
-    let mut near = Vec::from_iter(all.filter(|bucket| percent(bucket) >= WARNED_PERCENT));
-    near.sort_by_key(|bucket| (&bucket.name, Reverse(percent(bucket))));
-    near.dedup_by_key(|bucket| &bucket.name);
-    let advice = near.into_iter().map(|bucket| {
+    let near = limited(reports).filter(|bucket| percent(bucket) >= WARNED_PERCENT);
+    let advice = near.map(|bucket| {
         let effect = if bucket.size >= bucket.max_size {
             "Writes that add data fail"
         } else {
             "At the limit, writes that add data fail"
         };
         format!(
-            "→ bucket {name} uses about {} % of its limit of {}. {effect}; reads, deletes and \
-             other buckets go on.\n  Next: delete keys, or \
+            "→ bucket {name} uses about {} % of its limit of {}: {}. {effect}; reads, deletes \
+             and other buckets go on.\n  Next: delete keys, or \
              starling bucket set {name} --max-size SIZE",
             percent(bucket),
             ByteSize(bucket.max_size),
+            ByteSize(bucket.size),
             name = bucket.name,
         )
     });
     advice.collect()
+}
+
+/// Says how much of their limits the other buckets use.
+pub(in crate::report) fn size_notes(reports: &MemberReports) -> impl Iterator<Item = String> {
+    let others = limited(reports).filter(|bucket| percent(bucket) < WARNED_PERCENT);
+    others.map(|bucket| {
+        let (size, limit) = (ByteSize(bucket.size), ByteSize(bucket.max_size));
+        format!(
+            "note: bucket {} uses about {size} of its limit of {limit}",
+            bucket.name
+        )
+    })
+}
+
+/// Returns the largest estimate of each bucket that has a limit.
+fn limited(reports: &MemberReports) -> impl Iterator<Item = &LimitedBucket> {
+    let vitals = reports.values().filter_map(|report| report.vitals.as_ref());
+    let mut all = Vec::from_iter(vitals.flat_map(|vitals| &vitals.limited_buckets));
+    all.sort_by_key(|bucket| (&bucket.name, Reverse(bucket.size)));
+    all.dedup_by_key(|bucket| &bucket.name);
+    all.into_iter()
+}
+
+fn percent(bucket: &LimitedBucket) -> u64 {
+    bucket.size / (bucket.max_size / 100).max(1)
 }
 
 /// Says what the loss of a node does to the buckets of a healthy cluster that have few copies.
@@ -112,6 +133,6 @@ fn copies_text(copies: usize) -> String {
     }
 }
 
-/// What it costs to go on with one of two nodes.
 const WARNED_PERCENT: u64 = 80;
+/// What it costs to go on with one of two nodes.
 const PRICE: &str = "reads may be stale, and strong keys and changes of buckets still need both";

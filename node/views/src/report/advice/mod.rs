@@ -7,7 +7,7 @@ mod strangers;
 use super::{ClusterReport, RegionState, SILENT, phi_text};
 use crate::text::{format_age, group_digits};
 use buckets::bucket_advice;
-pub(super) use buckets::bucket_notes;
+pub(super) use buckets::{bucket_notes, size_notes};
 use common::health::{Verdict, codes, overdue, unreached_members};
 use ring::MemberState;
 use starling::wire::{MemberStatus, Reason};
