@@ -82,6 +82,16 @@ async fn status_warns_then_growth_fails_and_deletes_make_room() -> anyhow::Resul
         .into_value()
         .context("it is gone")?;
 
+    // The copy is full too, and still gets all keys.
+    let repository = cluster.directory().join("backups").display().to_string();
+    for line in [
+        format!("backup create {repository}"),
+        format!("restore {repository} --bucket cache --into copy"),
+    ] {
+        cluster.run_line(&line).await?.expect(0, &[])?;
+    }
+    ensure!(client.bucket_details("copy").await?.max_size == Some(1 << 20));
+
     cache.delete("large").await?;
     until("there is room", async || put(0).await.ok()).await?;
     cluster

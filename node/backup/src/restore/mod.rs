@@ -93,6 +93,9 @@ pub async fn restore(
     }
     // After a failure the claims stay, so that the next restore outwaits the writes in flight.
     restore.write_all().await?;
+    for target in restore.targets.iter().filter(|_| !options.is_dry_run) {
+        target.limit_size(client).await?;
+    }
     let is_whole = options
         .selection
         .as_ref()

@@ -215,9 +215,19 @@ impl Target {
         }
     }
 
+    /// Sets the limit on its size. That comes last: a bucket that was full would refuse its keys.
+    pub(super) async fn limit_size(&self, client: &Client) -> Result<(), Error> {
+        if let Some(&limit) = self.settings.iter().find(|setting| is_limit(setting)) {
+            persist(|_| client.set_bucket(&self.name, &[limit])).await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn prepare(&self, client: &Client, term: u32) -> Result<(), Error> {
         let saved = &self.saved;
         let name = &self.name;
+        let mut settings = self.settings.clone();
+        settings.retain(|setting| !is_limit(setting));
         if self.live.is_none() {
             persist(|_| {
                 let new = client.create_bucket(name).kind(saved.kind).n(saved.n);
@@ -226,14 +236,13 @@ impl Target {
                     .key_expiry
                     .into_iter()
                     .fold(new, NewBucket::key_expiry);
-                saved
-                    .settings
+                settings
                     .iter()
                     .fold(new, |new, setting| new.setting(*setting))
             })
             .await?;
-        } else if !self.settings.is_empty() {
-            persist(|_| client.set_bucket(name, &self.settings)).await?;
+        } else if !settings.is_empty() {
+            persist(|_| client.set_bucket(name, &settings)).await?;
         }
         if saved.is_strong {
             persist(|_| client.raise_term(name, term)).await?;
@@ -252,9 +261,12 @@ fn has(live: &BucketDetails, setting: BucketSetting) -> bool {
         BucketSetting::Ttl(ttl) => ttl == live.ttl,
         BucketSetting::Sloppy(sloppy) => sloppy == properties.sloppy,
         BucketSetting::Siblings(siblings) => siblings == properties.siblings,
-        // A backup has none: the limit suits the disks of one cluster.
-        BucketSetting::MaxSize(_) => true,
+        BucketSetting::MaxSize(bytes) => bytes == live.max_size,
     }
+}
+
+fn is_limit(setting: &BucketSetting) -> bool {
+    matches!(setting, BucketSetting::MaxSize(_))
 }
 
 fn refused(what: &str, advice: &str) -> Error {

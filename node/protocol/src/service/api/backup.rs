@@ -185,6 +185,11 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         settings: settings
             .into_iter()
             .filter(|_| !bucket.is_strong())
+            .chain(
+                defaults
+                    .max_size
+                    .map(|bytes| BucketSetting::MaxSize(Some(bytes))),
+            )
             .collect(),
     }
 }
