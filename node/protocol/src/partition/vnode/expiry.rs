@@ -159,8 +159,8 @@ impl ExpirySweep {
             }
             let removals = row.context().dots().len();
             let has_expired = remove_expired(&mut row, clock, before_ms);
-            // A row that only waits for the clock to explain its context is looked at again.
-            self.has_found |= row.versions().is_empty() && !row.is_empty();
+            // A row that waits for the clock to explain its context is looked at again.
+            self.has_found |= !row.context().is_empty();
             if has_expired || row.context().dots().len() < removals {
                 stage.put_row(&row_key()?, &row);
                 changed += usize::from(has_expired);
@@ -278,12 +278,12 @@ impl JournalWriter<'_> {
     }
 }
 
-/// Removes the versions of a row that expired before a time. True if there were any. A row without
-/// versions also loses the part of its context that the clock explains by now.
+/// Removes the versions of a row that expired before a time. True if there were any. The row also
+/// loses the part of its context that the clock explains by now.
 fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
     mutant!(ExpiryDropsContext => return super::wrong::drop_with_context(row, before_ms));
     let has_expired = row.remove_expired(before_ms);
-    if has_expired || row.versions().is_empty() {
+    if !row.context().is_empty() {
         row.strip(clock);
     }
     has_expired

@@ -302,3 +302,17 @@ fn a_sweep_takes_more_steps_for_large_rows() {
     assert_eq!(removed, [4, 4, 2]);
     assert_eq!(owner.stored(Table::Data), 0);
 }
+
+#[test]
+fn a_row_with_a_lasting_sibling_loses_that_context_too() {
+    let [mut a, mut b] = [NodeId(1), NodeId(2)].map(Owner::new);
+    let add = Action::each(Leaf::Element, vec![Bytes::new()], &Update::Add);
+    let in_gap = a.write(2, &Context::default(), add).unwrap();
+    let ending = a.run(&with_ttl(1, 1_000, put("a"))).unwrap();
+    b.write(3, &Context::default(), put("b")).unwrap();
+    for written in [ending, in_gap] {
+        b.receive(changes(&written));
+        sweep(&mut b, EXPIRY_MS + GRACE_MS);
+    }
+    assert!(value_row(&b).context().is_empty() && b.values().len() == 1);
+}
