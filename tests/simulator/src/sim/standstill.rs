@@ -15,7 +15,7 @@ use protocol::health::{
     Assessment, BucketGroup, MemberReport, MemberReports, PartitionState, codes,
 };
 use protocol::quorum::majority;
-use ring::{NodeId, ReplicaCount, RingState, VnodeId};
+use ring::{LayoutId, NodeId, ReplicaCount, RingState, VnodeId};
 use wire::{MemberStatus, Reason, Status};
 
 /// Whether `status` says that requests succeed: by vnode, and by whether they are for strong keys.
@@ -60,6 +60,7 @@ impl Simulation {
     fn probe(&mut self, probes: Vec<Probe>) -> Result<(), Violation> {
         let promised: Vec<bool> = probes.iter().map(|probe| self.is_promised(probe)).collect();
         let verdicts = self.verdicts();
+        let layouts = self.read_layouts();
         let probes = self.run_probes(probes)?;
         for (probe, was_promised) in probes.iter().zip(promised) {
             let is_promised = was_promised && self.is_promised(probe);
@@ -68,12 +69,19 @@ impl Simulation {
             self.ledger
                 .check(&Observation::Probed { probe, is_promised });
         }
-        if verdicts == self.verdicts() && probes.iter().all(|probe| probe.bucket != NEW_BUCKET) {
+        let is_unchanged = verdicts == self.verdicts() && layouts == self.read_layouts();
+        if is_unchanged && probes.iter().all(|probe| probe.bucket != NEW_BUCKET) {
             for ((vnode, is_strong), is_said) in verdicts {
                 self.check_verdict(&probes, (vnode, is_strong), is_said);
             }
         }
         Ok(())
+    }
+
+    /// Returns the layout that each node reads by.
+    fn read_layouts(&self) -> Vec<LayoutId> {
+        let rings = self.rings.iter();
+        rings.map(|known| known.ring.layout().id()).collect()
     }
 
     /// Creates a bucket with an n that no other has, and uses it at once.
