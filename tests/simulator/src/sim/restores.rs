@@ -308,13 +308,17 @@ pub(crate) fn copy_of(kind: Kind) -> String {
 
 /// Returns the bucket of a key as a manifest describes it.
 pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
+    let is_used_in_turns = subject.bucket != bucket_of(subject.kind);
+    let latest = wire::BucketSetting::Siblings(wire::Siblings::Latest);
     Arc::new(BackupBucket {
         id: subject.generation.0,
         name: subject.bucket.clone(),
         kind: subject.kind,
         n: subject.vnode.n.into(),
         is_strong: false,
-        settings: Vec::new(),
-        key_expiry: (subject.bucket != bucket_of(subject.kind)).then_some(wire::KeyExpiry::Fixed),
+        settings: Vec::from_iter(
+            (is_used_in_turns && subject.kind == Kind::Value).then_some(latest),
+        ),
+        key_expiry: is_used_in_turns.then_some(wire::KeyExpiry::Fixed),
     })
 }
