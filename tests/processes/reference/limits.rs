@@ -364,6 +364,4 @@ const UNLIMITED: &str = "
 - Each start of a node adds about 20 bytes to the clock of each partition that it then writes \
 to. These entries are never removed, but requests carry only the last few. While an owner is \
 down, they carry all that were added since.
-- A counter has a row for each start of a node that has added to it, and every read sums them all. \
-A reset is refused beyond 10,000 of them.
 ";
