@@ -212,3 +212,20 @@ async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::
     }
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_strong_key_lives_for_a_week_and_increments_do_not_prolong_it() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let mut redis = front.connect().await?;
+    redis.expect("SET lock:week 1 EX 604800", "+OK").await?;
+    redis.expect("SET lock:limit 1 PX 500", "+OK").await?;
+    let mut increments = 0;
+    while redis.ask("INCR lock:limit").await? != ":1" {
+        increments += 1;
+        ensure!(increments < 100_000, "the key does not expire");
+    }
+    redis.expect("TTL lock:limit", ":-1").await?;
+    let left: u64 = redis.ask("TTL lock:week").await?[1..].parse()?;
+    ensure!((600_000..=604_800).contains(&left), "{left}");
+    cluster.finish()
+}
