@@ -96,6 +96,14 @@ async fn udp_ports(client: &Client, members: &[MemberSummary]) -> Vec<Finding> {
 
 fn wrong_clock(member: &MemberSummary) -> Option<Finding> {
     let name = &member.status.name;
+    let vitals = member.vitals.as_ref();
+    if let Some((other, ahead)) = vitals.and_then(|vitals| vitals.clock_dispute.as_ref()) {
+        let by = ahead.unsigned_abs();
+        return Some(Finding::new(
+            format!("the clocks of {name} and {other} differ by {by} ms"),
+            "on both: sudo timedatectl set-ntp true",
+        ));
+    }
     let ahead = member.status.clock_ahead_ms;
     let side = if ahead > 0 { "ahead" } else { "behind" };
     (ahead != 0).then(|| {

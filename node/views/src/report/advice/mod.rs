@@ -217,7 +217,7 @@ fn lag_advice(name: &str, overdue: u64) -> Option<String> {
 fn clock_advice(member: &MemberStatus) -> Option<String> {
     let name = &member.name;
     let ahead = member.clock_ahead_ms;
-    let by = format_age(ahead.unsigned_abs());
+    let by = clock_error(ahead);
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     (ahead != 0).then(|| {
         format!(
@@ -229,13 +229,20 @@ fn clock_advice(member: &MemberStatus) -> Option<String> {
 
 /// Advice on two wall clocks of which either may be wrong.
 fn dispute_advice(name: &str, other: &str, ahead_ms: i64) -> String {
-    let by = format_age(ahead_ms.unsigned_abs());
+    let by = clock_error(ahead_ms);
     let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
     format!(
         "→ the clock of {name} is {by} {side} that of {other}, and nothing tells which is right. \
          {name} refuses requests that depend on a time to live.\n  Next: correct the wrong clock \
          (timedatectl, chronyc tracking), or start another node"
     )
+}
+
+/// Formats by how much a clock is wrong. Three hours must not show as two because the measurement
+/// is a millisecond short.
+fn clock_error(ahead_ms: i64) -> String {
+    let error_ms = ahead_ms.unsigned_abs();
+    format_age(error_ms.saturating_add(error_ms / 1_000))
 }
 
 /// Advice on hints that a stand-in cannot deliver.
