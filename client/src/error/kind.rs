@@ -132,7 +132,7 @@ impl fmt::Display for ErrorKind {
             Self::ConnectionLost => "connection lost",
             Self::Timeout => "timeout",
             Self::Overloaded => "overloaded",
-            Self::Unavailable => "too few owners reachable",
+            Self::Unavailable => "unavailable",
             Self::QuorumNotReached => "quorum not reached",
             Self::UnknownBucket => "unknown bucket",
             Self::WrongKind => "wrong kind",

@@ -41,7 +41,12 @@ impl Lifetimes {
         let asked = take_expiry(edits)?;
         let own_ms = ttl_ms.filter(|&ttl_ms| ttl_ms != NO_TTL);
         let Some(key_expiry) = defaults.key_expiry else {
-            if asked.is_some() {
+            if asked.is_some() && bucket.is_strong() {
+                return Err(failure::bad_request(
+                    &"a strong key gets its time to live with its value; nothing was written: put \
+                      the value again, with --ttl or without",
+                ));
+            } else if asked.is_some() {
                 return Err(failure::bad_request(&format_args!(
                     "the keys of bucket {} do not expire as a whole; nothing was written: use a \
                      bucket that was created with --key-expiry (`key_expiry` in a program)",

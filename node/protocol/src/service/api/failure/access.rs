@@ -28,11 +28,11 @@ pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
 
 /// A bucket has reached the limit on its size.
 pub(crate) fn bucket_full(name: &str, size: u64, limit: u64) -> Failure {
-    let [size, limit] = [size, limit].map(|bytes| bytes >> 20);
+    let [size, limit] = [size, limit].map(|bytes| bytes as f64 / f64::from(1 << 20));
     let message = format!(
-        "bucket {name} has about {size} MiB, and its limit is {limit} MiB; nothing was written, \
-         and reads and deletes still work: delete keys, or raise the limit with `starling bucket \
-         set {name} --max-size SIZE`"
+        "bucket {name} has about {size:.1} MiB, and its limit is {limit:.1} MiB; nothing was \
+         written, and reads and deletes still work: delete keys, or raise the limit with \
+         `starling bucket set {name} --max-size SIZE`"
     );
     with_code(
         FailureCode::BUCKET_FULL,

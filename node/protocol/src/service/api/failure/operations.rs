@@ -184,7 +184,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             FailureCode::TOO_MANY_ROWS,
             too_large(format!(
                 "the operation touches more than {limit} rows; nothing was written: change the \
-             key in smaller batches, or delete it by itself and without a condition"
+             key in smaller batches, or delete it by itself, without context or condition"
             )),
         ),
         Rejected::RewritesTooMuch { limit } => too_large(format!(
