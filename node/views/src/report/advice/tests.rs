@@ -124,6 +124,16 @@ fn a_node_of_another_forming_is_named_and_nobody_is_told_to_start_it() {
 }
 
 #[test]
+fn two_clocks_that_contradict_each_other_are_named() {
+    let mut reports = reports(&[1, 2, 3], 3);
+    reports.get_mut(&1).unwrap().vitals = Some(Vitals {
+        clock_dispute: Some(("n2".to_owned(), 1 - 3 * 3_600_000)),
+        ..Vitals::default()
+    });
+    assert_advice(reports, &["the clock of n1 is 3 h behind that of n2"]);
+}
+
+#[test]
 fn a_new_node_with_the_name_or_address_of_a_lost_one_is_to_replace_it() {
     let advice_on = |name: &str, address: &str| {
         let mut reports = without(&[3], 4);
