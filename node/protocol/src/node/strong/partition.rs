@@ -36,6 +36,8 @@ pub(super) struct Partition {
     pub(super) suspect: Option<NodeId>,
     /// Until then this node, which has taken over before, tries a relay before it does so again.
     pub(super) relays_until: Time,
+    /// After a claim that has lost against another one, no takeover begins before this time.
+    pub(super) claims_again_at: Time,
     /// When a round of this node has last reached a quorum.
     pub(super) decided_at: Time,
     /// From when on the first owner takes the term back from another proposer.
@@ -94,6 +96,7 @@ impl Partition {
             role: Role::Follower,
             heard: None,
             suspect: None,
+            claims_again_at: Time::default(),
             decided_at: Time::default(),
             relays_until: Time::default(),
             returns_at: now.after(RETURN_AFTER),

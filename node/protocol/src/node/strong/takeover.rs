@@ -157,6 +157,10 @@ impl Owner<'_, '_> {
                 self.survey(attempt, next)?
             }
             Role::Follower | Role::Surveying(_) | Role::Claiming(_) => match reason {
+                Some(_) if now < self.state.claims_again_at => {
+                    next.wake(self.state.claims_again_at);
+                    Role::Follower
+                }
                 Some(reason) => self.begin_survey_for(reason, next)?,
                 None => Role::Follower,
             },
@@ -284,6 +288,11 @@ impl Owner<'_, '_> {
             Role::Claiming(mut candidacy) if candidacy.round.calls.awaits(call) => {
                 let is_outvoted =
                     matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
+                // Two owners that claim in step would outvote each other again and again.
+                if reply == Some(PeerReply::Strong(StrongReply::Outvoted(None))) {
+                    let view = &self.state.view;
+                    self.state.claims_again_at = self.now().after(view.share_of(view.patience / 2));
+                }
                 self.count(&mut candidacy.round, call, reply);
                 if !is_outvoted {
                     self.state.role = Role::Claiming(candidacy);
