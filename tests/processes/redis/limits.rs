@@ -1,9 +1,11 @@
 //! Bad input, scripts that go too far, and a database that is full.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 
-use super::{Connection, start};
-use starling_tests::cluster::until;
+use super::{Connection, Front, start};
+use starling_tests::cluster::{Cluster, Options, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
@@ -191,10 +193,17 @@ async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::Result<()> {
-    let (cluster, front) = start(1).await?;
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    // A test build needs about a second for each pass over these rows, which is the usual timeout.
+    let front = Front::start_with(&cluster, "&timeout=30s", "").await?;
     let mut redis = front.connect().await?;
     redis.expect("SET small 1", "+OK").await?;
-    let hashes = cluster.client().await?.bucket("redis-0");
+    let client = cluster.client_builder().timeout(Duration::from_secs(30));
+    let hashes = client.connect().await?.bucket("redis-0");
     for (command, reply, value) in [("DEL views", ":1", "nil"), ("SET views v", "+OK", "v")] {
         // Each counter stands for one of the shares that restarts leave.
         for first in (0..21_000).step_by(500) {
