@@ -13,8 +13,8 @@
 //! ```
 //!
 //! Each folder is a layer, and imports only from those before it: `base`, `partition`, `node`,
-//! `coordinator`, `service`. Its `mod.rs` lists its modules. Other crates use the modules without
-//! their layers. Below all of them lies [`common`], with the rules that the tools need too.
+//! `coordinator`, `service`, `server`. Its `mod.rs` lists its modules. Other crates use the modules
+//! without their layers. Below all of them lies [`common`], with the rules that the tools need too.
 
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
 
@@ -23,6 +23,7 @@ pub mod coordinator;
 pub mod mutants;
 mod node;
 mod partition;
+pub mod server;
 mod service;
 
 pub use base::{archives, disk_space, event, keys, marks, messages, proposals, storage, windows};

@@ -4,11 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::EventLoop;
-use crate::http::Statistics;
 use protocol::api::{NodeReport, PeerStatus, StatusInput};
 use protocol::cluster::Gate;
 use protocol::control::{Reports, Subject};
-use protocol::health::{Condition, Impairment};
+use protocol::server::Statistics;
 use protocol::time::Time;
 use ring::{Region, VnodeId};
 use wire::{Formats, HintStatus, NodeStatus, Overdue, Response, ScrubStatus, Vitals, VnodeStatus};
@@ -75,26 +74,9 @@ impl EventLoop {
             },
             clock_ahead_ms: statistics.clock_ahead_ms,
             hints_damaged: u32::try_from(statistics.hints_damaged.len()).unwrap_or(u32::MAX),
-            condition: Some(self.condition(&statistics)),
+            condition: Some(statistics.condition(&self.control.condition())),
             supports: Gate::SUPPORTED,
             key: self.endpoint.own_key(),
-        }
-    }
-
-    fn condition(&self, statistics: &Statistics) -> Condition {
-        let recovering = statistics.each.iter().filter(|vnode| vnode.recovers_votes);
-        let recovering = recovering.map(|vnode| (vnode.id, Impairment::RecoversVotes));
-        let catching_up = statistics.each.iter().filter(|vnode| vnode.is_catching_up);
-        let catching_up = catching_up.map(|vnode| (vnode.id, Impairment::CatchingUp));
-        let damaged = statistics.quarantined.keys();
-        let damaged = damaged.map(|&id| (id, Impairment::Damaged));
-        // A node that has just started knows nothing about its vnodes yet.
-        let is_known = statistics.vnodes > 0;
-        Condition {
-            takes_writes: statistics.room.takes_growth() && statistics.failure.is_none(),
-            keeps_hints: !statistics.hints.is_empty(),
-            impaired: is_known.then(|| recovering.chain(catching_up).chain(damaged).collect()),
-            ..self.control.condition()
         }
     }
 

@@ -10,7 +10,6 @@ mod metrics;
 mod readiness;
 mod routes;
 mod shared_statistics;
-mod statistics;
 
 pub use fetch::fetch;
 pub(crate) use metrics::{BucketSeries, ClientSeries, RequestKind, outcome};
@@ -18,4 +17,3 @@ pub use metrics::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS, Metrics, metric_groups};
 pub(crate) use readiness::{CertificateState, Health};
 pub(crate) use routes::serve;
 pub(crate) use shared_statistics::SharedStatistics;
-pub(crate) use statistics::Statistics;

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::statistics::Statistics;
-use crdt::clock::ClockSize;
-use protocol::repair::hints::KeptFor;
-use protocol::replica::ScrubCounts;
+use protocol::server::Statistics;
 
 /// The latest statistics. The committers publish them, and any thread may read them.
 #[derive(Clone, Debug)]
@@ -58,69 +55,6 @@ impl SharedStatistics {
             Arc::make_mut(&mut all).add(part);
             all
         });
-    }
-}
-
-impl Statistics {
-    /// Adds the statistics of another shard. Figures for the whole node are not added up.
-    fn add(&mut self, other: &Self) {
-        self.each.extend(&other.each);
-        self.each.sort_unstable_by_key(|vnode| vnode.id);
-        self.vnodes += other.vnodes;
-        self.catching_up += other.catching_up;
-        self.recovering_votes += other.recovering_votes;
-        self.lacking_voters += other.lacking_voters;
-        self.takeovers += other.takeovers;
-        self.watches += other.watches;
-        self.quarantined.extend(other.quarantined.clone());
-        self.records += other.records;
-        self.freed_records += other.freed_records;
-        self.events += other.events;
-        self.log.bytes += other.log.bytes;
-        self.log.limit += other.log.limit;
-        self.log.cut_vnodes += other.log.cut_vnodes;
-        self.clocks = ClockSize {
-            actors: self.clocks.actors + other.clocks.actors,
-            beyond_bases: self.clocks.beyond_bases + other.clocks.beyond_bases,
-        };
-        for (&owner, kept) in &other.hints {
-            let of_owner = self.hints.entry(owner).or_insert_with(|| KeptFor {
-                since_ms: u64::MAX,
-                ..KeptFor::default()
-            });
-            of_owner.events += kept.events;
-            of_owner.bytes += kept.bytes;
-            of_owner.since_ms = of_owner.since_ms.min(kept.since_ms);
-        }
-        self.hints_kept.0 += other.hints_kept.0;
-        self.hints_kept.1 += other.hints_kept.1;
-        self.hints_delivered += other.hints_delivered;
-        self.hints_damaged.extend(other.hints_damaged.clone());
-        for (&peer, lag) in &other.lags {
-            let of_peer = self.lags.entry(peer).or_default();
-            of_peer.missing_here += lag.missing_here;
-            of_peer.missing_there += lag.missing_there;
-            of_peer.overdue_there += lag.overdue_there;
-        }
-        self.peers_ahead.extend(&other.peers_ahead);
-        for (region, &lag) in &other.region_lags {
-            let known = self.region_lags.entry(region.clone()).or_default();
-            *known = lag.max(*known);
-        }
-        self.stamps_ahead += other.stamps_ahead;
-        self.room = self.room.max(other.room);
-        self.scrub = ScrubCounts {
-            walked: self.scrub.walked + other.scrub.walked,
-            restored: self.scrub.restored + other.scrub.restored,
-            lacking_there: self.scrub.lacking_there + other.scrub.lacking_there,
-            given_up: self.scrub.given_up + other.scrub.given_up,
-            alarms: self.scrub.alarms + other.scrub.alarms,
-        };
-        self.unagreed_ms = self.unagreed_ms.max(other.unagreed_ms);
-        self.shown_at = self.shown_at.min(other.shown_at);
-        if self.failure.is_none() {
-            self.failure.clone_from(&other.failure);
-        }
     }
 }
 

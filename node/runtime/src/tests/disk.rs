@@ -251,7 +251,7 @@ fn fewer_writes_are_taken_on_while_the_store_is_behind_and_all_again_without_any
         case.write(put()).is_ok() && case.committer.pressure() == 500
     });
     eventually("the metrics show it", || {
-        case.statistics.latest().backlog.files == 12
+        case.statistics.latest().unsorted_files == 12
     });
     case.engine.set_backlog(Backlog::default());
     eventually("it keeps up again", || case.committer.pressure() == 0);

@@ -218,6 +218,12 @@ impl Replica {
         pending.map(|waiting| waiting.refused(refusal)).collect()
     }
 
+    /// Returns which writes the free disk space allows.
+    #[must_use]
+    pub fn room(&self) -> Room {
+        self.config.limits.room
+    }
+
     /// Sets how much free disk space there is. If it is scarce, writes that grow the store are
     /// refused and nothing is pulled; if it is spent, every write is refused and housekeeping
     /// stops.

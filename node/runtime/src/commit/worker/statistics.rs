@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::Worker;
-use crate::http::Statistics;
 use protocol::keys::dots_of_event_keys;
 use protocol::messages::PeerReply;
 use protocol::replica::{Commit, Input};
+use protocol::server::Statistics;
 use protocol::storage::Table;
 
 impl Worker {
@@ -61,9 +61,17 @@ impl Worker {
         }
         self.published = Some(now);
         let engine = self.parts.store.borrow().statistics();
-        let mut statistics = Statistics::of(now, &self.parts.replica, engine);
-        statistics.failure.clone_from(&self.failure);
-        statistics.backlog = self.watch.backlog();
+        let backlog = self.watch.backlog();
+        let mut statistics = Statistics {
+            rows: engine.rows_of(Table::Data),
+            disk_bytes: engine.disk_bytes,
+            stalls: engine.stalls,
+            unsorted_files: backlog.files,
+            unsorted_bytes: backlog.bytes,
+            pressure: backlog.pressure(),
+            failure: self.failure.clone(),
+            ..Statistics::of(now, &self.parts.replica)
+        };
         if let Some(disk) = &self.disk {
             statistics.room = disk.shown_room();
             statistics.free_bytes = disk.free();

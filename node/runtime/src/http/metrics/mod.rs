@@ -15,13 +15,13 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use super::statistics::Statistics;
 use access::LabelLimit;
 pub(crate) use access::{BucketSeries, ClientSeries};
 pub use access::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS};
 pub(crate) use outcome::outcome;
 use protocol::disk_space::Room;
 use protocol::health::{Coverage, Problem};
+use protocol::server::Statistics;
 use requests::RequestCounts;
 use ring::{MemberState, NodeId, Region};
 pub use table::Metrics;

@@ -10,8 +10,8 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use super::Tracked;
-use crate::http::statistics::Statistics;
 use crate::log_queue::LogQueue;
+use protocol::server::Statistics;
 
 /// Defines [`Metrics`]. A row is `name: Type;`, with `= value` if it does not begin with the
 /// default, and with `=> number` if it is a gauge of the statistics.
@@ -167,12 +167,12 @@ table! {
         /// Above 0, add space.
         disk_full: Gauge;
         /// Files awaiting compaction, in the table that has the most. Usually about 4.
-        store_unsorted_files: Gauge => statistics.backlog.files;
+        store_unsorted_files: Gauge => statistics.unsorted_files;
         /// Bytes awaiting compaction, in the table that has the most.
-        store_unsorted_bytes: Gauge => statistics.backlog.bytes;
+        store_unsorted_bytes: Gauge => statistics.unsorted_bytes;
         /// Client writes that the node refuses because its store is falling behind, per thousand.
         /// If it stays above 0, the CPU is overloaded or the disk is too slow.
-        store_pressure: Gauge => statistics.backlog.pressure().into();
+        store_pressure: Gauge => statistics.pressure.into();
         /// Write stalls and slowdowns since the store was opened. Usually 0.
         store_stalls: Gauge => statistics.stalls;
         /// Bytes of the event log and the records that it holds back, estimated. It grows while an

@@ -1,107 +1,111 @@
-//! The statistics of a node's vnodes and store, for the status, the metrics and the log. The
-//! committer publishes them.
+//! The statistics of a node's vnodes and store, for the status, the metrics and the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::base::disk_space::Room;
+use crate::node::repair::hints::{Hints, KeptFor};
+use crate::node::replica::{
+    Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable, WatchCounts,
+};
+use crate::partition::vnode::Vnode;
+use common::health::{Condition, Impairment};
+use common::time::Time;
 use crdt::clock::ClockSize;
-use protocol::disk_space::Room;
-use protocol::repair::hints::{Hints, KeptFor};
-use protocol::replica::{Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable, WatchCounts};
-use protocol::storage::Table;
-use protocol::time::Time;
-use protocol::vnode::Vnode;
 use ring::{NodeId, Region, VnodeId};
-use store::{Backlog, EngineStatistics};
 
 /// The state of a node's vnodes and store at one moment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Statistics {
+pub struct Statistics {
     /// The vnodes that are not damaged, in the order of their ids.
-    pub(crate) each: Vec<VnodeStatistics>,
+    pub each: Vec<VnodeStatistics>,
     /// Their number.
-    pub(crate) vnodes: u64,
+    pub vnodes: u64,
     /// The number of them that are catching up and do not count for reads.
-    pub(crate) catching_up: u64,
+    pub catching_up: u64,
     /// The vnodes that are not used because they are damaged or cannot be read, each with a
     /// message.
-    pub(crate) quarantined: BTreeMap<VnodeId, String>,
+    pub quarantined: BTreeMap<VnodeId, String>,
     /// The number of vnodes that do not vote on strong keys yet.
-    pub(crate) recovering_votes: u64,
+    pub recovering_votes: u64,
     /// Those among them that wait for an operator to accept a loss.
-    pub(crate) lacking_voters: u64,
+    pub lacking_voters: u64,
     /// How often this node has become the proposer of a partition.
-    pub(crate) takeovers: u64,
+    pub takeovers: u64,
     /// What watches cost.
-    pub(crate) watches: WatchCounts,
+    pub watches: WatchCounts,
     /// The number of operation records.
-    pub(crate) records: u64,
+    pub records: u64,
     /// How many were freed early.
-    pub(crate) freed_records: u64,
+    pub freed_records: u64,
     /// The size of all clocks together.
-    pub(crate) clocks: ClockSize,
+    pub clocks: ClockSize,
     /// The hints, by owner.
-    pub(crate) hints: BTreeMap<NodeId, KeptFor>,
+    pub hints: BTreeMap<NodeId, KeptFor>,
     /// The events and the bytes of all hints. An event that several owners lack counts once.
-    pub(crate) hints_kept: (u64, u64),
+    pub hints_kept: (u64, u64),
     /// The events that were delivered to owners since the start, counted for each owner.
-    pub(crate) hints_delivered: u64,
+    pub hints_delivered: u64,
     /// A message for each part of the hints that is damaged or cannot be read.
-    pub(crate) hints_damaged: BTreeSet<String>,
+    pub hints_damaged: BTreeSet<String>,
     /// This node's events that each peer lacks, and vice versa.
-    pub(crate) lags: BTreeMap<NodeId, Lag>,
+    pub lags: BTreeMap<NodeId, Lag>,
     /// The peers that may have writes from before this start that are missing here.
-    pub(crate) peers_ahead: BTreeSet<NodeId>,
+    pub peers_ahead: BTreeSet<NodeId>,
     /// How far each other region is behind this node.
-    pub(crate) region_lags: BTreeMap<Region, Duration>,
+    pub region_lags: BTreeMap<Region, Duration>,
     /// The approximate number of rows.
-    pub(crate) rows: u64,
+    pub rows: u64,
     /// The number of events in the dotlog.
-    pub(crate) events: u64,
+    pub events: u64,
     /// How much of its cap the event log takes.
-    pub(crate) log: LogUsage,
+    pub log: LogUsage,
     /// The bytes of the store's files.
-    pub(crate) disk_bytes: u64,
+    pub disk_bytes: u64,
     /// How often the store has slowed its writers down, or stopped them.
-    pub(crate) stalls: u64,
+    pub stalls: u64,
     /// The number of stamps from peers that were too far in the future.
-    pub(crate) stamps_ahead: u64,
+    pub stamps_ahead: u64,
     /// How far the wall clock is ahead of the cluster's median time, in milliseconds; 0 if they
     /// agree.
-    pub(crate) clock_ahead_ms: i64,
+    pub clock_ahead_ms: i64,
     /// A peer whose clock contradicts this node's, and how far that is ahead of it.
-    pub(crate) clock_dispute: Option<(NodeId, i64)>,
+    pub clock_dispute: Option<(NodeId, i64)>,
     /// Which writes the free disk space allows.
-    pub(crate) room: Room,
+    pub room: Room,
     /// The free bytes of the disk. `None` if the store is in memory.
-    pub(crate) free_bytes: Option<u64>,
-    /// The store's backlog of compactions.
-    pub(crate) backlog: Backlog,
+    pub free_bytes: Option<u64>,
+    /// The files that wait for a compaction.
+    pub unsorted_files: u64,
+    /// Their bytes.
+    pub unsorted_bytes: u64,
+    /// The share of the writes that are refused because of them, in thousandths.
+    pub pressure: u16,
     /// The results of comparing contents with the other owners.
-    pub(crate) scrub: ScrubCounts,
+    pub scrub: ScrubCounts,
     /// How long ago, in milliseconds, the vnode that was compared longest ago was found equal to
     /// all its other owners. If it never was, the time since the start.
-    pub(crate) unagreed_ms: u64,
+    pub unagreed_ms: u64,
     /// When the statistics were collected.
-    pub(crate) shown_at: Time,
+    pub shown_at: Time,
     /// Why the last failed batch failed.
-    pub(crate) failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// The statistics of one vnode.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct VnodeStatistics {
+pub struct VnodeStatistics {
     /// The vnode.
-    pub(crate) id: VnodeId,
+    pub id: VnodeId,
     /// The number of other owners.
-    pub(crate) others: u8,
+    pub others: u8,
     /// It is catching up and does not count for reads.
-    pub(crate) is_catching_up: bool,
+    pub is_catching_up: bool,
     /// It does not vote on strong keys yet.
-    pub(crate) recovers_votes: bool,
+    pub recovers_votes: bool,
     /// When the last scrub pass began that found it equal to all other owners. `None` if there was
     /// none since the start.
-    pub(crate) agreed: Option<Time>,
+    pub agreed: Option<Time>,
 }
 
 /// Returns the size of all clocks together.
@@ -114,8 +118,9 @@ fn clocks(replica: &Replica) -> ClockSize {
 }
 
 impl Statistics {
-    /// Collects the statistics of a replica and its store.
-    pub(crate) fn of(now: Time, replica: &Replica, engine: EngineStatistics) -> Self {
+    /// Collects the statistics of a replica. Those of the store are left to its driver.
+    #[must_use]
+    pub fn of(now: Time, replica: &Replica) -> Self {
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         let each: Vec<VnodeStatistics> = replica
             .vnodes()
@@ -162,26 +167,101 @@ impl Statistics {
             lags: replica.lags(now),
             peers_ahead: replica.peers_ahead(),
             region_lags: replica.region_lags(now),
-            rows: engine.rows_of(Table::Data),
             events: replica.awake().map(Vnode::logged_events).sum(),
             log: replica.log_usage(),
-            disk_bytes: engine.disk_bytes,
-            stalls: engine.stalls,
             stamps_ahead: replica.stamps_ahead(),
             clock_ahead_ms: replica.wall_ahead_ms(),
             clock_dispute: replica.clock_dispute(),
-            room: Room::Ample,
-            free_bytes: None,
-            backlog: Backlog::default(),
+            room: replica.room(),
             scrub: replica.scrub_counts(),
             shown_at: now,
             unagreed_ms: u64::try_from(unagreed.unwrap_or(0)).unwrap_or(u64::MAX),
-            failure: None,
+            ..Self::default()
+        }
+    }
+
+    /// Returns what a node with these vnodes can do. `serving` is what it could if they had no
+    /// problem.
+    #[must_use]
+    pub fn condition(&self, serving: &Condition) -> Condition {
+        let recovering = self.each.iter().filter(|vnode| vnode.recovers_votes);
+        let recovering = recovering.map(|vnode| (vnode.id, Impairment::RecoversVotes));
+        let catching_up = self.each.iter().filter(|vnode| vnode.is_catching_up);
+        let catching_up = catching_up.map(|vnode| (vnode.id, Impairment::CatchingUp));
+        let damaged = self.quarantined.keys().map(|&id| (id, Impairment::Damaged));
+        // A node that has just started knows nothing about its vnodes yet.
+        let is_known = self.vnodes > 0 || !self.quarantined.is_empty();
+        Condition {
+            takes_writes: self.room.takes_growth() && self.failure.is_none(),
+            keeps_hints: !self.hints.is_empty(),
+            impaired: is_known.then(|| recovering.chain(catching_up).chain(damaged).collect()),
+            ..*serving
+        }
+    }
+
+    /// Adds the statistics of another shard. Figures for the whole node are not added up.
+    pub fn add(&mut self, other: &Self) {
+        self.each.extend(&other.each);
+        self.each.sort_unstable_by_key(|vnode| vnode.id);
+        self.vnodes += other.vnodes;
+        self.catching_up += other.catching_up;
+        self.recovering_votes += other.recovering_votes;
+        self.lacking_voters += other.lacking_voters;
+        self.takeovers += other.takeovers;
+        self.watches += other.watches;
+        self.quarantined.extend(other.quarantined.clone());
+        self.records += other.records;
+        self.freed_records += other.freed_records;
+        self.events += other.events;
+        self.log.bytes += other.log.bytes;
+        self.log.limit += other.log.limit;
+        self.log.cut_vnodes += other.log.cut_vnodes;
+        self.clocks = ClockSize {
+            actors: self.clocks.actors + other.clocks.actors,
+            beyond_bases: self.clocks.beyond_bases + other.clocks.beyond_bases,
+        };
+        for (&owner, kept) in &other.hints {
+            let of_owner = self.hints.entry(owner).or_insert_with(|| KeptFor {
+                since_ms: u64::MAX,
+                ..KeptFor::default()
+            });
+            of_owner.events += kept.events;
+            of_owner.bytes += kept.bytes;
+            of_owner.since_ms = of_owner.since_ms.min(kept.since_ms);
+        }
+        self.hints_kept.0 += other.hints_kept.0;
+        self.hints_kept.1 += other.hints_kept.1;
+        self.hints_delivered += other.hints_delivered;
+        self.hints_damaged.extend(other.hints_damaged.clone());
+        for (&peer, lag) in &other.lags {
+            let of_peer = self.lags.entry(peer).or_default();
+            of_peer.missing_here += lag.missing_here;
+            of_peer.missing_there += lag.missing_there;
+            of_peer.overdue_there += lag.overdue_there;
+        }
+        self.peers_ahead.extend(&other.peers_ahead);
+        for (region, &lag) in &other.region_lags {
+            let known = self.region_lags.entry(region.clone()).or_default();
+            *known = lag.max(*known);
+        }
+        self.stamps_ahead += other.stamps_ahead;
+        self.room = self.room.max(other.room);
+        self.scrub = ScrubCounts {
+            walked: self.scrub.walked + other.scrub.walked,
+            restored: self.scrub.restored + other.scrub.restored,
+            lacking_there: self.scrub.lacking_there + other.scrub.lacking_there,
+            given_up: self.scrub.given_up + other.scrub.given_up,
+            alarms: self.scrub.alarms + other.scrub.alarms,
+        };
+        self.unagreed_ms = self.unagreed_ms.max(other.unagreed_ms);
+        self.shown_at = self.shown_at.min(other.shown_at);
+        if self.failure.is_none() {
+            self.failure.clone_from(&other.failure);
         }
     }
 
     /// Logs the damage that was found or repaired since `earlier`.
-    pub(crate) fn log_changes(&self, earlier: &Self) {
+    pub fn log_changes(&self, earlier: &Self) {
         for (id, message) in &self.quarantined {
             if earlier.quarantined.get(id) != Some(message) {
                 tracing::error!("{message}");

@@ -1,0 +1,5 @@
+//! Layer 6: one shard of a node as a whole.
+
+mod statistics;
+
+pub use statistics::{Statistics, VnodeStatistics};
