@@ -71,7 +71,7 @@ impl EventLoop {
                     start_up.handle_hello(*peer);
                 }
             }
-            Update::Obstacle(obstacle) => self.health.set_obstacle(obstacle.clone()),
+            Update::Obstacle(obstacle) => self.health.health().obstacle.clone_from(obstacle),
             _ => {}
         }
     }
@@ -120,7 +120,7 @@ impl EventLoop {
     fn show(&mut self, notice: Notice) {
         let metrics = &self.metrics;
         match notice {
-            Notice::OwnState(state) => self.health.set_state(state),
+            Notice::OwnState(state) => self.health.health().state = state,
             Notice::Members {
                 members,
                 local_health,
@@ -133,7 +133,7 @@ impl EventLoop {
                 self.metrics
                     .show_partitions(self.control.coverage(self.clock.time()));
                 let names = members.into_iter().map(|member| (member.id, member.name));
-                self.health.set_names(names.collect());
+                self.health.health().names = names.collect();
                 // This notice comes once a second.
                 self.measure_sizes();
             }

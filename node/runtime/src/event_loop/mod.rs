@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use crate::clock::Clock;
 use crate::cluster_file::{StateWriter, WrittenState};
 use crate::config::Config;
-use crate::http::{Health, Metrics};
+use crate::http::{Metrics, SharedHealth};
 use crate::net::{
     Caller, Closing, GossipMessage, MAX_QUEUED, NetEvent, NodeReply, NodeRequest, Seeds,
     local_address, send_reply,
@@ -55,7 +55,7 @@ pub(crate) struct EventLoop {
     /// The loop's own queue, for the results of work on other threads.
     pub(crate) inbox: mpsc::UnboundedSender<LoopEvent>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) health: Arc<Health>,
+    pub(crate) health: Arc<SharedHealth>,
     pub(crate) tickets: Tickets,
     /// `None` once the node has waited for its peers.
     pub(crate) start_up: Option<StartUp>,

@@ -42,7 +42,7 @@ impl EventLoop {
             let peers = self.control.peers_at_start(now, &statistics.peers_ahead);
             let obstacle = start_up.obstacle(now, peers);
             self.start_up.take_if(|_| obstacle.is_none());
-            self.health.set_start_up(obstacle);
+            self.health.health().start_up = obstacle;
         }
         Some(now.after(REVIEW_START_UP_EVERY))
     }
@@ -105,7 +105,7 @@ impl EventLoop {
             enforces_access: state.is_some_and(|state| state.access.is_enforced()),
             vitals: Some(Vitals {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                certificates: self.health.expiries(),
+                certificates: self.health.certificates().expiries(),
                 free_bytes: statistics.free_bytes,
                 failures: self.metrics.requests().failures(),
                 latencies: self.metrics.requests().latencies(),

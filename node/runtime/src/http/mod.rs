@@ -4,16 +4,18 @@
 //! neither reads nor writes data. Every node has its own registry of metrics, since several nodes
 //! may run in one process.
 
+mod certificates;
 mod fetch;
+mod health;
 mod listener;
 mod metrics;
-mod readiness;
 mod routes;
 mod shared_statistics;
 
+pub(crate) use certificates::CertificateState;
 pub use fetch::fetch;
+pub(crate) use health::SharedHealth;
 pub(crate) use metrics::{BucketSeries, ClientSeries, RequestKind, outcome};
 pub use metrics::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS, Metrics, metric_groups};
-pub(crate) use readiness::{CertificateState, Health};
 pub(crate) use routes::serve;
 pub(crate) use shared_statistics::SharedStatistics;

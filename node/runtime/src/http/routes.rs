@@ -9,14 +9,14 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use tokio::net::TcpListener;
 
+use super::health::SharedHealth;
 use super::listener::BoundedListener;
 use super::metrics::Metrics;
-use super::readiness::Health;
 
-type Shared = State<(Arc<Health>, Arc<Metrics>)>;
+type Shared = State<(Arc<SharedHealth>, Arc<Metrics>)>;
 
 /// Serves until the future is dropped.
-pub(crate) async fn serve(listener: TcpListener, health: Arc<Health>, metrics: Arc<Metrics>) {
+pub(crate) async fn serve(listener: TcpListener, health: Arc<SharedHealth>, metrics: Arc<Metrics>) {
     let router = Router::new()
         .route("/livez", get(|| async { "alive\n" }))
         .route("/readyz", get(readiness))

@@ -21,7 +21,7 @@ use crate::commit::{
 };
 use crate::config::{Config, EngineKind};
 use crate::event_loop::{EventLoop, Tickets};
-use crate::http::{self, Health, Metrics, SharedStatistics};
+use crate::http::{self, Metrics, SharedHealth, SharedStatistics};
 use crate::net::{
     Closing, Dialler, EventSink, GossipMessage, GossipSender, Peers, Seeds, accept_all,
     gossip_inbox,
@@ -193,7 +193,7 @@ fn build(
         config: common.config,
         clock: common.clock,
         metrics: common.metrics,
-        health: Arc::new(Health::new(common.statistics)),
+        health: Arc::new(SharedHealth::new(common.statistics)),
     };
     Ok((event_loop, opened.directory))
 }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::error::StartError;
 use crate::clock::Clock;
 use crate::config::{self, Config};
-use crate::http::{CertificateState, Health, Metrics};
+use crate::http::{CertificateState, Metrics, SharedHealth};
 use crate::net::connection_limits;
 use protocol::health::Problem;
 use store::Identity as Owner;
@@ -80,7 +80,7 @@ pub(super) struct CertificateWatch {
     /// What the endpoint uses.
     pub(super) settings: EndpointConfig,
     pub(super) config: Arc<Config>,
-    pub(super) health: Arc<Health>,
+    pub(super) health: Arc<SharedHealth>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) clock: Clock,
 }
@@ -126,7 +126,7 @@ impl CertificateWatch {
             let seconds = seconds.and_then(|seconds| i64::try_from(seconds).ok());
             seconds.unwrap_or(i64::MAX)
         };
-        self.health.set_certificates(state.clone());
+        self.health.certificates().clone_from(state);
         self.metrics.certificate_end_seconds.set(first(&state.own));
         let clients = first(&state.clients.earliest(1));
         self.metrics.client_certificate_end_seconds.set(clients);

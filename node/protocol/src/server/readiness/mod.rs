@@ -1,119 +1,67 @@
 //! Whether a node is ready to serve clients, and its problems: what `/readyz` returns.
 
-mod certificates;
-
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::shared_statistics::SharedStatistics;
 use super::statistics::Statistics;
-use protocol::control::{OwnState, Standing};
-use protocol::disk_space::Room;
-use protocol::health::Problem;
-use protocol::replica::LogUsage;
+use crate::base::disk_space::Room;
+use crate::node::replica::LogUsage;
+use crate::service::control::{OwnState, Standing};
+use common::health::Problem;
 use ring::NodeId;
-
-pub(crate) use certificates::CertificateState;
 
 /// Whether a node is ready, and its problems.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Readiness {
+pub struct Readiness {
     /// Load balancers should send clients to this node.
-    pub(crate) is_ready: bool,
+    pub is_ready: bool,
     /// The problems, most severe first.
-    pub(crate) problems: Vec<Problem>,
+    pub problems: Vec<Problem>,
     vnodes: u64,
     catching_up: u64,
 }
 
-/// What a node's readiness depends on, shared with its HTTP server.
-#[derive(Debug)]
-pub(crate) struct Health {
-    statistics: SharedStatistics,
-    state: Mutex<OwnState>,
-    certificates: Mutex<CertificateState>,
-    names: Mutex<BTreeMap<NodeId, String>>,
-    obstacle: Mutex<Option<String>>,
+/// What a node's readiness depends on, beside its statistics and its certificates.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// The state of the node apart from its vnodes.
+    pub state: OwnState,
+    /// The names of the other members.
+    pub names: BTreeMap<NodeId, String>,
+    /// Why the node has not formed a cluster yet.
+    pub obstacle: Option<String>,
     /// What the node waits for after its start. `None` for good once it has waited.
-    start_up: Mutex<Option<Problem>>,
+    pub start_up: Option<Problem>,
 }
 
 impl Health {
-    /// Creates the health of a node that has just started. The committer publishes the statistics.
-    pub(crate) fn new(statistics: SharedStatistics) -> Self {
+    /// Returns the health of a node that has just started.
+    #[must_use]
+    pub fn at_start() -> Self {
         Self {
-            statistics,
-            state: Mutex::default(),
-            certificates: Mutex::default(),
-            names: Mutex::default(),
-            obstacle: Mutex::default(),
-            start_up: Mutex::new(Some(Problem::AwaitsConnections(vec![
-                "its peers".to_owned(),
-            ]))),
+            start_up: Some(Problem::AwaitsConnections(vec!["its peers".to_owned()])),
+            ..Self::default()
         }
     }
 
-    /// Records the state of the node apart from its vnodes.
-    pub(crate) fn set_state(&self, state: OwnState) {
-        *lock(&self.state) = state;
-    }
-
-    /// Records why the node has not formed a cluster yet.
-    pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
-        *lock(&self.obstacle) = obstacle;
-    }
-
-    /// Records what the node waits for after its start.
-    pub(crate) fn set_start_up(&self, obstacle: Option<Problem>) {
-        *lock(&self.start_up) = obstacle;
-    }
-
-    /// Records the state of the certificates.
-    pub(crate) fn set_certificates(&self, state: CertificateState) {
-        *lock(&self.certificates) = state;
-    }
-
-    /// Returns the certificates that the node depends on, each with the second of its expiry.
-    pub(crate) fn expiries(&self) -> Vec<(String, u64)> {
-        let own = &lock(&self.certificates).own;
-        own.iter()
-            .map(|expiry| (expiry.certificate.to_string(), expiry.at.as_secs()))
-            .collect()
-    }
-
-    /// Records the names of the other members.
-    pub(crate) fn set_names(&self, names: BTreeMap<NodeId, String>) {
-        *lock(&self.names) = names;
-    }
-
-    /// Returns the latest statistics.
-    pub(crate) fn statistics(&self) -> Arc<Statistics> {
-        self.statistics.latest()
-    }
-
-    /// Returns whether the node is ready now.
-    pub(crate) fn readiness(&self) -> Readiness {
-        let state = *lock(&self.state);
-        let statistics = self.statistics.latest();
-        let mut readiness = Readiness::of(state, &statistics);
+    /// Returns whether the node is ready, with these problems of its certificates.
+    #[must_use]
+    pub fn readiness(&self, statistics: &Statistics, certificates: &[Problem]) -> Readiness {
+        let mut readiness = Readiness::of(self.state, statistics);
         let mut problems = readiness.problems.iter_mut();
         if let Some(problem) = problems.find(|problem| **problem == Problem::NoCluster)
-            && let Some(obstacle) = lock(&self.obstacle).clone()
+            && let Some(obstacle) = &self.obstacle
         {
-            *problem = Problem::Unformed(obstacle);
+            *problem = Problem::Unformed(obstacle.clone());
         }
         // Without vnodes, the other problems say why.
-        if let Some(obstacle) = lock(&self.start_up)
-            .clone()
-            .filter(|_| statistics.vnodes > 0)
-        {
+        if let Some(obstacle) = self.start_up.as_ref().filter(|_| statistics.vnodes > 0) {
             readiness.is_ready = false;
-            readiness.problems.push(obstacle);
+            readiness.problems.push(obstacle.clone());
         }
-        let long_log = long_event_log(&statistics, &lock(&self.names));
+        let long_log = long_event_log(statistics, &self.names);
         readiness.problems.extend(long_log);
-        readiness.add_certificates(&lock(&self.certificates));
+        readiness.add_certificates(certificates);
         readiness
     }
 }
@@ -167,8 +115,8 @@ impl Readiness {
         }
     }
 
-    fn add_certificates(&mut self, certificates: &CertificateState) {
-        for problem in certificates.problems() {
+    fn add_certificates(&mut self, problems: &[Problem]) {
+        for problem in problems.iter().cloned() {
             if let Problem::CertificateExpired { .. } = problem {
                 self.is_ready = false;
                 self.problems.insert(0, problem);
@@ -249,10 +197,6 @@ fn long_event_log(statistics: &Statistics, names: &BTreeMap<NodeId, String>) -> 
         percent,
         cut_vnodes,
     })
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// One vnode in this many may be catching up or damaged while the node stays ready.

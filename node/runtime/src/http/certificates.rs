@@ -19,6 +19,13 @@ pub(crate) struct CertificateState {
 }
 
 impl CertificateState {
+    /// Returns the certificates that the node depends on, each with the second of its expiry.
+    pub(crate) fn expiries(&self) -> Vec<(String, u64)> {
+        let own = self.own.iter();
+        own.map(|expiry| (expiry.certificate.to_string(), expiry.at.as_secs()))
+            .collect()
+    }
+
     /// Returns the problems with certificates.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let now = self.now;
@@ -53,7 +60,7 @@ mod tests {
     use std::time::Duration;
 
     use super::{CertificateState, Expiry};
-    use crate::http::readiness::Readiness;
+    use protocol::server::{Health, Readiness, Statistics};
     use ring::NodeId;
     use transport::{ChainPart, Role};
 
@@ -61,20 +68,20 @@ mod tests {
 
     /// Returns the readiness on a day, if a certificate expires on day 100.
     fn on_day(day: u32, certificate: &ChainPart) -> Readiness {
-        let mut readiness = Readiness {
-            is_ready: true,
-            problems: Vec::new(),
+        let mut health = Health::default();
+        health.state.initialised = true;
+        let statistics = Statistics {
             vnodes: 1,
-            catching_up: 0,
+            ..Statistics::default()
         };
         let at = 100 * DAY;
         let certificate = certificate.clone();
-        readiness.add_certificates(&CertificateState {
+        let state = CertificateState {
             now: day * DAY,
             own: vec![Expiry { at, certificate }],
             ..CertificateState::default()
-        });
-        readiness
+        };
+        health.readiness(&statistics, &state.problems())
     }
 
     #[test]
