@@ -11,11 +11,11 @@ use tokio::task::JoinSet;
 
 use super::event::{ConnectedClient, EventSink, NetEvent};
 use super::gossip_inbox::{GossipMessage, GossipSender};
-use super::node_message::NodeRequest;
 use crate::clock::Clock;
 use crate::http::Metrics;
 use protocol::access::Requester;
 use protocol::cluster::ClusterRequest;
+use protocol::server::NodeRequest;
 use ring::NodeId;
 use transport::{Acceptor, Alpn, CloseCode, Connection, Incoming, Principal};
 use wire::trace::Envelope;

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::node_message::NodeRequest;
 use crate::http::ClientSeries;
 use protocol::access::Requester;
-use protocol::control::Call;
 use protocol::messages::codec::MessageError;
+use protocol::server::{Caller, NodeRequest};
 use protocol::time::{Moment, Time};
 use ring::{Address, NodeId};
 use transport::{Connection, Incoming, ReplyTo};
@@ -87,21 +86,6 @@ pub struct ConnectedClient {
     /// The address that it has connected from.
     pub(crate) address: SocketAddr,
     pub(crate) series: ClientSeries,
-}
-
-/// The part of the node that has called a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
-    /// The coordinator, with its number of the call.
-    Coordinator(u64),
-    /// The replica, with its tag of the call.
-    Replica(u64),
-    /// The control machine.
-    Control(Call),
-    /// A survey of the control machine, with its number.
-    Survey(u64),
-    /// A shard that has greeted a peer, and needs no reply.
-    Greeting,
 }
 
 /// Delivers events to the queue of a loop, which may hold other events too.

@@ -8,22 +8,21 @@ mod accept;
 mod event;
 mod gossip_inbox;
 mod local_address;
-mod node_message;
 mod peers;
 mod seeds;
 
 use std::time::Duration;
 
-use transport::Limits;
+use transport::{Limits, ReplyTo};
 
 pub(crate) use accept::CLOSE_TIMEOUT;
 pub use accept::{Closing, accept_all};
-pub use event::{Caller, ConnectedClient, EventSink, NetEvent};
+pub use event::{ConnectedClient, EventSink, NetEvent};
 pub(crate) use gossip_inbox::MAX_QUEUED;
 pub use gossip_inbox::{GossipMessage, GossipSender, gossip_inbox};
 pub(crate) use local_address::local_address;
-pub use node_message::{NodeReply, NodeRequest, send_reply};
 pub use peers::{Dialler, Peers};
+pub use protocol::server::{Caller, NodeReply, NodeRequest};
 pub(crate) use seeds::Seeds;
 
 /// Returns the limits of a node's connections.
@@ -33,6 +32,15 @@ pub fn connection_limits() -> Limits {
         idle_timeout: IDLE_TIMEOUT,
         keep_alive: KEEP_ALIVE,
         ..Limits::default()
+    }
+}
+
+/// Queues a reply.
+pub fn send_reply(to: ReplyTo, reply: &NodeReply) {
+    match reply.encode() {
+        Ok(frame) => to.send(frame),
+        // To drop `to` tells the caller that there is no reply.
+        Err(error) => tracing::error!(%error, "a reply could not be encoded"),
     }
 }
 

@@ -15,9 +15,9 @@ use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
-use super::event::{Caller, EventSink, NetEvent};
-use super::node_message::NodeRequest;
+use super::event::{EventSink, NetEvent};
 use protocol::cluster::Admitted;
+use protocol::server::{Caller, NodeRequest};
 use ring::gossip::Delivery;
 use ring::{Address, ClusterId, MemberMap, MemberState, NodeId};
 use transport::{Alpn, CloseCode, Connection, Connector, Expect, TransportError};

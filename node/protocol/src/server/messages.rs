@@ -23,11 +23,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 
-use protocol::api::NodeReport;
-use protocol::cluster::{ClusterReply, ClusterRequest, Introduction};
-use protocol::messages::codec::{self, MessageError};
-use protocol::messages::{PeerReply, PeerRequest};
-use transport::ReplyTo;
+use crate::base::messages::codec::{self, MessageError};
+use crate::base::messages::{PeerReply, PeerRequest};
+use crate::service::api::NodeReport;
+use crate::service::cluster::{ClusterReply, ClusterRequest, Introduction};
+use crate::service::control::Call;
 
 /// A request of one node to another.
 #[derive(Clone, Debug)]
@@ -60,6 +60,21 @@ pub enum NodeReply {
     Report(NodeReport),
     /// The reply to [`NodeRequest::Introduce`].
     Introduction(Introduction),
+}
+
+/// The part of the node that has called a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// The coordinator, with its number of the call.
+    Coordinator(u64),
+    /// The replica, with its tag of the call.
+    Replica(u64),
+    /// The control machine.
+    Control(Call),
+    /// A survey of the control machine, with its number.
+    Survey(u64),
+    /// A shard that has greeted a peer, and needs no reply.
+    Greeting,
 }
 
 impl NodeRequest {
@@ -104,6 +119,7 @@ impl NodeRequest {
 
 impl NodeReply {
     /// Returns the reply of a replica. `None` if it is another one.
+    #[must_use]
     pub fn into_replica(self) -> Option<PeerReply> {
         match self {
             Self::Replica(reply) => Some(reply),
@@ -112,7 +128,8 @@ impl NodeReply {
     }
 
     /// Returns the reply about the cluster. `None` if it is another one.
-    pub(crate) fn into_cluster(self) -> Option<ClusterReply> {
+    #[must_use]
+    pub fn into_cluster(self) -> Option<ClusterReply> {
         match self {
             Self::Cluster(reply) => Some(reply),
             Self::Replica(_) | Self::Report(_) | Self::Introduction(_) => None,
@@ -120,7 +137,8 @@ impl NodeReply {
     }
 
     /// Returns the report. `None` if it is another reply.
-    pub(crate) fn into_report(self) -> Option<NodeReport> {
+    #[must_use]
+    pub fn into_report(self) -> Option<NodeReport> {
         match self {
             Self::Report(report) => Some(report),
             Self::Replica(_) | Self::Cluster(_) | Self::Introduction(_) => None,
@@ -128,7 +146,10 @@ impl NodeReply {
     }
 
     /// Encodes the reply as a frame.
-    pub(crate) fn encode(&self) -> Result<Bytes, MessageError> {
+    ///
+    /// # Errors
+    /// If the message is too large.
+    pub fn encode(&self) -> Result<Bytes, MessageError> {
         match self {
             Self::Replica(reply) => frame(&[REPLICA], reply),
             Self::Cluster(reply) => frame(&[CLUSTER], reply),
@@ -149,15 +170,6 @@ impl NodeReply {
             Some((&INTRODUCE, message)) => codec::decode_reply(message).map(Self::Introduction),
             other => Err(unknown_kind(other)),
         }
-    }
-}
-
-/// Queues a reply.
-pub fn send_reply(to: ReplyTo, reply: &NodeReply) {
-    match reply.encode() {
-        Ok(frame) => to.send(frame),
-        // To drop `to` tells the caller that there is no reply.
-        Err(error) => tracing::error!(%error, "a reply could not be encoded"),
     }
 }
 
@@ -185,7 +197,7 @@ mod tests {
     use proptest::prelude::{any, proptest};
 
     use super::{Bytes, Duration, NodeReply, NodeReport, NodeRequest};
-    use protocol::messages::{PeerReply, PeerRequest};
+    use crate::base::messages::{PeerReply, PeerRequest};
     use wire::{HintStatus, ScrubStatus};
 
     #[test]
@@ -238,7 +250,7 @@ mod tests {
             },
             clock_ahead_ms: -9,
             hints_damaged: 10,
-            condition: Some(protocol::health::Condition::SOUND),
+            condition: Some(common::health::Condition::SOUND),
             supports: 11,
             key: Some(wire::KeyId([12; 32])),
         };
