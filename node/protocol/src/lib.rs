@@ -5,11 +5,9 @@
 //! drive the same types.
 //!
 //! ```text
-//!   client request ──> Coordinator ──Submit──> Replica (all vnodes of the node) ──> Stage
-//!                        │    ^                   │  ^
-//!                       Call  replies           Answer, Call
-//!                        v    │                   v  │
-//!                     other owners' Replicas ─────────
+//!   clients, peers ──> Server ──Submit──> Replica (all vnodes of the node) ──> Stage
+//!                       │  ^                 │
+//!     responses, calls <┘  └──── outputs ────┘
 //! ```
 //!
 //! Each folder is a layer, and imports only from those before it: `base`, `partition`, `node`,

@@ -293,6 +293,8 @@ pub enum Mutant {
     MarkKept,
     /// A write that fewer than w owners have is reported as not applied.
     BelowQuorumCalledNotApplied,
+    /// A node reads a dropped bucket until its replica has heard of the drop.
+    DropAwaitsReplica,
 }
 
 impl Mutant {

@@ -3,21 +3,22 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use crate::clock::Clock;
 use crate::http::Metrics;
-use protocol::access::{Lack, Policy, Refusals};
-use wire::{AccessAudit, KeyId, Role};
+use protocol::access::Lack;
+use protocol::server::SharedAccounts;
+use wire::{KeyId, Role};
 
 /// The target of the audit log's events.
 pub const AUDIT_TARGET: &str = "starling_audit";
 
-/// Writes the audit log of a node, and remembers what the rules have not allowed. All shards share
-/// it.
+/// Writes the audit log of a node. All shards share it.
 #[derive(Debug)]
 pub(crate) struct Audit {
-    refusals: Mutex<Refusals>,
+    /// They limit how many refusals are logged.
+    accounts: Arc<SharedAccounts>,
     metrics: Arc<Metrics>,
     clock: Clock,
 }
@@ -34,9 +35,9 @@ pub(crate) struct Attempt<'a> {
 }
 
 impl Audit {
-    pub(crate) fn new(metrics: Arc<Metrics>, clock: Clock) -> Self {
+    pub(crate) fn new(accounts: Arc<SharedAccounts>, metrics: Arc<Metrics>, clock: Clock) -> Self {
         Self {
-            refusals: Mutex::default(),
+            accounts,
             metrics,
             clock,
         }
@@ -51,7 +52,10 @@ impl Audit {
     /// Counts a refusal, and logs it unless this requester has had too many.
     pub(crate) fn log_refusal(&self, attempt: Attempt<'_>, result: &str, reason: &dyn Display) {
         self.metrics.refusals.inc();
-        let admitted = self.refusals().admit_to_log(self.clock.time(), attempt.who);
+        let admitted = self
+            .accounts
+            .refusals()
+            .admit_to_log(self.clock.time(), attempt.who);
         match admitted {
             Some(left_out) => {
                 let left_out = Some(left_out).filter(|&count| count > 0);
@@ -75,22 +79,6 @@ impl Audit {
             details: "",
         };
         self.log_refusal(attempt, "denied", lack);
-    }
-
-    /// Remembers a request that the rules do not allow.
-    pub(crate) fn record(&self, attempt: Attempt<'_>, lack: &Lack<'_>) {
-        let now = self.clock.time();
-        let Attempt { who, from, .. } = attempt;
-        self.refusals().record(now, who, from, attempt.action, lack);
-    }
-
-    /// Returns the remembered requests that the rules still do not allow.
-    pub(crate) fn missing_rights(&self, policy: Policy<'_>) -> AccessAudit {
-        self.refusals().audit(self.clock.time(), policy)
-    }
-
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@
 //!   ┌───────────────────────────────────────────┐          ┌────────────────────────────┐
 //!   │ Endpoint: clients, peers                  │  inputs  │ Replica: all vnodes        │
 //!   │   accept, peers ──events──> event_loop    │ ───────> │   one batch, one barrier   │
-//!   │ ClientApi · Coordinator · Control         │ <─────── │ Engine                     │
+//!   │ Server: API, coordinator, control         │ <─────── │ Engine                     │
 //!   │ HTTP: readiness, metrics                  │ outputs  └────────────────────────────┘
 //!   └───────────────────────────────────────────┘
 //!     answers reads from memory          reader threads: reads that need a file
@@ -15,8 +15,8 @@
 //!
 //! While it has time, the network thread commits small writes itself (`shard/network_thread`).
 //!
-//! With several shards, each has these threads. The event loop of the first one also drives the
-//! control machine and HTTP.
+//! With several shards, each has these threads. Only the first one has the control machine
+//! and serves HTTP.
 //!
 //! Each folder imports only those above it:
 //!
@@ -28,8 +28,8 @@
 //! | `cluster_file` | the file `cluster.state`, and the thread that writes it |
 //! | `commit` | the threads that use the store: committer, syncer and readers |
 //! | `net` | connections to clients and peers, and the events that they produce |
-//! | `shard` | what every shard runs: its network thread and its request handler |
-//! | `event_loop` | what only the first shard runs: it carries out the effects of `Control` |
+//! | `shard` | what every shard runs: its network thread, and the driver of its `Server` |
+//! | `event_loop` | what only the first shard runs: the effects that concern the whole node |
 //! | `start` | opens, assembles and stops a node |
 //!
 //! [`Node::start`] starts a node, and [`send_init`] creates a cluster. Only the log is global, so

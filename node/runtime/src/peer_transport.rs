@@ -96,7 +96,6 @@ impl PeerTransport {
         });
         for (peer, address) in peers {
             connections.handle_seed(peer, address);
-            connections.set_confirmed(peer, true);
         }
         Self {
             here,

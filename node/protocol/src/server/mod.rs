@@ -1,9 +1,256 @@
-//! Layer 6: one shard of a node as a whole.
+//! Layer 6: one shard of a node as a whole. The [`Server`] connects the machines of the other
+//! layers, so that the runtime, the simulator and the step cluster run the same node.
+//!
+//! ```text
+//!   clients ──> access, quotas ──> ClientApi ──> memory of reads ──> Coordinator ──> Respond, Call
+//!                                      │                                │  ^
+//!   peers ────> admission ─────────────┼──────> Submit, Read <──────────┘  └── outputs ──> Reply
+//!                  │                   v
+//!                  └──────────────> Control ──> Update, Persist, Gossip, Run, Measure
+//! ```
+//!
+//! A driver calls one `handle_*`, and then carries out every [`Effect`] that
+//! [`Server::poll_effect`] returns, in order. Each request comes with a *ticket*, a number that no
+//! other request to this process has, and with a value of the driver's that says where its answer
+//! goes: a [`Client`], or a `P` for a peer.
+//!
+//! Only the first shard has a [`Control`]. It tells the others its results as [`Update`]s.
+//!
+//! | file | what it decides |
+//! |---|---|
+//! | `clients` | what becomes of a client's request, and its response |
+//! | `accounts` | quotas; which requests are remembered for `top` and `access audit` |
+//! | `read_memory` | when a read may begin |
+//! | `peers` | whose requests are served, and who may be called |
+//! | `replicas` | what goes to the replicas, and where their outputs go |
+//! | `control_plane` | what follows from the effects of `Control` |
+//! | `report`, `readiness`, `statistics` | what a node says of itself |
 
+mod accounts;
+mod clients;
+mod control_plane;
+mod effect;
 mod messages;
+mod peers;
+mod read_memory;
 mod readiness;
+mod replicas;
+mod report;
 mod statistics;
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
+
+use crate::base::keys::DroppedBuckets;
+use crate::coordinator::{self, ClientOperation, Coordinator, CoordinatorConfig};
+use crate::node::shards::Shard;
+use crate::partition::vnode::Limits;
+use crate::service::api::ClientApi;
+use crate::service::cluster::Hello;
+use crate::service::control::{Control, Update};
+use accounts::Accounts;
+use clients::PendingOperation;
+use common::time::{Moment, Time};
+use control_plane::ControlPlane;
+use peers::Peers;
+use read_memory::ReadMemory;
+use ring::Ring;
+
+pub use accounts::{Judgement, SharedAccounts};
+pub use clients::{Client, ClientRequest, Handled, RequestKind, RowCache, Task};
+pub use control_plane::{FinishedJob, Job, SizeJob};
+pub use effect::{Calls, Effect, Notice, Queued};
 pub use messages::{Caller, NodeReply, NodeRequest};
+pub use peers::PeerCall;
+pub use read_memory::SMALL_RESPONSE;
 pub use readiness::{Health, Readiness};
+pub use replicas::RowsWithClock;
+pub use report::{Inquiry, Link, Measurements};
 pub use statistics::{Statistics, VnodeStatistics};
+
+/// Serves the clients and peers of one shard. The [module](self) describes how to drive it.
+#[derive(Debug)]
+pub struct Server<C, P> {
+    here: Hello,
+    api: ClientApi,
+    coordinator: Coordinator,
+    accounts: Accounts,
+    /// The clients' operations, by ticket: those at the coordinator, and reads that wait.
+    operations: FxHashMap<u64, PendingOperation<C>>,
+    read_memory: ReadMemory<ClientOperation>,
+    /// The peers' requests that the replicas work on, by ticket.
+    requests: FxHashMap<u64, P>,
+    peers: Peers,
+    /// The ring that this node uses, and its number.
+    ring: Option<(u64, Ring)>,
+    /// The buckets that are dropped in the agreed state. The replicas learn of them later.
+    dropped: DroppedBuckets,
+    /// When a read was served last, if the replicas have not heard of it.
+    served: Option<Time>,
+    /// The operations that began after their deadline.
+    expired: u64,
+    /// `None` in all shards but the first.
+    control_plane: Option<Box<ControlPlane<C, P>>>,
+    effects: VecDeque<Effect<C, P>>,
+}
+
+/// What the server of a shard starts with.
+#[derive(Debug)]
+pub struct ServerSetup {
+    /// The identity of the process.
+    pub here: Hello,
+    /// The shard.
+    pub shard: Shard,
+    /// The control machine of the node, for the first shard.
+    pub control: Option<Control>,
+    /// The settings of its coordinator.
+    pub coordinator: CoordinatorConfig,
+    /// The limits of the node's vnodes.
+    pub limits: Limits,
+    /// What all shards count together.
+    pub accounts: Arc<SharedAccounts>,
+    /// The source of all randomness.
+    pub seed: u64,
+}
+
+impl<C: Client, P> Server<C, P> {
+    /// Starts the machine. It refuses everything until it is told the agreed state.
+    #[must_use]
+    pub fn new(now: Time, setup: ServerSetup) -> Self {
+        let node = setup.here.node;
+        let control_plane = |control| Box::new(ControlPlane::new(now, control, setup.shard));
+        Self {
+            here: setup.here,
+            api: ClientApi::new(node).with_limits(setup.limits),
+            coordinator: Coordinator::new(node, setup.coordinator),
+            accounts: Accounts::new(setup.accounts, setup.seed),
+            operations: FxHashMap::default(),
+            read_memory: ReadMemory::new(setup.shard.count()),
+            requests: FxHashMap::default(),
+            peers: Peers::default(),
+            ring: None,
+            dropped: DroppedBuckets::default(),
+            served: None,
+            expired: 0,
+            control_plane: setup.control.map(control_plane),
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// Returns what the driver must do next.
+    pub fn poll_effect(&mut self, now: Moment) -> Option<Effect<C, P>> {
+        while self.effects.is_empty() {
+            // Operations must not go on by a state that the control machine has replaced.
+            if let Some(effect) = self.poll_control(now) {
+                self.handle_control_effect(now, effect);
+            } else if let Some(effect) = self.coordinator.poll_effect() {
+                self.handle_coordinator_effect(now, effect);
+            } else if let Some((ticket, read)) = self.read_memory.poll_read(now.time) {
+                self.coordinate(now, ticket, read);
+            } else if !self.confirm_ring(now) {
+                break;
+            }
+        }
+        self.effects.pop_front()
+    }
+
+    /// Returns when to call [`Server::handle_timeout`].
+    #[must_use]
+    pub fn poll_timeout(&self, now: Time) -> Option<Time> {
+        let timeouts = [
+            self.coordinator.poll_timeout(),
+            self.read_memory.poll_timeout(now),
+            self.control_plane
+                .as_ref()
+                .and_then(|plane| plane.poll_timeout()),
+        ];
+        timeouts.into_iter().flatten().min()
+    }
+
+    /// Does what is due. Calling it too early does no harm.
+    pub fn handle_timeout(&mut self, now: Moment) {
+        self.coordinator.handle_timeout(now);
+        self.handle_control_timeout(now);
+    }
+
+    /// Applies what the control machine has decided. The first shard does that by itself.
+    pub fn handle_update(&mut self, update: &Update) {
+        update.apply(&mut self.coordinator, &mut self.api);
+        match update {
+            Update::Admitted { peer, instance } => self.peers.admit(*peer, *instance),
+            Update::Confirmed(peer, is_confirmed) => self.confirm(*peer, *is_confirmed),
+            Update::Ring { number, ring, .. } => self.ring = Some((*number, Ring::clone(ring))),
+            Update::Cluster(state) => self.dropped = state.buckets.dropped(),
+            Update::Members(_)
+            | Update::Hello { .. }
+            | Update::Health(..)
+            | Update::BucketSizes(_)
+            | Update::Obstacle(_)
+            | Update::Serving(_)
+            | Update::Stop => {}
+        }
+    }
+
+    /// Returns the ring that this node uses.
+    #[must_use]
+    pub fn ring(&self) -> Option<&Ring> {
+        self.ring.as_ref().map(|(_, ring)| ring)
+    }
+
+    /// Returns the number of that ring, if every operation in flight was begun with it.
+    #[must_use]
+    pub fn current_ring(&self) -> Option<u64> {
+        let (number, _) = self.ring.as_ref()?;
+        self.coordinator.are_operations_current().then_some(*number)
+    }
+
+    /// Returns whether no client and no peer waits for an answer.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.operations.is_empty()
+            && self.requests.is_empty()
+            && self
+                .control_plane
+                .as_ref()
+                .is_none_or(|plane| plane.is_idle())
+    }
+
+    /// Returns the API, which knows the members and the buckets.
+    #[must_use]
+    pub fn api(&self) -> &ClientApi {
+        &self.api
+    }
+
+    /// Returns the coordinator, for its counts.
+    #[must_use]
+    pub fn coordinator(&self) -> &Coordinator {
+        &self.coordinator
+    }
+
+    fn handle_coordinator_effect(&mut self, now: Moment, effect: coordinator::Effect) {
+        match effect {
+            coordinator::Effect::Submit(input) => self.submit(now, input),
+            coordinator::Effect::Call {
+                calls,
+                request,
+                until,
+            } => {
+                let calls = calls.into_iter();
+                let calls = calls.map(|(peer, call)| (peer, Caller::Coordinator(call)));
+                self.call_replicas(now, calls, request, until);
+            }
+            coordinator::Effect::Repairs { ticket, owner } => {
+                self.emit(Effect::Notice(Notice::Repair { ticket, owner }));
+            }
+            coordinator::Effect::Finished { ticket, result } => {
+                self.finish(now.time, ticket, result);
+            }
+        }
+    }
+
+    fn emit(&mut self, effect: Effect<C, P>) {
+        self.effects.push_back(effect);
+    }
+}

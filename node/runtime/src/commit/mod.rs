@@ -38,36 +38,17 @@ use std::{fmt, io};
 
 use crate::clock::Clock;
 use crate::http::{Metrics, SharedStatistics};
-use protocol::replica::{Input, Output, Past, Replica};
+use protocol::replica::{Output, Past, Replica};
 use protocol::shards::{MAX_SHARDS, Shard};
 use protocol::storage::{SourceError, Table};
 use store::{Engine, StoreError};
 use worker::{Syncer, Worker};
 
+pub(crate) use protocol::server::Queued;
 pub(crate) use readers::{FinishedRead, PendingRead, ReaderParts, Readers};
 pub(crate) use shared_store::SharedStore;
-pub(crate) use view::{RowsWithClock, Views};
+pub(crate) use view::Views;
 pub(crate) use worker::{DiskParts, Probe};
-
-/// An input for the committer, and its approximate size.
-#[derive(Debug)]
-pub(crate) struct Queued {
-    /// The input.
-    pub(crate) input: Input,
-    /// Its size, for the cap on one batch.
-    pub(crate) bytes: usize,
-}
-
-impl Queued {
-    /// The approximate size of an input without values.
-    pub(crate) const SMALL: usize = 64;
-
-    /// An input without values.
-    pub(crate) fn small(input: Input) -> Self {
-        let bytes = Self::SMALL;
-        Self { input, bytes }
-    }
-}
 
 /// Everything that the committer thread needs.
 pub(crate) struct CommitterParts {

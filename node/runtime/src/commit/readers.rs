@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use super::Queued;
 use super::shared_store::SharedStore;
-use super::view::{RowsWithClock, Views};
+use super::view::Views;
 use crate::clock::Clock;
 use protocol::replica::{Output, ReadAhead};
+use protocol::server::RowsWithClock;
 use protocol::shards::Shard;
 use protocol::storage::Table;
 use protocol::vnode::Limits;

@@ -9,6 +9,8 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, TryLockError};
 
+use protocol::keys::RowKey;
+use protocol::server::{RowCache, SMALL_RESPONSE};
 use protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
 use store::{Backlog, Engine, EngineStatistics, Reader, StoreError};
 use wire::Durability;
@@ -168,6 +170,22 @@ impl Engine for Closed {
 
     fn backlog(&self) -> Backlog {
         Backlog::default()
+    }
+}
+
+impl RowCache for SharedStore {
+    fn lacks(&self, row: &RowKey) -> bool {
+        let key = row.as_bytes();
+        self.try_borrow()
+            .is_some_and(|engine| !engine.has_in_memory(key) && engine.outline(key).is_none())
+    }
+
+    fn has_small(&self, row: &RowKey) -> bool {
+        let key = row.as_bytes();
+        self.try_borrow().is_some_and(|engine| {
+            let outline = engine.outline(key);
+            engine.has_in_memory(key) && outline.is_none_or(|row| row.length <= SMALL_RESPONSE)
+        })
     }
 }
 

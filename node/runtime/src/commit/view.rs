@@ -24,9 +24,10 @@ use rustc_hash::FxHashMap;
 
 use crdt::Clock;
 use crdt::kinds::Leaf;
-use protocol::messages::{ReadRows, Refusal, RowsRead, Selection};
+use protocol::messages::{ReadRows, Selection};
 use protocol::replica::Replica;
-use protocol::storage::{Source, SourceError};
+use protocol::server::RowsWithClock;
+use protocol::storage::Source;
 use protocol::vnode::clears::Clears;
 use protocol::vnode::{Limits, Selected, Vnode, select};
 use ring::VnodeId;
@@ -257,9 +258,6 @@ fn may_be_long(read: &ReadRows, source: &dyn Source) -> bool {
         _ => true,
     }
 }
-
-/// Rows and their clock. The outer error is that of the store. The inner one refuses the request.
-pub(crate) type RowsWithClock = Result<Result<RowsRead, Refusal>, SourceError>;
 
 /// The attempts of a reader before it turns to the committer.
 const ATTEMPTS: usize = 3;

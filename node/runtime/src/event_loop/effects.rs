@@ -1,61 +1,50 @@
-//! Carries out the effects of the control machine.
+//! Carries out the effects that concern the whole node.
 
-use super::{EventLoop, Sender};
-use crate::audit::{Attempt, Audit};
-use crate::http::RequestKind;
-use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
-use crate::shard::LoopEvent;
-use protocol::cluster::ClusterReply;
-use protocol::control::{Effect, Notice, Update};
-use protocol::sizes::SizeSurvey;
-use ring::gossip::GossipTransmit;
-use wire::{Response, Role};
+use super::EventLoop;
+use crate::shard::{LoopEvent, ServerEffect};
+use protocol::control::{self, Control, Update};
+use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice};
+use wire::Vitals;
 
 impl EventLoop {
     /// Carries out effects until there are none left.
-    pub(super) fn drain_control(&mut self) {
-        while let Some(effect) = self.control.poll_effect(self.clock.now()) {
+    pub(super) fn carry_out_effects(&mut self) {
+        while let Some(effect) = self.handler.carry_out_effects() {
             self.carry_out(effect);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn carry_out(&mut self, effect: ServerEffect) {
         match effect {
             Effect::Update(update) => self.apply(&update),
-            Effect::Submit(input) => self.handler.submit(input),
             Effect::Persist { number, bytes } => self.state_writer.submit(number, bytes),
-            Effect::Call {
-                peers,
-                call,
-                request,
-            } => {
-                let request = NodeRequest::Cluster(request);
-                let caller = Caller::Control(call);
-                let calls = peers.into_iter().map(|peer| (peer, caller));
-                self.handler.peers.call(&request, calls);
+            Effect::Gossip(message) => {
+                let size = message.bytes.len();
+                let peers = &self.handler.peers;
+                if peers.send_gossip(message.to, message.bytes, message.delivery) {
+                    self.metrics.count_gossip_sent(size);
+                }
             }
-            Effect::Survey { peers, number } => {
-                let calls = peers.into_iter().map(|peer| (peer, Caller::Survey(number)));
-                self.handler.peers.call(&NodeRequest::Report, calls);
-                let now = self.clock.now();
-                let own = Some(self.report());
-                self.control.handle_report(now, number, self.node, own);
+            Effect::Run(job) => self.spawn(job),
+            Effect::Measure(inquiry) => {
+                let measured = self.measure();
+                let server = &mut self.handler.server;
+                server.handle_measurements(self.clock.now(), inquiry, &measured);
             }
-            Effect::Gossip(transmit) => self.send_gossip(transmit),
-            Effect::Reply { ticket, reply } => self.reply(ticket, reply),
-            Effect::Respond { ticket, response } => self.respond(ticket, response),
-            Effect::Describe { ticket, subject } => self.respond(ticket, self.describe(subject)),
-            Effect::MakeLayout(job) => {
-                let inbox = self.inbox.clone();
-                // If the event loop has ended, nothing waits for the layout.
-                let make = move || drop(inbox.send(LoopEvent::LayoutMade(Box::new(job.run()))));
-                tokio::task::spawn_blocking(make);
-            }
-            Effect::Notice(notice) => self.show(notice),
+            Effect::Notice(Notice::Health(health)) => *self.health.health() = health,
+            Effect::Notice(Notice::Control(notice)) => self.show(notice),
+            // The handler has carried these out, and only the other shards forward tasks.
+            Effect::Call { .. }
+            | Effect::Reply { .. }
+            | Effect::Respond { .. }
+            | Effect::Submit(_)
+            | Effect::Read(_)
+            | Effect::Notice(Notice::Repair { .. })
+            | Effect::Forward(_) => {}
         }
     }
 
-    pub(super) fn apply(&mut self, update: &Update) {
+    fn apply(&mut self, update: &Update) {
         self.handler.apply(update);
         self.others.tell(update);
         match update {
@@ -66,105 +55,72 @@ impl EventLoop {
                 self.count_connections();
             }
             Update::Confirmed(..) => self.count_connections(),
-            Update::Hello { peer, .. } => {
-                if let Some(start_up) = &mut self.start_up {
-                    start_up.handle_hello(*peer);
-                }
-            }
-            Update::Obstacle(obstacle) => self.health.health().obstacle.clone_from(obstacle),
             _ => {}
         }
     }
 
-    fn send_gossip(&self, transmit: GossipTransmit) {
-        let to = transmit.to;
-        let size = transmit.bytes.len();
-        let peers = &self.handler.peers;
-        if peers.send_gossip(to, transmit.bytes, transmit.delivery) {
-            self.metrics.count_gossip_sent(size);
-        }
+    fn count_connections(&self) {
+        let reachable = self.handler.server.callable_peers().count();
+        // Two new nodes may have found only each other.
+        let has_cluster = self.control().and_then(Control::state).is_some();
+        self.seeds.set_isolated(reachable == 0 || !has_cluster);
+        let reachable = i64::try_from(reachable).unwrap_or(i64::MAX);
+        self.metrics.peers_reachable.set(reachable);
     }
 
-    fn reply(&mut self, ticket: u64, reply: ClusterReply) {
-        let Some((to, sender)) = self.tickets.open.remove(&ticket) else {
-            return;
-        };
-        if let Sender::Init(node, from) = sender {
-            let attempt = Attempt {
-                who: &Role::Node(node),
-                key: None,
-                from,
-                action: "init",
-                details: "",
+    fn spawn(&self, job: Job) {
+        let store = self.handler.store.clone();
+        let inbox = self.inbox.clone();
+        tokio::task::spawn_blocking(move || {
+            let finished = match job {
+                Job::Layout(job) => FinishedJob::Layout(Box::new(job.run())),
+                Job::Sizes(job) => job.run(&*store.borrow()),
             };
-            match &reply {
-                ClusterReply::Refused(why) => {
-                    Audit::log_action(attempt, "bad_request", &why.to_string());
-                }
-                _ => Audit::log_action(attempt, "ok", ""),
-            }
-        }
-        send_reply(to, &NodeReply::Cluster(reply));
+            // If the event loop has ended, nothing waits for the result.
+            inbox.send(LoopEvent::JobFinished(finished)).ok();
+        });
     }
 
-    fn respond(&mut self, ticket: u64, mut response: Response) {
-        if let Some((to, Sender::Client(account))) = self.tickets.open.remove(&ticket) {
-            let handler = &self.handler;
-            handler
-                .api
-                .conceal(&account.client.requester, &mut response);
-            handler.answer_client(to, RequestKind::Cluster, &account, &response);
+    fn measure(&self) -> Measurements {
+        let certificates = self.health.certificates();
+        let requests = self.metrics.requests();
+        Measurements {
+            statistics: self.health.statistics(),
+            links: self.handler.peers.links(),
+            key: self.endpoint.own_key(),
+            certificates: certificates.problems(),
+            vitals: Vitals {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                certificates: certificates.expiries(),
+                failures: requests.failures(),
+                latencies: requests.latencies(),
+                settings: self.config.borrow().shared_settings(),
+                ..Vitals::default()
+            },
         }
     }
 
-    fn show(&mut self, notice: Notice) {
+    fn show(&self, notice: control::Notice) {
         let metrics = &self.metrics;
         match notice {
-            Notice::OwnState(state) => self.health.health().state = state,
-            Notice::Members {
+            control::Notice::Members {
                 members,
                 local_health,
             } => {
-                members
-                    .iter()
-                    .for_each(|member| metrics.show_member(member));
+                for member in &members {
+                    metrics.show_member(member);
+                }
                 metrics.show_region_members(&members);
                 metrics.gossip_local_health.set(local_health.into());
-                self.metrics
-                    .show_partitions(self.control.coverage(self.clock.time()));
-                let names = members.into_iter().map(|member| (member.id, member.name));
-                self.health.health().names = names.collect();
-                // This notice comes once a second.
-                self.measure_sizes();
+                metrics.show_limited_buckets(&self.handler.server.api().limited_buckets());
+                if let Some(control) = self.control() {
+                    metrics.show_partitions(control.coverage(self.clock.time()));
+                }
             }
-            Notice::MemberDown => _ = metrics.members_down.inc(),
-            Notice::Refuted => _ = metrics.refutations.inc(),
-            Notice::Paused => _ = metrics.pauses.inc(),
-        }
-    }
-
-    /// Lets another thread take the next step of the gauge, because that may wait for the disk.
-    fn measure_sizes(&mut self) {
-        let statistics = self.health.statistics();
-        self.metrics
-            .show_limited_buckets(&self.handler.api.limited_buckets());
-        let filled = statistics
-            .each
-            .iter()
-            .filter(|vnode| !vnode.is_catching_up)
-            .map(|vnode| vnode.id);
-        if let Some(survey) = self
-            .control
-            .state()
-            .and_then(|state| SizeSurvey::of(state, filled, self.clock.now().wall_ms))
-            && let Some(mut gauge) = self.size_gauge.take()
-        {
-            let store = self.handler.store.clone();
-            let inbox = self.inbox.clone();
-            tokio::task::spawn_blocking(move || {
-                let sizes = gauge.measure(&survey, &*store.borrow()).ok();
-                inbox.send(LoopEvent::SizesMeasured(gauge, sizes)).ok();
-            });
+            control::Notice::MemberDown => _ = metrics.members_down.inc(),
+            control::Notice::Refuted => _ = metrics.refutations.inc(),
+            control::Notice::Paused => _ = metrics.pauses.inc(),
+            control::Notice::OwnState(_) => {}
         }
     }
 }

@@ -15,7 +15,7 @@ mod shared_statistics;
 pub(crate) use certificates::CertificateState;
 pub use fetch::fetch;
 pub(crate) use health::SharedHealth;
-pub(crate) use metrics::{BucketSeries, ClientSeries, RequestKind, outcome};
+pub(crate) use metrics::{BucketSeries, ClientSeries, outcome};
 pub use metrics::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS, Metrics, metric_groups};
 pub(crate) use routes::serve;
 pub(crate) use shared_statistics::SharedStatistics;

@@ -97,7 +97,7 @@ fn serve_client(connection: &Connection, inbox: &EventSink, metrics: &Arc<Metric
         .map_or_else(Requester::anonymous, certified);
     let client = Arc::new(ConnectedClient {
         series: metrics.client(&requester.role),
-        requester,
+        requester: Arc::new(requester),
         address: connection.peer_address(),
     });
     let inbox = inbox.clone();

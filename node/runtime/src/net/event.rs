@@ -82,7 +82,7 @@ pub enum NetEvent {
 /// The client at the other end of a connection.
 #[derive(Debug)]
 pub struct ConnectedClient {
-    pub(crate) requester: Requester,
+    pub(crate) requester: Arc<Requester>,
     /// The address that it has connected from.
     pub(crate) address: SocketAddr,
     pub(crate) series: ClientSeries,

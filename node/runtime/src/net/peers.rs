@@ -4,8 +4,6 @@
 //! A task for each peer dials its addresses, waits until the connection ends, and dials again after
 //! a pause. The pause doubles from 50 ms to 2 s, with jitter. When a peer connects to this node, it
 //! is dialled at once. A call without a connection, or on a lost one, has no reply.
-//!
-//! Replicas exchange nothing with a peer until it has shown that it belongs to the same forming.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,8 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 use super::event::{EventSink, NetEvent};
-use protocol::cluster::Admitted;
-use protocol::server::{Caller, NodeRequest};
+use protocol::server::{Caller, Link, NodeRequest};
 use ring::gossip::Delivery;
 use ring::{Address, ClusterId, MemberMap, MemberState, NodeId};
 use transport::{Alpn, CloseCode, Connection, Connector, Expect, TransportError};
@@ -31,10 +28,6 @@ pub struct Peers {
     /// Seeds that have answered and are not known as members yet. The node connects to them too,
     /// and asks them for all members.
     seeds: BTreeSet<NodeId>,
-    /// The processes whose requests the replicas serve.
-    admitted: Admitted,
-    /// The peers that the replicas may call.
-    confirmed: BTreeSet<NodeId>,
 }
 
 /// What the tasks need to dial a peer.
@@ -70,8 +63,6 @@ impl Peers {
             dialler,
             peers: BTreeMap::new(),
             seeds: BTreeSet::new(),
-            admitted: Admitted::default(),
-            confirmed: BTreeSet::new(),
         }
     }
 
@@ -126,7 +117,6 @@ impl Peers {
         if let Err(error) = &frame {
             tracing::error!(%error, "a request could not be encoded");
         }
-        let is_for_replica = matches!(request, NodeRequest::Replica { .. });
         for (to, caller) in calls {
             let inbox = self.dialler.inbox.clone();
             let reply = move |frame| {
@@ -137,8 +127,7 @@ impl Peers {
                     frame,
                 });
             };
-            let is_allowed = !is_for_replica || self.confirmed.contains(&to);
-            match (self.connection(to).filter(|_| is_allowed), &frame) {
+            match (self.connection(to), &frame) {
                 (Some(connection), Ok(frame)) => {
                     connection.submit(frame.clone(), move |outcome| reply(outcome.ok()));
                 }
@@ -214,48 +203,25 @@ impl Peers {
         peer.dial_now.notify_one();
     }
 
-    /// Records that a process of a peer belongs to this forming.
-    pub(crate) fn admit(&mut self, id: NodeId, instance: u64) {
-        self.admitted.insert(id, instance);
-    }
-
-    /// Returns whether a process of a peer is known to belong to this forming.
-    pub(crate) fn is_admitted(&self, id: NodeId, instance: Option<u64>) -> bool {
-        instance.is_some_and(|instance| self.admitted.contains(id, instance))
-    }
-
-    /// Records whether the connection to a peer leads to such a process.
-    pub(crate) fn set_confirmed(&mut self, id: NodeId, is_confirmed: bool) {
-        if is_confirmed {
-            self.confirmed.insert(id);
-        } else {
-            self.confirmed.remove(&id);
-        }
-    }
-
-    /// Returns whether the replicas can call a peer.
-    pub(crate) fn is_reachable(&self, id: NodeId) -> bool {
-        self.confirmed.contains(&id) && self.connection(id).is_some()
-    }
-
-    /// Returns the number of peers that the replicas can call.
-    pub(crate) fn reachable(&self) -> usize {
-        self.peers
-            .keys()
-            .filter(|&&id| self.is_reachable(id))
-            .count()
-    }
-
     /// Returns the connection to a peer, if there is one.
     pub(crate) fn connection(&self, id: NodeId) -> Option<&Connection> {
         self.peers.get(&id)?.connection.as_ref()
     }
 
-    /// Returns why a peer has no connection. Empty if it has one.
-    pub(crate) fn note(&self, id: NodeId) -> &str {
+    /// Returns the state of the connection to each peer.
+    pub(crate) fn links(&self) -> BTreeMap<NodeId, Link> {
+        let link = |peer: &Peer| Link {
+            rtt: peer
+                .connection
+                .as_ref()
+                .map(Connection::rtt)
+                .unwrap_or_default(),
+            note: peer.note.clone(),
+        };
         self.peers
-            .get(&id)
-            .map_or("not dialled yet", |peer| &peer.note)
+            .iter()
+            .map(|(&id, peer)| (id, link(peer)))
+            .collect()
     }
 }
 

@@ -8,15 +8,13 @@ use std::sync::mpsc::{Receiver, Sender};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::handler::Account;
+use super::handler::ClientCall;
 use crate::cluster_file::WrittenState;
 use crate::commit::FinishedRead;
 use crate::net::NetEvent;
-use protocol::api::NodeTask;
-use protocol::control::{MadeLayout, Update};
+use protocol::control::Update;
 use protocol::replica::Output;
-use protocol::sizes::{BucketSizes, SizeGauge};
-use transport::ReplyTo;
+use protocol::server::{FinishedJob, Task};
 
 /// An event for the loop of a shard.
 #[derive(Debug)]
@@ -34,21 +32,12 @@ pub(crate) enum LoopEvent {
     Read(FinishedRead),
     /// A state of the cluster that was written to the disk.
     StateWritten(WrittenState),
-    /// The next layout of a change of the ring.
-    LayoutMade(Box<MadeLayout>),
-    /// The gauge after a step, and its estimates unless the store could not be read.
-    SizesMeasured(SizeGauge, Option<BucketSizes>),
+    /// Work that was done on another thread.
+    JobFinished(FinishedJob),
     /// Why the node has not formed a cluster yet. `None` if it is not configured to form one.
     Obstacle(Option<String>),
     /// A request of a client that only the first shard can carry out.
-    Task {
-        /// What the client asks.
-        task: NodeTask,
-        /// Who has asked, and when.
-        account: Account,
-        /// Where the answer goes.
-        reply: ReplyTo,
-    },
+    Task(Box<Task<Box<ClientCall>>>),
     /// What the first shard tells the others.
     Update(Update),
     /// A secondary shard has finished its requests.

@@ -12,6 +12,6 @@ mod network_thread;
 mod secondary;
 
 pub(crate) use event::{LoopEvent, MAX_EVENTS, Outlets};
-pub(crate) use handler::{Account, Accounting, HandlerState, RequestHandler, Tracer, Traffic};
+pub(crate) use handler::{HandlerState, RequestHandler, ServerEffect, Tracer};
 pub(crate) use network_thread::NetworkThread;
 pub(crate) use secondary::{Secondaries, ShardParts, ShardThread};

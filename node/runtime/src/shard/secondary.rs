@@ -15,16 +15,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::event::{LoopEvent, MAX_EVENTS};
 use super::handler::RequestHandler;
-use crate::net::{
-    CLOSE_TIMEOUT, Caller, Closing, EventSink, GossipSender, NetEvent, NodeRequest, accept_all,
-};
-use protocol::cluster::{ClusterRequest, Hello};
+use crate::net::{CLOSE_TIMEOUT, Closing, EventSink, GossipSender, accept_all};
 use protocol::control::Update;
+use protocol::server::Effect;
 use transport::{CloseCode, Connector, Endpoint};
 
 /// What the thread of a shard needs.
 pub(crate) struct ShardParts {
-    pub(crate) here: Hello,
     pub(crate) handler: RequestHandler,
     /// The node's socket. The shard accepts a share of its connections.
     pub(crate) endpoint: Arc<Endpoint>,
@@ -52,11 +49,8 @@ pub(crate) struct ShardThread {
 }
 
 struct ShardLoop {
-    here: Hello,
     handler: RequestHandler,
     first: mpsc::UnboundedSender<LoopEvent>,
-    /// The number of the ring that the handler uses.
-    ring: u64,
     current_ring: Arc<AtomicU64>,
     is_draining: bool,
 }
@@ -97,10 +91,8 @@ impl ShardParts {
         let accepting = accept_all(acceptor, sender, self.gossip, metrics, clock, closed);
         let accepting = tokio::spawn(accepting);
         let shard = ShardLoop {
-            here: self.here,
             handler: self.handler,
             first: self.first,
-            ring: 0,
             current_ring,
             is_draining: false,
         };
@@ -122,11 +114,14 @@ impl ShardLoop {
     ) -> RequestHandler {
         let mut events = Vec::new();
         loop {
-            self.handler.drain();
-            if self.handler.coordinator.are_operations_current() {
-                self.current_ring.store(self.ring, Ordering::Release);
+            self.carry_out_effects();
+            if !self.handler.flush() {
+                continue;
             }
-            if self.is_draining && self.handler.is_idle() {
+            if let Some(ring) = self.handler.server.current_ring() {
+                self.current_ring.store(ring, Ordering::Release);
+            }
+            if self.is_draining && self.handler.server.is_idle() {
                 self.is_draining = false;
                 self.first.send(LoopEvent::Drained).ok();
             }
@@ -135,47 +130,34 @@ impl ShardLoop {
                 // An error means that the node has ended without a shutdown.
                 _ = closed.wait_for(|closing| *closing == Closing::All) => return self.handler,
                 _ = inbox.recv_many(&mut events, MAX_EVENTS) => {}
-                () = self.handler.clock.sleep_until(self.handler.poll_timeout()) => {}
+                () = self.handler.sleep() => {}
             }
             for event in events.drain(..) {
-                if let Some(event) = self.handler.handle(event) {
-                    self.handle(event);
+                match self.handler.handle(event) {
+                    Some(LoopEvent::Update(update)) => self.update(&update),
+                    // If the first event loop has ended, nobody gets an answer any more.
+                    Some(other) => drop(self.first.send(other)),
+                    None => {}
                 }
+                self.carry_out_effects();
             }
             self.handler.handle_timeout();
         }
     }
 
-    fn handle(&mut self, event: LoopEvent) {
-        let handler = &mut self.handler;
-        match event {
-            LoopEvent::Net(NetEvent::Reachable { peer, connection }) => {
-                handler.peers.handle_reachable(peer, connection);
-                // The hello must be the first message on a connection.
-                let hello = NodeRequest::Cluster(ClusterRequest::Hello(self.here));
-                handler.peers.call(&hello, [(peer, Caller::Greeting)]);
-                handler.publish_reachability(peer);
-            }
-            LoopEvent::Net(NetEvent::Unreachable { peer, reason }) => {
-                if handler.peers.handle_unreachable(peer, reason) {
-                    handler.publish_reachability(peer);
-                }
-            }
-            LoopEvent::Update(update) => self.update(&update),
-            other => {
-                // If the first event loop has ended, nobody gets an answer any more.
-                self.first.send(other).ok();
+    fn carry_out_effects(&mut self) {
+        while let Some(effect) = self.handler.carry_out_effects() {
+            // All others are those of the control machine.
+            if let Effect::Forward(task) = effect {
+                self.first.send(LoopEvent::Task(task)).ok();
             }
         }
     }
 
     fn update(&mut self, update: &Update) {
+        self.handler.server.handle_update(update);
         self.handler.apply(update);
-        match update {
-            Update::Ring { number, .. } => self.ring = *number,
-            Update::Stop => self.is_draining = true,
-            _ => {}
-        }
+        self.is_draining |= matches!(update, Update::Stop);
     }
 }
 
@@ -200,10 +182,10 @@ impl Secondaries {
         }
     }
 
-    /// Returns whether all their operations in flight were begun with the ring of this number.
-    pub(crate) fn are_operations_current(&self, number: u64) -> bool {
-        let mut rings = self.shards.iter().map(|shard| &shard.ring);
-        rings.all(|ring| ring.load(Ordering::Acquire) == number)
+    /// Returns the oldest ring that one of their operations may have begun with.
+    pub(crate) fn oldest_ring(&self) -> Option<u64> {
+        let rings = self.shards.iter().map(|shard| &shard.ring);
+        rings.map(|ring| ring.load(Ordering::Acquire)).min()
     }
 
     /// Notes that one of them has finished its requests.

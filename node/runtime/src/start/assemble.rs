@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::iter;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -20,29 +20,26 @@ use crate::commit::{
     Committer, CommitterParts, DiskParts, Probe, ReaderParts, Readers, SharedStore, Views,
 };
 use crate::config::{Config, EngineKind};
-use crate::event_loop::{EventLoop, Tickets};
+use crate::event_loop::EventLoop;
 use crate::http::{self, Metrics, SharedHealth, SharedStatistics};
 use crate::net::{
     Closing, Dialler, EventSink, GossipMessage, GossipSender, Peers, Seeds, accept_all,
     gossip_inbox,
 };
 use crate::shard::{
-    Accounting, HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries,
-    ShardParts, ShardThread, Tracer, Traffic,
+    HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries, ShardParts,
+    ShardThread, Tracer,
 };
 use crate::spans::Exporter;
-use protocol::access::{Lack, Quotas};
-use protocol::api::ClientApi;
+use protocol::access::Lack;
 use protocol::cluster::{Hello, InitMember, Introduction};
 use protocol::control::{Control, ControlSetup};
-use protocol::coordinator::{Coordinator, CoordinatorConfig};
-use protocol::health::StartUp;
+use protocol::coordinator::CoordinatorConfig;
 use protocol::repair::hints::HintConfig;
 use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
+use protocol::server::{Server, ServerSetup, SharedAccounts};
 use protocol::shards::Shard;
-use protocol::sizes::SizeGauge;
-use protocol::traffic::Samples;
 use protocol::vnode::Limits;
 use ring::Address;
 use store::{DataDirectory, free_bytes, total_bytes};
@@ -178,17 +175,12 @@ fn build(
     ));
     let first = Shard::all(shards).next().unwrap_or(Shard::ONLY);
     let event_loop = EventLoop {
-        handler: common.handler(first, dialler.clone()),
+        handler: common.handler(first, Some(control), dialler.clone()),
         others: Secondaries::new(common.start_others(others, &started.inbox, accepting)?),
-        node: here.node,
         seeds: Seeds::start(dialler, common.config.clone()),
         introduction,
         endpoint: Arc::clone(&accepting.endpoint),
-        tickets: Tickets::default(),
-        size_gauge: Some(SizeGauge::default()),
-        start_up: Some(StartUp::new(common.clock.time())),
         state_writer: start_state_writer(started, &opened.directory)?,
-        control,
         inbox: started.inbox.clone(),
         config: common.config,
         clock: common.clock,
@@ -264,10 +256,8 @@ struct Common {
     store: SharedStore,
     limits: Limits,
     views: Arc<Views>,
-    traffic: Arc<Traffic>,
+    accounts: Arc<SharedAccounts>,
     audit: Arc<Audit>,
-    quotas: Arc<Mutex<Quotas>>,
-    samples: Arc<Mutex<Samples>>,
     readers: Vec<Arc<Readers>>,
     committers: Arc<Vec<Committer>>,
     outlets: Outlets,
@@ -332,9 +322,10 @@ impl Common {
             let committer = Committer::start(parts, finish).map_err(StartError::system)?;
             committers.push(committer);
         }
+        let accounts = Arc::default();
+        let audit = Audit::new(Arc::clone(&accounts), Arc::clone(&metrics), clock.clone());
         Ok(Self {
-            audit: Arc::new(Audit::new(Arc::clone(&metrics), clock.clone())),
-            quotas: Arc::default(),
+            audit: Arc::new(audit),
             config: running,
             exporter: Exporter::start(config, &metrics, &clock).map_err(StartError::system)?,
             here: opened.here,
@@ -344,8 +335,7 @@ impl Common {
             store: opened.store.clone(),
             limits,
             views,
-            traffic: Arc::default(),
-            samples: Arc::default(),
+            accounts,
             readers,
             committers: Arc::new(committers),
             outlets: outlets.clone(),
@@ -367,11 +357,20 @@ impl Common {
     }
 
     /// Creates the handler of requests of a shard.
-    fn handler(&self, shard: Shard, dialler: Dialler) -> RequestHandler {
+    fn handler(&self, shard: Shard, control: Option<Control>, dialler: Dialler) -> RequestHandler {
         let thread = NetworkThread::new(shard.index(), self.outlets.clone(), self.clock.clone());
-        let node = self.here.node;
+        let setup = ServerSetup {
+            here: self.here,
+            shard,
+            control,
+            coordinator: coordinator_config(&self.config.borrow(), shard),
+            limits: self.limits.clone(),
+            accounts: Arc::clone(&self.accounts),
+            seed: fastrand::u64(..),
+        };
         RequestHandler {
-            node,
+            node: self.here.node,
+            server: Server::new(self.clock.time(), setup),
             config: self.config.clone(),
             tracer: Tracer::new(
                 self.exporter.clone(),
@@ -385,17 +384,9 @@ impl Common {
             committers: Arc::clone(&self.committers),
             thread: Arc::new(thread),
             readers: Arc::clone(&self.readers[shard.index()]),
-            coordinator: Coordinator::new(node, coordinator_config(&self.config.borrow(), shard)),
-            api: ClientApi::new(node).with_limits(self.limits.clone()),
-            accounting: Accounting::new(
-                Arc::clone(&self.audit),
-                Arc::clone(&self.quotas),
-                Arc::clone(&self.samples),
-                Arc::clone(&self.metrics),
-            ),
             peers: Peers::new(dialler),
             metrics: Arc::clone(&self.metrics),
-            traffic: Arc::clone(&self.traffic),
+            audit: Arc::clone(&self.audit),
             state: HandlerState::new(shard),
         }
     }
@@ -412,8 +403,7 @@ impl Common {
             let connector = Arc::new(Connector::beside(&accepting.endpoint));
             let dialler = self.dialler(Arc::clone(&connector), queue.0.clone());
             let parts = ShardParts {
-                here: self.here,
-                handler: self.handler(shard, dialler),
+                handler: self.handler(shard, None, dialler),
                 endpoint: Arc::clone(&accepting.endpoint),
                 connector,
                 inbox: queue,

@@ -216,6 +216,17 @@ pub(super) struct SessionSeal {
     pub(super) until_ms: u64,
 }
 
+#[cfg(feature = "fixtures")]
+impl ResponseFormat {
+    /// For an operation whose response nobody reads.
+    pub(crate) const PLACEHOLDER: Self = Self {
+        answer: Answer::NotesWritten,
+        session: None,
+        may_read: true,
+        certainty: Certainty::Agreed,
+    };
+}
+
 impl Accepted {
     /// Accepts an operation outside of a session.
     pub(super) fn operation(operation: ClientOperation, answer: Answer) -> Self {

@@ -26,7 +26,7 @@ impl ClientApi {
 
     /// Does the same as [`ClientApi::accept`], and first shows `admit` the decoded request and what
     /// the access rules say about it. `admit` can refuse the request, but cannot allow it.
-    pub fn accept_with(
+    pub(crate) fn accept_with(
         &self,
         now: Moment,
         requester: &Requester,

@@ -21,7 +21,7 @@ pub use access::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS};
 pub(crate) use outcome::outcome;
 use protocol::disk_space::Room;
 use protocol::health::{Coverage, Problem};
-use protocol::server::Statistics;
+use protocol::server::{RequestKind, Statistics};
 use requests::RequestCounts;
 use ring::{MemberState, NodeId, Region};
 pub use table::Metrics;
@@ -37,25 +37,6 @@ struct Tracked {
     requests: RequestCounts,
     clients: LabelLimit,
     buckets: LabelLimit,
-}
-
-/// What a client asked for, as far as the metrics distinguish it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestKind {
-    /// A read of data.
-    Read,
-    /// A write.
-    Write,
-    /// A request about a lease. Those of waiters are slow on purpose.
-    Lease,
-    /// The poll of a watch. It is slow on purpose too.
-    Watch,
-    /// An inspection of replicas.
-    Inspect,
-    /// A request about the ring, a status or a bucket.
-    Cluster,
-    /// A request that was refused before anything was done, or could not be decoded.
-    Refused,
 }
 
 impl Default for Metrics {
@@ -76,7 +57,7 @@ impl Metrics {
     /// Counts a response to a client.
     pub(crate) fn count_response(&self, kind: RequestKind, response: &Response, took: Duration) {
         let look_up = || {
-            let labels = [("kind", kind.label()), ("outcome", outcome(response))];
+            let labels = [("kind", label_of(kind)), ("outcome", outcome(response))];
             let count = self.operations.get_or_create(&labels).clone();
             (
                 count,
@@ -159,7 +140,7 @@ impl Metrics {
 #[must_use]
 pub fn metric_groups() -> Vec<(&'static str, String)> {
     let metrics = Metrics::new();
-    let kind = ("kind", RequestKind::Read.label());
+    let kind = ("kind", label_of(RequestKind::Read));
     let labels = [kind, ("outcome", "ok")];
     metrics.operations.get_or_create(&labels).inc();
     metrics
@@ -202,16 +183,14 @@ fn text_of(registries: impl IntoIterator<Item = Registry>) -> String {
     text
 }
 
-impl RequestKind {
-    fn label(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Lease => "lease",
-            Self::Watch => "watch",
-            Self::Inspect => "inspect",
-            Self::Cluster => "cluster",
-            Self::Refused => "refused",
-        }
+fn label_of(kind: RequestKind) -> &'static str {
+    match kind {
+        RequestKind::Read => "read",
+        RequestKind::Write => "write",
+        RequestKind::Lease => "lease",
+        RequestKind::Watch => "watch",
+        RequestKind::Inspect => "inspect",
+        RequestKind::Cluster => "cluster",
+        RequestKind::Refused => "refused",
     }
 }

@@ -1,211 +1,210 @@
-//! The requests of clients: their bytes become operations, and the results go back as responses.
+//! The requests of clients on their way to the server and back, with their metrics and their lines
+//! in the audit log.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use rustc_hash::FxHashMap;
 
-use super::read_memory::{Client, SMALL_RESPONSE};
+use super::RequestHandler;
 use super::record::RequestTrace;
-use super::{Account, PendingOperation, RequestHandler, Traffic};
-use crate::http::RequestKind;
+use crate::audit::{Attempt, Audit};
+use crate::http::{BucketSeries, Metrics, outcome};
 use crate::net::ConnectedClient;
-use crate::shard::event::LoopEvent;
-use protocol::api::{Accepted, RequestSummary, ResponseFormat, encode_response};
-use protocol::coordinator::{ClientOperation, OperationError, OperationResult};
-use protocol::messages::Selection;
-use protocol::time::Moment;
+use protocol::access::{Requester, Verdict};
+use protocol::api::{ClientApi, RequestSummary, Shortened, describe_change};
+use protocol::server::{Client, ClientRequest, Judgement, RequestKind};
+use protocol::time::{Moment, Time};
+use ring::NodeId;
 use transport::{Incoming, ReplyTo};
-use wire::trace::Envelope;
-use wire::{FailureKind, Response, StrongAction};
+use wire::{FailureKind, Response};
 
-impl RequestHandler {
-    /// Handles a client's request. Returns it if it concerns the whole node.
-    pub(super) fn handle_client(
-        &mut self,
-        client: &Arc<ConnectedClient>,
-        arrived: Moment,
-        incoming: Incoming,
-    ) -> Option<LoopEvent> {
-        let Incoming { mut body, reply } = incoming;
-        let envelope = self.open_envelope(&mut body);
-        let bytes = u64::try_from(body.len()).unwrap_or(u64::MAX);
-        self.metrics.received_bytes.inc_by(bytes);
-        client.series.received.inc_by(bytes);
-        // All committers use the same store, so any of them knows its backlog.
-        self.coordinator.set_pressure(self.committers[0].pressure());
-        // The timeout counts from the arrival, so it includes the wait in the event queue.
-        let mut account = Account::new(Arc::clone(client), arrived.time);
-        let mut summary = None;
-        self.api
-            .set_certainty(self.clock.certainty_at(arrived.time));
-        let api = &self.api;
-        let accepted = api.accept_with(arrived, &client.requester, &body, |request, decision| {
-            summary = envelope.and_then(|envelope| Some((RequestSummary::of(request)?, envelope)));
-            self.accounting
-                .admit(&mut account, request, body.len(), decision, api)
-        });
-        match accepted {
-            Accepted::Operation { operation, format } => {
-                self.begin_operation(account, operation, format, reply, summary);
-            }
-            Accepted::Reply(response) => self.reply_at_once(&account, reply, &response),
-            Accepted::Task(task) => {
-                return Some(LoopEvent::Task {
-                    task,
-                    account,
-                    reply,
-                });
-            }
-        }
-        None
+/// A client's request that has not been answered.
+#[derive(Debug)]
+pub(crate) struct ClientCall {
+    ticket: u64,
+    client: Arc<ConnectedClient>,
+    arrived: Time,
+    reply: ReplyTo,
+    bucket: Option<Arc<BucketSeries>>,
+    /// The name and the arguments of an administrative action.
+    action: Option<(&'static str, String)>,
+    /// `None` if nothing needs a record.
+    pub(super) trace: Option<RequestTrace>,
+}
+
+/// The series of the buckets that were used in this shard.
+#[derive(Debug, Default)]
+pub(super) struct SeriesOfBuckets(FxHashMap<String, Arc<BucketSeries>>);
+
+impl Client for Box<ClientCall> {
+    fn requester(&self) -> &Arc<Requester> {
+        &self.client.requester
     }
 
-    /// Answers a request that the API has refused or answered by itself.
-    fn reply_at_once(&self, account: &Account, reply: ReplyTo, response: &Response) {
-        let kind = if let Response::Failed(failure) = response {
-            if failure.kind == FailureKind::BadRequest {
-                self.metrics.malformed_frames.inc();
-                let client = &account.client.requester.role;
-                tracing::debug!(%client, %failure.message, "a bad request");
-            }
-            RequestKind::Refused
-        } else {
-            RequestKind::Cluster
-        };
-        self.answer_client(reply, kind, account, response);
+    fn address(&self) -> SocketAddr {
+        self.client.address
     }
 
-    /// Begins an operation or lets it wait, and keeps what is needed to answer its client.
-    fn begin_operation(
-        &mut self,
-        account: Account,
-        mut operation: ClientOperation,
-        format: ResponseFormat,
-        reply: ReplyTo,
-        summary: Option<(RequestSummary, Envelope)>,
-    ) {
-        if let ClientOperation::Read(read) = &mut operation {
-            // What is not in memory here is hardly in memory at the other owners.
-            read.is_costly |= read.r > 1 && self.is_uncached(&read.selection);
-        }
-        let kind = self.count(&operation);
-        let ticket = self.state.next_number();
-        let now = self.clock.now();
-        let client = connection_of(&account);
-        let pending = PendingOperation {
-            trace: summary.map(|(summary, envelope)| {
-                RequestTrace::new(summary, envelope, account.since, now.time)
-            }),
-            account,
-            reply,
-            format,
-            kind,
-        };
-        self.state.operations.insert(ticket, pending);
-        if !self.must_wait(ticket, &operation) {
-            return self.coordinate(now, ticket, operation);
-        }
-        let deadline = operation.deadline();
-        if !self
-            .state
-            .read_memory
-            .wait(client, ticket, deadline, operation)
-        {
-            self.finish(
-                ticket,
-                OperationResult::Read(Err(OperationError::Overloaded)),
-            );
-        }
-    }
-
-    /// Whether an operation is a read for which there is no memory now.
-    fn must_wait(&mut self, ticket: u64, operation: &ClientOperation) -> bool {
-        let ClientOperation::Read(read) = operation else {
-            return false;
-        };
-        if self.state.read_memory.try_begin(ticket) {
-            return false;
-        }
-        // Small rows that are in use do not queue behind large ones.
-        let (Selection::Row(key), Some(engine)) = (&read.selection, self.store.try_borrow()) else {
-            return true;
-        };
-        !engine.has_in_memory(key.as_bytes())
-            || engine
-                .outline(key.as_bytes())
-                .is_some_and(|row| row.length > SMALL_RESPONSE)
-    }
-
-    /// Hands an operation to the coordinator.
-    pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
-        let is_expired = operation.deadline() <= now.time;
-        self.metrics.expired_requests.inc_by(is_expired.into());
-        self.coordinator.handle_operation(now, ticket, operation);
-    }
-
-    /// Answers the client of an operation that has ended.
-    pub(super) fn finish(&mut self, ticket: u64, result: OperationResult) {
-        let Some(pending) = self.state.operations.remove(&ticket) else {
-            return;
-        };
-        self.state.read_memory.handle_end(ticket);
-        let response = self.api.respond(&pending.format, result);
-        let mut bytes = self.encode(pending.kind, &pending.account, &response);
-        if let Some(trace) = &pending.trace {
-            bytes = self.report(ticket, trace, &response, bytes);
-        }
-        let bytes = self.state.read_memory.count_response(
-            self.clock.time(),
-            connection_of(&pending.account),
-            bytes,
-        );
-        pending.reply.send(bytes);
-    }
-
-    /// Queues a response to a client.
-    pub(crate) fn answer_client(
-        &self,
-        to: ReplyTo,
-        kind: RequestKind,
-        account: &Account,
-        response: &Response,
-    ) {
-        to.send(self.encode(kind, account, response));
-    }
-
-    /// Encodes a response, and accounts for it.
-    fn encode(&self, kind: RequestKind, account: &Account, response: &Response) -> Bytes {
-        let now = self.clock.time();
-        self.metrics
-            .count_response(kind, response, now.since(account.since));
-        let bytes = encode_response(response);
-        self.accounting.close(now, account, response, bytes.len());
-        self.metrics
-            .sent_bytes
-            .inc_by(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
-        bytes
-    }
-
-    fn count(&self, operation: &ClientOperation) -> RequestKind {
-        let (is_write, kind) = match operation {
-            ClientOperation::Read(_) => (false, RequestKind::Read),
-            ClientOperation::Write(_) => (true, RequestKind::Write),
-            ClientOperation::Strong(strong) => match &strong.command.action {
-                StrongAction::Get => (false, RequestKind::Read),
-                StrongAction::Write { .. } => (true, RequestKind::Write),
-                lease @ StrongAction::Lease(_) => (!lease.is_read(), RequestKind::Lease),
-            },
-            ClientOperation::Poll(_) => return RequestKind::Watch,
-            ClientOperation::Inspect(_) => return RequestKind::Inspect,
-        };
-        let Traffic { reads, writes } = &*self.traffic;
-        if is_write { writes } else { reads }.fetch_add(1, Ordering::Relaxed);
-        kind
+    fn connection(&self) -> usize {
+        Arc::as_ptr(&self.client).addr()
     }
 }
 
-/// Returns a number that the requests of one connection share.
-fn connection_of(account: &Account) -> Client {
-    Arc::as_ptr(&account.client).addr()
+impl RequestHandler {
+    pub(super) fn handle_client(
+        &mut self,
+        client: Arc<ConnectedClient>,
+        arrived: Moment,
+        Incoming { mut body, reply }: Incoming,
+    ) {
+        let envelope = self.open_envelope(&mut body);
+        let bytes = body.len() as u64;
+        self.metrics.received_bytes.inc_by(bytes);
+        client.series.received.inc_by(bytes);
+        // All committers use the same store, so any of them knows its backlog.
+        self.server.set_pressure(self.committers[0].pressure());
+        let ticket = self.state.next_ticket();
+        let request = ClientRequest {
+            ticket,
+            client: Box::new(ClientCall {
+                ticket,
+                client,
+                arrived: arrived.time,
+                reply,
+                bucket: None,
+                action: None,
+                trace: None,
+            }),
+            arrived,
+            certainty: self.clock.certainty_at(arrived.time),
+            bytes: &body,
+        };
+        let now = self.clock.now();
+        let observe = |call: &mut Box<ClientCall>, judgement: Judgement<'_>| {
+            if !call.record(judgement, &self.audit) {
+                return;
+            }
+            let Judgement { request, api, .. } = judgement;
+            call.trace = envelope.and_then(|envelope| {
+                let summary = RequestSummary::of(request)?;
+                Some(RequestTrace::new(summary, envelope, arrived.time, now.time))
+            });
+            let buckets = &mut self.state.buckets;
+            call.bucket = (request.bucket()).and_then(|name| buckets.get(name, api, &self.metrics));
+            if let Some(bucket) = &call.bucket {
+                bucket.received.inc_by(bytes);
+                match judgement.decision.action {
+                    "write" => bucket.writes.inc(),
+                    _ => bucket.reads.inc(),
+                };
+            }
+        };
+        self.server
+            .handle_request(now, request, &self.store, observe);
+    }
+
+    pub(super) fn respond(
+        &mut self,
+        call: ClientCall,
+        kind: RequestKind,
+        response: &Response,
+        mut frame: Bytes,
+    ) {
+        let now = self.clock.time();
+        let bytes = frame.len() as u64;
+        self.metrics
+            .count_response(kind, response, now.since(call.arrived));
+        self.metrics.sent_bytes.inc_by(bytes);
+        call.client.series.sent.inc_by(bytes);
+        if let Some(bucket) = &call.bucket {
+            bucket.sent.inc_by(bytes);
+        }
+        if let Some((action, details)) = &call.action {
+            let attempt = call.attempt(action, details);
+            Audit::log_action(attempt, outcome(response), &reason(response));
+        }
+        match (kind, response, &call.trace) {
+            (RequestKind::Refused, Response::Failed(failure), _)
+                if failure.kind == FailureKind::BadRequest =>
+            {
+                self.metrics.malformed_frames.inc();
+                let client = &call.client.requester.role;
+                tracing::debug!(%client, %failure.message, "a bad request");
+            }
+            (RequestKind::Refused | RequestKind::Cluster, ..) | (.., None) => {}
+            (.., Some(trace)) => frame = self.report(now, call.ticket, trace, response, frame),
+        }
+        call.reply.send(frame);
+    }
+}
+
+impl ClientCall {
+    /// Counts a request, and logs it if it is refused. Returns whether it is carried out.
+    fn record(&mut self, judgement: Judgement<'_>, audit: &Audit) -> bool {
+        let Judgement {
+            request, decision, ..
+        } = judgement;
+        let series = &self.client.series;
+        let refuse = |result, reason: &dyn std::fmt::Display| {
+            let bucket = request.bucket();
+            let bucket = bucket.map(|bucket| Shortened::new(bucket.as_bytes()));
+            let details = bucket.map_or_else(|| describe_change(request), |name| name.to_string());
+            audit.log_refusal(self.attempt(decision.action, &details), result, reason);
+            false
+        };
+        match &decision.verdict {
+            Verdict::Denied(lack) => {
+                series.denied.inc();
+                return refuse("denied", lack);
+            }
+            _ if judgement.is_over_quota => {
+                series.over_quota.inc();
+                return refuse("over_quota", &"has used up its quota");
+            }
+            Verdict::Allowed => series.allowed.inc(),
+            Verdict::Tolerated(_) => series.tolerated.inc(),
+        };
+        let action = || (decision.action, describe_change(request));
+        self.action = decision.is_administrative.then(action);
+        true
+    }
+
+    fn attempt<'a>(&'a self, action: &'static str, details: &'a str) -> Attempt<'a> {
+        Attempt {
+            who: &self.client.requester.role,
+            key: self.client.requester.key,
+            from: self.client.address,
+            action,
+            details,
+        }
+    }
+}
+
+impl SeriesOfBuckets {
+    fn get(&mut self, name: &str, api: &ClientApi, metrics: &Metrics) -> Option<Arc<BucketSeries>> {
+        if let Some(series) = self.0.get(name) {
+            return Some(Arc::clone(series));
+        }
+        // Otherwise a client could use up the labels with invented names.
+        let series = Arc::new(api.has_bucket(name).then(|| metrics.bucket(name))?);
+        self.0.insert(name.to_owned(), Arc::clone(&series));
+        Some(series)
+    }
+}
+
+/// Returns what went wrong with an administrative action. Empty if nothing did.
+fn reason(response: &Response) -> String {
+    match response {
+        Response::Failed(failure) => failure.message.clone(),
+        Response::Confirmed(done) if !done.unconfirmed.is_empty() => {
+            let nodes = done
+                .unconfirmed
+                .iter()
+                .map(|&node| NodeId(node).to_string());
+            format!("not confirmed by {}", nodes.collect::<Vec<_>>().join(", "))
+        }
+        _ => String::new(),
+    }
 }

@@ -1,253 +1,195 @@
-//! Messages between this node's replica, the coordinator and the replicas of peers.
+//! The way of inputs to the committers and of their outputs back, and the reads beside them.
+//!
+//! ```text
+//!   a read    in memory                            ──> answered at once
+//!             a file is needed                     ──> reader threads
+//!             a write came between, many bytes     ──> reader threads
+//!             a write came between, a small row    ──> committer
+//!   a write   in memory                            ──> committer
+//!             a file is needed                     ──> reader threads ──> committer
+//! ```
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use super::{HandlerState, RequestHandler};
+use crate::commit::{FinishedRead, PendingRead, Queued};
+use protocol::messages::Selection;
+use protocol::replica::{Input, Output, ReadAhead};
+use protocol::server::{RowCache, RowsWithClock};
+use protocol::storage::Table;
+use protocol::time::{Moment, Time};
 
-use bytes::Bytes;
+/// Whether it pays to look for uncached rows in the blocks that the store has in memory. A search
+/// that fails costs nearly as much as the read of a reader thread, which repeats it.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// Rises with each failure, and falls with each success.
+    failures: u8,
+    turn: u8,
+}
 
-use super::RequestHandler;
-use crate::commit::Queued;
-use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
-use protocol::access::Lack;
-use protocol::messages::{KeyedRow, PeerReply, PeerRequest, RowsRead};
-use protocol::replica::{Input, Output};
-use protocol::time::Time;
-use protocol::vnode::{Command, Target};
-use ring::NodeId;
-use transport::Role;
-use wire::trace::TraceParent;
+impl Probes {
+    /// While most fail, only one in sixteen is made, to notice when that ends.
+    fn skips(&mut self) -> bool {
+        self.turn = self.turn.wrapping_add(1);
+        self.failures > 16 && !self.turn.is_multiple_of(16)
+    }
+
+    fn record(&mut self, has_succeeded: bool) {
+        self.failures = if has_succeeded {
+            self.failures.saturating_sub(2)
+        } else {
+            (self.failures + 1).min(32)
+        };
+    }
+}
 
 impl RequestHandler {
-    /// Hands an input to this node's replicas.
-    pub(crate) fn submit(&mut self, input: Input) {
-        if let Input::Read { ticket, .. }
-        | Input::Write { ticket, .. }
-        | Input::Hold { ticket, .. }
-        | Input::Strong { ticket, .. } = &input
-        {
-            self.trace_begin(*ticket, None);
-        }
-        let bytes = match &input {
-            Input::Read { .. } => return self.begin_read(input),
-            Input::Write { command, .. } => {
-                let bytes = size(command);
-                return self.queue_with_rows(Queued { input, bytes });
+    /// Queues an input, once the first rows that it changes or copies are in memory.
+    pub(super) fn submit(&mut self, now: Time, queued: Queued) {
+        let input = &queued.input;
+        match *input {
+            Input::Write { ticket, .. } | Input::Strong { ticket, .. } => {
+                self.trace_begin(now, ticket, None);
             }
-            Input::Strong { command, .. } => {
-                let bytes = command.size() + Queued::SMALL;
-                return self.queue_with_rows(Queued { input, bytes });
+            Input::Request { .. } if input.as_read().is_none() => {}
+            Input::Hold { ticket, .. } => {
+                self.trace_begin(now, ticket, None);
+                return self.queue(queued);
             }
             Input::Repair { .. } => {
                 self.metrics.repairs.inc();
-                Queued::SMALL
+                return self.queue(queued);
             }
-            _ => Queued::SMALL,
-        };
-        self.queue(Queued { input, bytes });
+            _ => return self.queue(queued),
+        }
+        let ring = self.server.ring();
+        let range = ring.and_then(|ring| input.range_to_read(ring.layout().q_bits()));
+        if range.is_none() && self.is_in_memory(input) {
+            self.queue(queued);
+        } else {
+            self.read_from_disk(queued, range);
+        }
     }
 
     /// Handles the outputs of a shard's replica.
     pub(super) fn handle_outputs(&mut self, shard: usize, outputs: Vec<Output>) {
+        let now = self.clock.now();
         for output in outputs {
             if let Some(output) = self.state.dispatcher.collect(shard, output) {
-                self.handle_output(output);
+                self.handle_output(now, output);
             }
         }
     }
 
-    /// Handles an output that is combined from all shards.
-    pub(super) fn handle_output(&mut self, output: Output) {
-        if let Output::RowsRead {
-            ticket,
-            result: Ok(rows),
-        } = &output
-        {
-            self.count_memory(*ticket, rows);
+    /// Begins a read, and finishes it if everything is in memory. Returns the time afterwards.
+    pub(super) fn read(&mut self, now: Moment, input: Input) -> Moment {
+        if let Input::Read { ticket, .. } = input {
+            self.trace_begin(now.time, ticket, None);
         }
-        match output {
-            Output::Written { ticket, .. }
-            | Output::RowsRead { ticket, .. }
-            | Output::Unheard { ticket, .. }
-            | Output::Held { ticket, .. }
-            | Output::Decided { ticket, .. } => {
-                self.trace_end(ticket, None);
-                self.coordinator.handle_output(self.clock.now(), output);
-            }
-            Output::Behind { .. } | Output::Polled { .. } => {
-                self.coordinator.handle_output(self.clock.now(), output);
-            }
-            Output::Archives {
-                vnode,
-                ref archives,
-            } => {
-                self.api.set_archives(vnode, Arc::clone(archives));
-                self.coordinator.handle_output(self.clock.now(), output);
-            }
-            Output::PhaseDone(phase) => self.state.done_phase = Some(phase),
-            Output::Answer { to: _, call, reply } => {
-                self.trace_answer(call, &reply);
-                if let Some(to) = self.state.requests.remove(&call) {
-                    send_reply(to, &NodeReply::Replica(reply));
-                }
-            }
-            Output::Call {
-                to,
-                tag,
-                request,
-                until,
-            } => {
-                if let PeerRequest::Pull(_) | PeerRequest::PullKey(_) = request {
-                    self.metrics.pulls.inc();
-                }
-                let left = until.since(self.clock.time());
-                let request = NodeRequest::Replica { left, request };
-                self.peers.call(&request, [(to, Caller::Replica(tag))]);
+        let selection = input.as_read().map(|read| &read.selection);
+        let is_uncached = matches!(selection, Some(Selection::Row(row)) if self.store.lacks(row));
+        let mut rows = None;
+        if !is_uncached || !self.state.probes.skips() {
+            rows = self.read_memory(&input);
+            if is_uncached {
+                self.state.probes.record(rows.is_some());
             }
         }
+        let now = self.clock.now();
+        let queued = Queued::small(input);
+        match rows {
+            Some(rows) => self.finish_read(now, FinishedRead { queued, rows }),
+            None => self.read_from_disk(queued, None),
+        }
+        now
     }
 
-    /// Sends a request of the coordinator to some peers. It is encoded once for all of them.
-    pub(super) fn call_replicas(
-        &mut self,
-        calls: &[(NodeId, u64)],
-        request: PeerRequest,
-        until: Time,
-        mut parent: Option<TraceParent>,
-    ) {
-        for &(peer, call) in calls {
-            if let PeerRequest::Repair { .. } = request {
-                self.metrics.repairs.inc();
-            }
-            if let Some(ticket) = self.coordinator.operation_of(call) {
-                parent = self.trace_begin(ticket, Some(peer)).or(parent);
-            }
-        }
-        let left = until.since(self.clock.time());
-        let request = NodeRequest::Replica { left, request };
-        let calls = calls.iter();
-        let calls = calls.map(|&(peer, call)| (peer, Caller::Coordinator(call)));
-        self.peers
-            .call_in_trace(parent.filter(|_| self.tracer.propagates), &request, calls);
-    }
-
-    /// Handles the reply to a call of this node's coordinator or replicas. `None` if there is none.
-    pub(super) fn handle_reply(&mut self, caller: Caller, from: NodeId, frame: Option<Bytes>) {
-        let bytes = frame.as_ref().map_or(0, Bytes::len);
-        let reply = self.decode_reply(from, frame);
-        match caller {
-            Caller::Coordinator(call) => {
-                let ticket = self.coordinator.operation_of(call);
-                if let Some(ticket) = ticket.filter(|_| reply.is_some()) {
-                    self.trace_end(ticket, Some(from));
-                }
-                let reply = reply.and_then(NodeReply::into_replica);
-                if let Some(PeerReply::Rows(rows)) = &reply {
-                    let versions = rows.left_out.len();
-                    self.metrics.bodies_left_out.inc_by(versions);
-                    if let Some(ticket) = ticket {
-                        self.count_memory(ticket, rows);
-                    }
-                }
-                let now = self.clock.now();
-                self.coordinator.handle_reply(now, call, reply);
-            }
-            Caller::Replica(tag) => {
-                let reply = reply.and_then(NodeReply::into_replica);
-                self.count_rows(reply.as_ref());
-                let input = Input::Reply { from, tag, reply };
-                self.queue(Queued { input, bytes });
-            }
-            Caller::Control(_) | Caller::Survey(_) | Caller::Greeting => {}
-        }
-    }
-
-    /// Decodes the reply of a peer. `None` if there is none.
-    pub(crate) fn decode_reply(&self, from: NodeId, frame: Option<Bytes>) -> Option<NodeReply> {
-        match NodeReply::decode(&frame?) {
-            Ok(reply) => Some(reply),
-            Err(error) => {
-                self.metrics.malformed_frames.inc();
-                tracing::warn!(peer = %from, %error, "a peer's reply could not be decoded");
-                None
-            }
-        }
-    }
-
-    /// Returns whether a peer was removed for good, which it may not know yet. If so, the refusal
-    /// of its request is logged.
-    pub(crate) fn refuses_as_removed(&self, peer: NodeId, address: SocketAddr) -> bool {
-        let ring = self.state.ring.as_ref();
-        let is_removed = ring.is_some_and(|ring| ring.is_removed(peer));
-        if is_removed {
-            let audit = &self.accounting.audit;
-            audit.log_exclusion(&Role::Node(peer), address, &Lack::Membership);
-        }
-        is_removed
-    }
-
-    /// Handles a request of another replica, which waits for the answer until `until`.
-    pub(super) fn handle_request(
-        &mut self,
-        from: NodeId,
-        call: u64,
-        until: Time,
-        request: PeerRequest,
-        bytes: usize,
-    ) {
-        let input = Input::Request {
-            from,
-            call,
-            request,
-            until,
+    /// Hands rows to the server. An input without any is left to the committer.
+    pub(super) fn finish_read(&mut self, now: Moment, FinishedRead { queued, rows }: FinishedRead) {
+        let Some(rows) = rows else {
+            return self.queue(queued);
         };
-        if input.as_read().is_some() {
-            return self.begin_read(input);
+        self.metrics.inline_reads.inc_by(rows.is_ok().into());
+        if let Input::Read { ticket, .. } = queued.input {
+            self.trace_end(now.time, ticket, None);
         }
-        if let Input::Request {
-            request: PeerRequest::Sync(_),
-            ..
-        } = input
+        self.server.handle_rows(now, queued.input, rows);
+    }
+
+    fn handle_output(&mut self, now: Moment, output: Output) {
+        if let Output::Written { ticket, .. }
+        | Output::RowsRead { ticket, .. }
+        | Output::Unheard { ticket, .. }
+        | Output::Held { ticket, .. }
+        | Output::Decided { ticket, .. } = output
         {
-            // A page is smaller while clients use this node.
-            if let Some(served) = self.state.served.take() {
-                self.queue(Queued::small(Input::Served(served)));
-            }
+            self.trace_end(now.time, ticket, None);
         }
-        self.queue_with_rows(Queued { input, bytes });
+        self.server.handle_output(now, output);
     }
 
-    /// Counts the rows that the coordinator keeps until a read ends.
-    fn count_memory(&mut self, ticket: u64, read: &RowsRead) {
-        let bytes = read.rows.iter().map(KeyedRow::size).sum();
-        let is_whole = read.left_out.is_empty() && !read.catching_up;
-        self.state.read_memory.handle_rows(ticket, bytes, is_whole);
+    /// Queues an input for the replicas that it concerns.
+    fn queue(&mut self, Queued { input, bytes }: Queued) {
+        let HandlerState {
+            dispatcher, inputs, ..
+        } = &mut self.state;
+        dispatcher.dispatch(input, |shard, input| {
+            inputs[shard].push(Queued { input, bytes });
+        });
     }
 
-    fn count_rows(&self, reply: Option<&PeerReply>) {
-        let rows = match reply {
-            Some(PeerReply::Pulled(pulled)) => pulled.bundle.rows.len(),
-            Some(PeerReply::Page(page)) => page.bundle.rows.len(),
-            Some(
-                PeerReply::Acked
-                | PeerReply::Rows(_)
-                | PeerReply::Differences(_)
-                | PeerReply::Examined(_)
-                | PeerReply::Strong(_)
-                | PeerReply::Surveyed(_)
-                | PeerReply::Journal(_)
-                | PeerReply::Relayed(_)
-                | PeerReply::Refused(_),
-            )
-            | None => return,
+    /// Returns whether the rows that an input changes are in memory.
+    fn is_in_memory(&self, input: &Input) -> bool {
+        // While the store is being reopened, committers wait for it.
+        let Some(engine) = self.store.try_borrow() else {
+            return true;
         };
-        self.metrics
-            .rows_pulled
-            .inc_by(u64::try_from(rows).unwrap_or(u64::MAX));
+        let mut is_cached = true;
+        input.visit_written_rows(|row, overwrites| {
+            is_cached &= engine.has_in_memory(row) || engine.overwritten(row, overwrites).is_some();
+        });
+        is_cached
+            || engine.read_memory(&mut |source| {
+                input.visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
+            })
+    }
+
+    fn read_from_disk(&mut self, queued: Queued, range: Option<ReadAhead>) {
+        self.metrics.disk_reads.inc();
+        if let Some(refusal) = self.readers.submit(PendingRead { queued, range }) {
+            self.handle_output(self.clock.now(), refusal);
+        }
+    }
+
+    /// Reads without a file. The outer `None` means that a reader thread has to read, the inner one
+    /// that the committer has to.
+    #[expect(clippy::option_option, reason = "two places can take over")]
+    fn read_memory(&self, input: &Input) -> Option<Option<RowsWithClock>> {
+        let Some(read) = input.as_read() else {
+            return Some(None);
+        };
+        let mut rows = None;
+        let engine = self.store.try_borrow()?;
+        let is_complete = engine.read_memory(&mut |source| {
+            rows = self.views.read(read, &self.limits, source);
+        });
+        let is_for_readers = rows.is_none() && self.views.is_worth_waiting(read, &*engine);
+        (is_complete && !is_for_readers).then_some(rows)
     }
 }
 
-/// Returns the approximate number of bytes in a command.
-fn size(command: &Command) -> usize {
-    let targets = command.targets.iter();
-    targets.map(Target::size).sum::<usize>() + Queued::SMALL
+#[cfg(test)]
+mod tests {
+    use super::Probes;
+
+    #[test]
+    fn probes_become_rare_while_they_fail_and_return_when_they_succeed() {
+        let mut probes = Probes::default();
+        let mut made = |succeed| {
+            (0..1_600)
+                .filter(|_| (!probes.skips()).then(|| probes.record(succeed)).is_some())
+                .count()
+        };
+        assert!((100..120).contains(&made(false)));
+        assert!(made(true) > 1_400);
+    }
 }

@@ -35,6 +35,19 @@ pub(crate) struct Tracer {
     serving: FxHashMap<u64, Span>,
 }
 
+/// A response with its explanation.
+struct Explained {
+    frame: Bytes,
+    /// The server counts its memory for as long as it exists.
+    _response: Bytes,
+}
+
+impl AsRef<[u8]> for Explained {
+    fn as_ref(&self) -> &[u8] {
+        &self.frame
+    }
+}
+
 impl Tracer {
     pub(crate) fn new(exporter: Option<Exporter>, slow_request: Duration, shard: Shard) -> Self {
         Self {
@@ -85,31 +98,38 @@ impl RequestHandler {
 
     /// Records that an operation begins to wait for a peer, or for this node's store (`None`).
     /// Returns the operation's span, if it is traced.
-    pub(super) fn trace_begin(&mut self, ticket: u64, peer: Option<NodeId>) -> Option<TraceParent> {
-        let trace = self.state.operations.get_mut(&ticket)?.trace.as_mut()?;
-        trace.begin_wait(self.clock.time(), peer);
+    pub(super) fn trace_begin(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        peer: Option<NodeId>,
+    ) -> Option<TraceParent> {
+        let trace = self.trace_of(ticket)?;
+        trace.begin_wait(now, peer);
         trace.context()
     }
 
     /// Records that the wait has ended.
-    pub(super) fn trace_end(&mut self, ticket: u64, peer: Option<NodeId>) {
-        let pending = self.state.operations.get_mut(&ticket);
-        if let Some(trace) = pending.and_then(|pending| pending.trace.as_mut()) {
-            trace.end_wait(self.clock.time(), peer);
+    pub(super) fn trace_end(&mut self, now: Time, ticket: u64, peer: Option<NodeId>) {
+        if let Some(trace) = self.trace_of(ticket) {
+            trace.end_wait(now, peer);
         }
+    }
+
+    fn trace_of(&mut self, ticket: u64) -> Option<&mut RequestTrace> {
+        self.server.client_mut(ticket)?.trace.as_mut()
     }
 
     /// Records that a read has found an owner to lack a version.
     pub(super) fn trace_repair(&mut self, ticket: u64, owner: NodeId) {
-        let pending = self.state.operations.get(&ticket);
+        let parent = self.trace_of(ticket).and_then(|trace| trace.context());
         let mut answered = self.tracer.answered.iter();
-        let parent = pending.and_then(|pending| pending.trace.as_ref()?.context());
         let parent = parent.or_else(|| Some(answered.find(|entry| entry.0 == ticket)?.1));
         if let (Some(parent), Some(exporter)) = (parent, &self.tracer.exporter) {
             let now = self.clock.time();
             let span = Span::new(
                 parent,
-                format!("repair {}", self.api.name_of(owner)),
+                format!("repair {}", self.server.api().name_of(owner)),
                 now,
                 now,
             );
@@ -139,14 +159,14 @@ impl RequestHandler {
     /// Reports a request that is answered now. Returns the frame for its client.
     pub(super) fn report(
         &mut self,
+        now: Time,
         ticket: u64,
         trace: &RequestTrace,
         response: &Response,
         frame: Bytes,
     ) -> Bytes {
-        let now = self.clock.time();
         self.log_if_slow(now, trace, response);
-        let name_of = |node| self.api.name_of(node);
+        let name_of = |node| self.server.api().name_of(node);
         if let (Some(context), Some(exporter)) = (trace.context(), &self.tracer.exporter) {
             let spans = trace.spans(now, outcome(response), name_of);
             spans.into_iter().for_each(|span| exporter.export(span));
@@ -154,7 +174,11 @@ impl RequestHandler {
             self.tracer.answered.push_front((ticket, context));
         }
         if trace.envelope.explains {
-            return add_explanation(&trace.explain(now, self.node, name_of), frame);
+            let text = trace.explain(now, self.node, name_of);
+            return Bytes::from_owner(Explained {
+                frame: add_explanation(&text, frame.clone()),
+                _response: frame,
+            });
         }
         frame
     }
@@ -173,7 +197,7 @@ impl RequestHandler {
             took_ms = milliseconds(took),
             queue_ms = milliseconds(trace.begun.since(trace.arrived)),
             store_ms = milliseconds(trace.store(now)),
-            peers = trace.peers(now, |peer| self.api.name_of(peer)),
+            peers = trace.peers(now, |peer| self.server.api().name_of(peer)),
             "a slow request"
         );
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use protocol::time::Time;
+use common::time::Time;
 use wire::MAX_VALUE;
 
 /// The reads in flight, and those that wait. `T` is a read that has not begun.
@@ -37,7 +37,7 @@ pub(super) struct ReadMemory<T> {
 }
 
 /// Tells the connections of clients apart.
-pub(super) type Client = usize;
+pub(super) type Connection = usize;
 
 /// What a read counts for.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct Charge {
 
 #[derive(Debug)]
 struct Response {
-    client: Client,
+    client: Connection,
     bytes: usize,
     late_at: Time,
     /// Ends when the connection drops the bytes.
@@ -58,7 +58,7 @@ struct Response {
 
 #[derive(Debug)]
 struct Waiting<T> {
-    client: Client,
+    client: Connection,
     ticket: u64,
     deadline: Time,
     read: T,
@@ -96,7 +96,13 @@ impl<T> ReadMemory<T> {
     }
 
     /// Lets a read wait. Returns false if too many wait already.
-    pub(super) fn wait(&mut self, client: Client, ticket: u64, deadline: Time, read: T) -> bool {
+    pub(super) fn wait(
+        &mut self,
+        client: Connection,
+        ticket: u64,
+        deadline: Time,
+        read: T,
+    ) -> bool {
         let has_room = self.waiting.len() < MAX_WAITING;
         if has_room {
             self.waiting.push_back(Waiting {
@@ -118,7 +124,7 @@ impl<T> ReadMemory<T> {
         let at = if is_overdue {
             0
         } else if self.used < self.limit {
-            let slow: FxHashSet<Client> = self.late.iter().map(|late| late.client).collect();
+            let slow: FxHashSet<Connection> = self.late.iter().map(|late| late.client).collect();
             self.waiting
                 .iter()
                 .position(|read| !slow.contains(&read.client))?
@@ -155,7 +161,12 @@ impl<T> ReadMemory<T> {
     }
 
     /// Counts a response for as long as the returned bytes are in use.
-    pub(super) fn count_response(&mut self, now: Time, client: Client, response: Bytes) -> Bytes {
+    pub(super) fn count_response(
+        &mut self,
+        now: Time,
+        client: Connection,
+        response: Bytes,
+    ) -> Bytes {
         if response.len() <= SMALL_RESPONSE {
             return response;
         }
@@ -202,7 +213,7 @@ const LEAST_LIMIT: usize = 8 << 20;
 /// More reads are refused as overload.
 const MAX_WAITING: usize = 4_096;
 /// Connections copy a response this small into a buffer of their own.
-pub(super) const SMALL_RESPONSE: usize = 16 << 10;
+pub const SMALL_RESPONSE: usize = 16 << 10;
 const SLOW_CLIENT: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 

@@ -1,0 +1,314 @@
+//! The requests of clients: their bytes become operations, and the results go back as responses.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::accounts::{Account, Judgement};
+use super::{Effect, Server};
+use crate::base::certainty::Certainty;
+use crate::base::keys::RowKey;
+use crate::base::messages::Selection;
+use crate::coordinator::{ClientOperation, OperationError, OperationResult};
+use crate::service::access::Requester;
+use crate::service::api::{Accepted, NodeTask, ResponseFormat, encode_response};
+use common::time::{Moment, Time};
+use wire::{Response, StrongAction};
+
+/// What a driver keeps with the request of a client, to send the response.
+pub trait Client {
+    /// Returns who has sent it.
+    fn requester(&self) -> &Arc<Requester>;
+
+    /// Returns from where.
+    fn address(&self) -> SocketAddr;
+
+    /// Returns a number that the requests of one connection share.
+    fn connection(&self) -> usize;
+
+    /// Sees the result from which the response is made. That is for checks.
+    fn observe_result(&mut self, _result: &OperationResult) {}
+}
+
+/// Knows which rows the store has in memory. By default nothing is known.
+pub trait RowCache {
+    /// Returns whether it has nothing of a row.
+    fn lacks(&self, _row: &RowKey) -> bool {
+        false
+    }
+
+    /// Returns whether it has a row, which is at most [`SMALL_RESPONSE`](super::SMALL_RESPONSE).
+    fn has_small(&self, _row: &RowKey) -> bool {
+        false
+    }
+}
+
+/// A request as it has arrived.
+#[derive(Debug)]
+pub struct ClientRequest<'a, C> {
+    /// Its ticket.
+    pub ticket: u64,
+    /// Its client.
+    pub client: C,
+    /// Its timeout counts from then, so it includes the wait for the server.
+    pub arrived: Moment,
+    /// How far the wall clock of that moment can be relied on.
+    pub certainty: Certainty,
+    /// Any bytes.
+    pub bytes: &'a [u8],
+}
+
+/// What has become of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Handled {
+    /// The next effect is its response.
+    Answered,
+    /// It is an operation on keys, with this deadline.
+    Operation(Time),
+    /// It concerns the whole node or the cluster.
+    Task,
+}
+
+/// What a client asked for, as far as the metrics distinguish it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestKind {
+    /// A read of data.
+    Read,
+    /// A write.
+    Write,
+    /// A request about a lease. Those of waiters are slow on purpose.
+    Lease,
+    /// The poll of a watch. It is slow on purpose too.
+    Watch,
+    /// An inspection of replicas.
+    Inspect,
+    /// A request about the ring, a status or a bucket.
+    Cluster,
+    /// A request that was refused before anything was done, or could not be decoded.
+    Refused,
+}
+
+/// A request that only the first shard can carry out.
+#[derive(Debug)]
+pub struct Task<C> {
+    ticket: u64,
+    task: NodeTask,
+    waiter: WaitingClient<C>,
+}
+
+/// A client that waits for its response.
+#[derive(Debug)]
+pub(super) struct WaitingClient<C> {
+    pub(super) client: C,
+    account: Account,
+}
+
+/// An operation whose client waits for the result.
+#[derive(Debug)]
+pub(super) struct PendingOperation<C> {
+    waiter: WaitingClient<C>,
+    format: ResponseFormat,
+    kind: RequestKind,
+}
+
+impl<C: Client, P> Server<C, P> {
+    /// Handles a client's request. `observe` sees it if it is well-formed and there is a cluster.
+    pub fn handle_request(
+        &mut self,
+        now: Moment,
+        request: ClientRequest<'_, C>,
+        cache: &impl RowCache,
+        observe: impl FnOnce(&mut C, Judgement<'_>),
+    ) -> Handled {
+        let ClientRequest {
+            ticket,
+            mut client,
+            arrived,
+            certainty,
+            bytes,
+        } = request;
+        self.api.set_certainty(certainty);
+        let api = &self.api;
+        let mut account = Account::default();
+        // The API borrows the requester while `observe` changes the client.
+        let requester = Arc::clone(client.requester());
+        let accepted = api.accept_with(arrived, &requester, bytes, |request, decision| {
+            let within;
+            (account, within) =
+                (self.accounts).open(arrived.time, &client, request, bytes.len(), decision, api);
+            let judgement = Judgement {
+                request,
+                decision,
+                is_over_quota: within.is_err(),
+                api,
+            };
+            observe(&mut client, judgement);
+            within
+        });
+        let waiter = WaitingClient { client, account };
+        match accepted {
+            Accepted::Operation { operation, format } => {
+                let deadline = operation.deadline();
+                self.begin_operation(now, ticket, waiter, (operation, format), cache);
+                Handled::Operation(deadline)
+            }
+            Accepted::Reply(response) => {
+                let is_refused = matches!(response, Response::Failed(_));
+                let kind = match is_refused {
+                    true => RequestKind::Refused,
+                    false => RequestKind::Cluster,
+                };
+                self.respond(now.time, waiter, kind, response);
+                Handled::Answered
+            }
+            Accepted::Task(task) => {
+                let task = Task {
+                    ticket,
+                    task,
+                    waiter,
+                };
+                self.handle_task(now, Box::new(task));
+                Handled::Task
+            }
+        }
+    }
+
+    /// Begins an operation that no request has asked for, so only its result means something.
+    #[cfg(feature = "fixtures")]
+    pub fn handle_operation(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        client: C,
+        operation: ClientOperation,
+        cache: &impl RowCache,
+    ) {
+        let account = Account::default();
+        let waiter = WaitingClient { client, account };
+        let accepted = (operation, ResponseFormat::PLACEHOLDER);
+        self.begin_operation(now, ticket, waiter, accepted, cache);
+    }
+
+    /// Handles a task that another shard has forwarded.
+    pub fn handle_task(&mut self, now: Moment, task: Box<Task<C>>) {
+        match &mut self.control_plane {
+            Some(plane) => plane.begin_task(now, task.ticket, task.task, task.waiter),
+            None => self.emit(Effect::Forward(task)),
+        }
+    }
+
+    /// Sets the share of the writes that this node must refuse because its store lags, in
+    /// thousandths.
+    pub fn set_pressure(&mut self, thousandths: u16) {
+        self.coordinator.set_pressure(thousandths);
+    }
+
+    /// Returns the client of an operation that has not been answered.
+    pub fn client_mut(&mut self, ticket: u64) -> Option<&mut C> {
+        Some(&mut self.operations.get_mut(&ticket)?.waiter.client)
+    }
+
+    /// Returns how many operations had passed their deadline before they could begin.
+    #[must_use]
+    pub fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// Begins an operation or lets it wait, and keeps what is needed to answer its client.
+    fn begin_operation(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        waiter: WaitingClient<C>,
+        (mut operation, format): (ClientOperation, ResponseFormat),
+        cache: &impl RowCache,
+    ) {
+        let connection = waiter.client.connection();
+        let pending = PendingOperation {
+            kind: self.count(&operation),
+            waiter,
+            format,
+        };
+        self.operations.insert(ticket, pending);
+        let ClientOperation::Read(read) = &mut operation else {
+            return self.coordinate(now, ticket, operation);
+        };
+        let row = row_of(&read.selection);
+        // What is not in memory here is hardly in memory at the other owners.
+        read.is_costly |= read.r > 1 && row.is_some_and(|row| cache.lacks(row));
+        // Small rows that are in use do not queue behind large ones.
+        if self.read_memory.try_begin(ticket) || row.is_some_and(|row| cache.has_small(row)) {
+            return self.coordinate(now, ticket, operation);
+        }
+        let deadline = operation.deadline();
+        if !self
+            .read_memory
+            .wait(connection, ticket, deadline, operation)
+        {
+            let refused = OperationResult::Read(Err(OperationError::Overloaded));
+            self.finish(now.time, ticket, refused);
+        }
+    }
+
+    /// Hands an operation to the coordinator.
+    pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
+        self.expired += u64::from(operation.deadline() <= now.time);
+        self.coordinator.handle_operation(now, ticket, operation);
+    }
+
+    /// Answers the client of an operation that has ended.
+    pub(super) fn finish(&mut self, now: Time, ticket: u64, result: OperationResult) {
+        let Some(mut pending) = self.operations.remove(&ticket) else {
+            return;
+        };
+        self.read_memory.handle_end(ticket);
+        pending.waiter.client.observe_result(&result);
+        let response = self.api.respond(&pending.format, result);
+        self.respond(now, pending.waiter, pending.kind, response);
+    }
+
+    /// Encodes a response, and accounts for it.
+    pub(super) fn respond(
+        &mut self,
+        now: Time,
+        WaitingClient { client, account }: WaitingClient<C>,
+        kind: RequestKind,
+        response: Response,
+    ) {
+        let frame = encode_response(&response);
+        let who = &client.requester().role;
+        self.accounts
+            .close(now, who, &account, &response, frame.len());
+        let frame = self
+            .read_memory
+            .count_response(now, client.connection(), frame);
+        self.emit(Effect::Respond {
+            to: client,
+            kind,
+            response,
+            frame,
+        });
+    }
+
+    fn count(&self, operation: &ClientOperation) -> RequestKind {
+        let (is_write, kind) = match operation {
+            ClientOperation::Read(_) => (false, RequestKind::Read),
+            ClientOperation::Write(_) => (true, RequestKind::Write),
+            ClientOperation::Strong(strong) => match &strong.command.action {
+                StrongAction::Get => (false, RequestKind::Read),
+                StrongAction::Write { .. } => (true, RequestKind::Write),
+                lease @ StrongAction::Lease(_) => (!lease.is_read(), RequestKind::Lease),
+            },
+            ClientOperation::Poll(_) => return RequestKind::Watch,
+            ClientOperation::Inspect(_) => return RequestKind::Inspect,
+        };
+        self.accounts.shared.count_operation(is_write);
+        kind
+    }
+}
+
+fn row_of(selection: &Selection) -> Option<&RowKey> {
+    let Selection::Row(row) = selection else {
+        return None;
+    };
+    Some(row)
+}

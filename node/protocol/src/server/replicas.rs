@@ -1,0 +1,143 @@
+//! What goes to this node's replicas, and where their outputs go.
+
+use std::sync::Arc;
+
+use super::{Caller, Client, Effect, NodeReply, Queued, Server};
+use crate::base::messages::{KeyedRow, PeerRequest, ReadRows, Refusal, RowsRead};
+use crate::base::storage::SourceError;
+use crate::mutants::mutant;
+use crate::node::batch::{Input, Output};
+use crate::partition::vnode::Target;
+use common::time::Moment;
+
+/// Rows and their clock. The outer error is that of the store. The inner one refuses the request.
+pub type RowsWithClock = Result<Result<RowsRead, Refusal>, SourceError>;
+
+impl<C: Client, P> Server<C, P> {
+    /// Handles an output of the replicas, once it is combined from all shards.
+    pub fn handle_output(&mut self, now: Moment, output: Output) {
+        match output {
+            Output::RowsRead { ticket, ref result } => {
+                if let Ok(rows) = result {
+                    self.count_memory(ticket, rows);
+                }
+                self.coordinator.handle_output(now, output);
+            }
+            Output::Archives {
+                vnode,
+                ref archives,
+            } => {
+                self.api.set_archives(vnode, Arc::clone(archives));
+                self.coordinator.handle_output(now, output);
+            }
+            Output::Written { .. }
+            | Output::Unheard { .. }
+            | Output::Held { .. }
+            | Output::Decided { .. }
+            | Output::Polled { .. }
+            | Output::Behind { .. } => self.coordinator.handle_output(now, output),
+            Output::PhaseDone(phase) => {
+                self.with_control(|control| control.handle_phase_done(now, phase));
+            }
+            Output::Answer { call, reply, .. } => {
+                if let Some(to) = self.requests.remove(&call) {
+                    let reply = NodeReply::Replica(reply);
+                    self.emit(Effect::Reply { to, reply });
+                }
+            }
+            Output::Call {
+                to,
+                tag,
+                request,
+                until,
+            } => self.call_replicas(now, [(to, Caller::Replica(tag))], request, until),
+        }
+    }
+
+    /// Handles the result of an [`Effect::Read`].
+    pub fn handle_rows(&mut self, now: Moment, input: Input, rows: RowsWithClock) {
+        let result = match rows {
+            Ok(result) => result,
+            Err(error) => {
+                tracing::error!(%error, "a row could not be read; the other owners are asked");
+                match (error, input.as_read()) {
+                    // The replica finds the damage too, and puts the vnode into quarantine.
+                    (SourceError::Corrupt { .. }, _) => return self.queue(input),
+                    // The error may be transient. The replica scrubs this vnode next.
+                    (SourceError::Unreadable { .. }, Some(read)) => {
+                        self.queue(Input::Unreadable(read.vnode));
+                    }
+                    (SourceError::Unreadable { .. } | SourceError::Senseless { .. }, _) => {}
+                }
+                Err(Refusal::Storage)
+            }
+        };
+        self.answer_read(now, &input, result);
+    }
+
+    /// Hands an input of the coordinator or the control machine to the replicas.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others hold no values")]
+    pub(super) fn submit(&mut self, now: Moment, input: Input) {
+        let values = match &input {
+            Input::Read { .. } => return self.begin_read(now, input),
+            Input::Write { command, .. } => command.targets.iter().map(Target::size).sum(),
+            Input::Strong { command, .. } => command.size(),
+            _ => 0,
+        };
+        let bytes = values + Queued::SMALL;
+        self.emit(Effect::Submit(Queued { input, bytes }));
+    }
+
+    /// Hands the request of a peer to the replicas.
+    pub(super) fn submit_request(&mut self, now: Moment, input: Input, bytes: usize) {
+        if input.as_read().is_some() {
+            return self.begin_read(now, input);
+        }
+        // A page is smaller while clients use this node.
+        if let Input::Request {
+            request: PeerRequest::Sync(_),
+            ..
+        } = input
+            && let Some(served) = self.served.take()
+        {
+            self.queue(Input::Served(served));
+        }
+        self.emit(Effect::Submit(Queued { input, bytes }));
+    }
+
+    /// Counts the rows that the coordinator keeps until a read ends.
+    pub(super) fn count_memory(&mut self, ticket: u64, read: &RowsRead) {
+        let bytes = read.rows.iter().map(KeyedRow::size).sum();
+        let is_whole = read.left_out.is_empty() && !read.catching_up;
+        self.read_memory.handle_rows(ticket, bytes, is_whole);
+    }
+
+    fn begin_read(&mut self, now: Moment, input: Input) {
+        if input.is_overdue(now.time) {
+            // The replica refuses it, and counts it.
+            self.queue(input);
+        } else if input.as_read().is_some_and(|read| self.is_dropped(read)) {
+            self.answer_read(now, &input, Err(Refusal::Dropped));
+        } else {
+            self.served = Some(now.time);
+            self.emit(Effect::Read(input));
+        }
+    }
+
+    /// This node may have confirmed the drop, while a busy replica still shows the rows.
+    fn is_dropped(&self, read: &ReadRows) -> bool {
+        mutant!(DropAwaitsReplica => return false);
+        let bucket = read.selection.bucket();
+        bucket.is_some_and(|bucket| self.dropped.contains(bucket))
+    }
+
+    fn answer_read(&mut self, now: Moment, input: &Input, result: Result<RowsRead, Refusal>) {
+        if let Some(output) = input.read_output(result) {
+            self.handle_output(now, output);
+        }
+    }
+
+    fn queue(&mut self, input: Input) {
+        self.emit(Effect::Submit(Queued::small(input)));
+    }
+}
