@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::condition::{Condition, Impairment};
 use ring::{Layout, MemberState, NodeId, RingState, VnodeId};
-use wire::{ForeignNode, Formats, MemberStatus, Reason, Status, Vitals};
+use wire::{ForeignNode, Formats, MemberStatus, NodeStatus, Reason, Status, Vitals};
 
 /// The codes of the problems that affect the verdict in a way of their own.
 pub mod codes {
@@ -60,6 +60,23 @@ pub struct MemberReport {
     pub overdue: Option<BTreeMap<u64, u64>>,
     /// As in [`Condition::impaired`].
     pub impaired: Option<BTreeMap<VnodeId, Impairment>>,
+}
+
+impl From<NodeStatus> for MemberReport {
+    /// The status does not say which vnodes are impaired, so none is.
+    fn from(answer: NodeStatus) -> Self {
+        let overdue = answer.overdue.iter().map(|one| (one.node, one.events));
+        Self {
+            overdue: Some(overdue.collect()),
+            ready: Some(answer.ready),
+            formats: answer.formats,
+            enforces_access: answer.enforces_access,
+            vitals: answer.vitals,
+            reasons: answer.reasons,
+            status: answer.status,
+            impaired: Some(BTreeMap::new()),
+        }
+    }
 }
 
 impl MemberReport {

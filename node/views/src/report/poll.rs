@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use common::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem, codes};
 use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
-use starling::wire::{MemberStatus, NodeStatus, Reason, RingReport, RingRequest, VnodeStatus};
+use starling::wire::{MemberStatus, Reason, RingReport, RingRequest, VnodeStatus};
 use starling::{Client, Error, ErrorKind, Status};
 
 /// The live layouts, and the buckets whose keys they place.
@@ -145,7 +145,7 @@ where
 
 async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
     let report = match client.node_status().on_node(NodeId(node)).await {
-        Ok(answer) => Ok(report_of(answer)),
+        Ok(answer) => Ok(MemberReport::from(answer)),
         // Older nodes do not know this request.
         Err(error) if error.kind() == ErrorKind::BadRequest => {
             let status = client.status().on_node(NodeId(node)).await;
@@ -162,20 +162,6 @@ async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
         report.impaired = vnodes.ok().map(|vnodes| impaired(&vnodes));
     }
     (node, Ok(report))
-}
-
-fn report_of(answer: NodeStatus) -> MemberReport {
-    let overdue = answer.overdue.iter().map(|one| (one.node, one.events));
-    MemberReport {
-        overdue: Some(overdue.collect()),
-        ready: Some(answer.ready),
-        formats: answer.formats,
-        enforces_access: answer.enforces_access,
-        vitals: answer.vitals,
-        reasons: answer.reasons,
-        status: answer.status,
-        impaired: Some(BTreeMap::new()),
-    }
 }
 
 /// Creates the report of an older node, which does not know the request for its own status.
