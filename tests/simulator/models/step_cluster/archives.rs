@@ -147,7 +147,7 @@ fn get(cluster: &mut StepCluster, at: NodeId) -> Context {
     let deadline = cluster.now().time.after(Duration::from_secs(1));
     let selection = Selection::Key(cluster.prefix("k"));
     let read = ReadOperation::new(cluster.vnode(), selection, 2, deadline);
-    match cluster.operate(at, 0, ClientOperation::Read(read)) {
+    match cluster.operate(at, ClientOperation::Read(read)) {
         OperationResult::Read(Ok(done)) => done.context,
         failed => panic!("{failed:?}"),
     }

@@ -129,7 +129,7 @@ fn a_coordinator_that_has_not_heard_gets_no_majority_for_a_read_also_from_clocks
             is_costly,
             ..ReadOperation::new(cluster.vnode(), selection, 2, Time::NEVER)
         };
-        let result = cluster.operate(first, 1, ClientOperation::Read(read));
+        let result = cluster.operate(first, ClientOperation::Read(read));
         assert!(
             matches!(result, OperationResult::Read(Err(_))),
             "{result:?}"

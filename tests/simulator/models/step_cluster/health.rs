@@ -264,7 +264,7 @@ impl Run {
             let selection = Selection::Key(prefix);
             ClientOperation::Read(ReadOperation::new(vnode, selection, quorum, deadline))
         };
-        let result = self.cluster.operate(node, self.sequence, operation);
+        let result = self.cluster.operate(node, operation);
         matches!(
             result,
             OperationResult::Read(Ok(_)) | OperationResult::Written(Ok(_))

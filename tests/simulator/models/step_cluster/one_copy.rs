@@ -67,7 +67,7 @@ impl Owners {
     fn read(&mut self, at: NodeId) -> Rows {
         let key = Selection::Key(self.cluster.prefix("k"));
         let read = ReadOperation::new(self.cluster.vnode(), key, 2, Time::NEVER);
-        match self.cluster.operate(at, 0, ClientOperation::Read(read)) {
+        match self.cluster.operate(at, ClientOperation::Read(read)) {
             OperationResult::Read(Ok(done)) => done.rows,
             other => panic!("{other:?}"),
         }

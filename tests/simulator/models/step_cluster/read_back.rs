@@ -43,7 +43,7 @@ fn add_sibling(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
     let [first, ..] = cluster.nodes::<3>();
     let value = Bytes::from(vec![7; MESSAGE_BYTES * 2 / 3]);
     let write = returning(cluster, sequence, Action::Put(value));
-    done(cluster.operate(first, sequence, write))
+    done(cluster.operate(first, write))
 }
 
 #[test]
@@ -51,19 +51,14 @@ fn concurrent_increments_each_return_the_count_after_their_own() {
     let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
     cluster.advance(3);
     let [first, ..] = cluster.nodes::<3>();
-    let increment = |sequence| {
-        (
-            sequence,
-            returning(&cluster, sequence, Action::Increment(1)),
-        )
-    };
+    let increment = |sequence| returning(&cluster, sequence, Action::Increment(1));
     let increments = (1..=40).map(increment).collect();
     let count = |result| {
         let rows = done(result).rows.unwrap();
         let shares = rows.values().map(|row| Share::of(row).unwrap());
         shares.map(|share| share.added().total).sum()
     };
-    let results = cluster.operate_all(first, increments).into_values();
+    let results = cluster.operate_all(first, increments).into_iter();
     let counts: Vec<i128> = results.map(count).collect();
     assert_eq!(counts, Vec::from_iter(1..=40));
 }

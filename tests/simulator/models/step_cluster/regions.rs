@@ -69,7 +69,7 @@ fn put(
         session: None,
         deadline: Time::NEVER,
     };
-    match cluster.operate(at, key, ClientOperation::Write(write)) {
+    match cluster.operate(at, ClientOperation::Write(write)) {
         OperationResult::Written(done) => done.map(drop),
         other => panic!("{other:?}"),
     }
@@ -87,7 +87,7 @@ fn finds(
         scope: Some(scope),
         ..ReadOperation::new(cluster.vnode(), selection, 2, Time::NEVER)
     };
-    match cluster.operate(at, 1_000 + key, ClientOperation::Read(read)) {
+    match cluster.operate(at, ClientOperation::Read(read)) {
         OperationResult::Read(done) => done.map(|done| !done.rows.is_empty()),
         other => panic!("{other:?}"),
     }

@@ -100,7 +100,7 @@ fn read_without(cluster: &mut StepCluster, absent: NodeId) -> ReadDone {
     let key = Selection::Key(cluster.prefix("k"));
     let read = ReadOperation::new(cluster.vnode(), key, 2, Time::NEVER);
     cluster.cut(absent);
-    let result = cluster.operate(at, 0, ClientOperation::Read(read));
+    let result = cluster.operate(at, ClientOperation::Read(read));
     cluster.heal();
     match result {
         OperationResult::Read(Ok(done)) => done,

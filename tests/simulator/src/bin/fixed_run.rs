@@ -49,7 +49,7 @@ fn get(cluster: &mut StepCluster, at: NodeId, number: u64) {
     let deadline = cluster.now().time.after(Duration::from_secs(1));
     let selection = Selection::Key(cluster.prefix(&(number % KEYS).to_string()));
     let read = ReadOperation::new(cluster.vnode(), selection, 2, deadline);
-    let result = cluster.operate(at, number, ClientOperation::Read(read));
+    let result = cluster.operate(at, ClientOperation::Read(read));
     assert!(matches!(result, OperationResult::Read(Ok(_))), "{result:?}");
 }
 

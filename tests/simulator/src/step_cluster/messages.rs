@@ -1,21 +1,42 @@
-//! Delivers messages between nodes, and commits the batches that they cause.
+//! Carries out the effects of the servers: delivers their messages, and commits their inputs.
 
 use std::collections::VecDeque;
 use std::mem::discriminant;
 
-use super::{StepCluster, StepNode};
+use super::{FIRST_TICKET, StepCluster, StepNode};
 use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
 use protocol::replica::{Input, Output};
-use protocol::time::Time;
+use protocol::server::{Caller, Effect, NodeReply, NodeRequest, PeerCall, Queued};
+use protocol::time::{Moment, Time};
 use ring::NodeId;
 use store::Engine;
 use wire::Durability;
 
+/// A node that waits for a reply, and which of its machines does.
+pub(super) type StepPeer = (NodeId, Caller);
+
+/// The inputs that wait for the replicas of nodes.
+type Inputs = VecDeque<(NodeId, Input)>;
+
 impl StepCluster {
     /// Hands an input to a node and delivers all messages that follow from it. Returns the outputs
-    /// that are not messages to peers, of this node and of others.
+    /// that no server waits for, of this node and of others.
     pub(super) fn handle(&mut self, node: NodeId, input: Input) -> Vec<Output> {
-        let mut waiting = VecDeque::from([(node, input)]);
+        if let Input::Tick = input {
+            let now = self.server_time(node);
+            self.node_mut(node).server.handle_timeout(now);
+        }
+        self.commit_all(Inputs::from([(node, input)]))
+    }
+
+    /// Does the same for the effects that a server has.
+    pub(super) fn settle(&mut self, node: NodeId) {
+        let mut waiting = Inputs::new();
+        self.carry_out_effects(node, &mut waiting);
+        self.commit_all(waiting);
+    }
+
+    fn commit_all(&mut self, mut waiting: Inputs) -> Vec<Output> {
         let mut mine = Vec::new();
         while let Some((at, input)) = waiting.pop_front() {
             for mut output in self.commit(at, input) {
@@ -27,58 +48,85 @@ impl StepCluster {
                 }
                 match output {
                     output if self.strong.delays(at, &output) => self.strong.delay(output),
+                    output if is_for_server(&output) => self.pass_to_server(at, output),
                     Output::Decided { ticket, result } => self.strong.decide(ticket, result),
                     Output::Polled { ticket, result } => drop(self.polled.insert(ticket, result)),
-                    Output::Call {
-                        to,
-                        tag,
-                        request,
-                        until,
-                    } if self.reaches(at, to) && !self.unresponsive.contains(&to) => {
-                        self.count_bytes(at, to, &request);
-                        waiting.push_back((to, self.arrival(at, to, tag, request, until)));
-                    }
-                    Output::Call { to, .. } if self.unresponsive.contains(&to) => {}
-                    Output::Call { to, tag, .. } => {
-                        let from = to;
-                        let reply = None;
-                        waiting.push_back((at, Input::Reply { from, tag, reply }));
-                    }
-                    Output::Answer { to, call, reply } if call != TEST_CALL => {
-                        self.count_bytes(at, to, &reply);
-                        let from = at;
-                        let tag = call >> 8;
-                        let reply = Some(reply);
-                        waiting.push_back((to, Input::Reply { from, tag, reply }));
-                    }
-                    Output::Archives { .. } => {
-                        let now = self.now();
-                        self.node_mut(at).coordinator.handle_output(now, output);
-                    }
                     output => mine.push(output),
                 }
             }
+            self.carry_out_effects(at, &mut waiting);
         }
         mine
     }
 
-    /// Returns a call as the input of the node that it goes to.
-    pub(super) fn arrival(
-        &self,
-        from: NodeId,
-        to: NodeId,
-        tag: u64,
-        request: PeerRequest,
-        until: Time,
-    ) -> Input {
-        let left = until.since(self.local_time(from).time);
-        Input::Request {
-            from,
-            // The call id carries the id of the node that waits for the answer.
-            call: tag << 8 | from.0,
-            request,
-            until: self.local_time(to).time.after(left),
+    pub(super) fn pass_to_server(&mut self, at: NodeId, output: Output) {
+        let now = self.server_time(at);
+        self.node_mut(at).server.handle_output(now, output);
+    }
+
+    fn carry_out_effects(&mut self, at: NodeId, waiting: &mut Inputs) {
+        let now = self.server_time(at);
+        while let Some(effect) = self.node_mut(at).server.poll_effect(now) {
+            match effect {
+                Effect::Submit(Queued { input, .. }) | Effect::Read(input) => {
+                    waiting.push_back((at, input));
+                }
+                Effect::Call { calls, request } => {
+                    for (to, caller) in calls {
+                        self.call((at, caller), to, &request, waiting);
+                    }
+                }
+                Effect::Reply {
+                    to: (to, caller),
+                    reply: NodeReply::Replica(reply),
+                } => {
+                    self.count_bytes(at, to, &reply);
+                    let (now, reply) = (self.server_time(to), NodeReply::Replica(reply));
+                    let server = &mut self.node_mut(to).server;
+                    server.handle_reply(now, (at, caller), Some(reply), 0);
+                    self.carry_out_effects(to, waiting);
+                }
+                Effect::Respond { to, response, .. } => self.answer(to, response),
+                Effect::Notice(_) => {}
+                other => panic!("{other:?} needs a control machine"),
+            }
         }
+    }
+
+    fn call(&mut self, peer: StepPeer, to: NodeId, request: &NodeRequest, waiting: &mut Inputs) {
+        let (from, caller) = peer;
+        let NodeRequest::Replica { request: asked, .. } = request else {
+            // Nobody waits for the answer to a hello.
+            return;
+        };
+        if matches!(caller, Caller::Replica(_)) && self.unresponsive.contains(&to) {
+            return;
+        }
+        self.count_bytes(from, to, asked);
+        let now = self.server_time(to);
+        let call = PeerCall {
+            ticket: self.next_ticket(),
+            from,
+            instance: Some(0),
+            arrived: now.time,
+            request: request.clone(),
+            bytes: 0,
+            reply_to: peer,
+        };
+        self.node_mut(to).server.handle_call(now, call);
+        self.carry_out_effects(to, waiting);
+    }
+
+    pub(super) fn next_ticket(&mut self) -> u64 {
+        self.last_ticket += 1;
+        self.last_ticket
+    }
+
+    /// Returns the time of a node with its wall clock corrected.
+    pub(super) fn server_time(&self, node: NodeId) -> Moment {
+        let now = self.now();
+        let time = now.time.after(self.nodes[&node].uptime);
+        Moment { time, ..now }
     }
 
     fn commit(&mut self, at: NodeId, input: Input) -> Vec<Output> {
@@ -112,7 +160,7 @@ impl StepCluster {
     pub fn ask(&mut self, from: NodeId, to: NodeId, request: PeerRequest) -> Option<PeerReply> {
         let input = Input::Request {
             from,
-            call: TEST_CALL,
+            call: 0,
             request,
             until: Time::NEVER,
         };
@@ -140,12 +188,7 @@ impl StepCluster {
         std::mem::take(&mut self.link_bytes)
     }
 
-    pub(super) fn count_bytes(
-        &mut self,
-        from: NodeId,
-        to: NodeId,
-        message: &impl serde::Serialize,
-    ) {
+    fn count_bytes(&mut self, from: NodeId, to: NodeId, message: &impl serde::Serialize) {
         let bytes = codec::encode(message)
             .expect("every message can be encoded")
             .len();
@@ -156,5 +199,17 @@ impl StepCluster {
     }
 }
 
-/// The call id of requests that a test sends by itself.
-const TEST_CALL: u64 = 0;
+/// Returns whether an output is for the server of its node, and not for the test.
+fn is_for_server(output: &Output) -> bool {
+    match *output {
+        Output::Written { ticket, .. }
+        | Output::Unheard { ticket, .. }
+        | Output::RowsRead { ticket, .. }
+        | Output::Held { ticket, .. }
+        | Output::Decided { ticket, .. }
+        | Output::Polled { ticket, .. }
+        | Output::Answer { call: ticket, .. } => ticket >= FIRST_TICKET,
+        Output::Call { .. } | Output::Behind { .. } | Output::Archives { .. } => true,
+        Output::PhaseDone(_) => false,
+    }
+}

@@ -1,12 +1,12 @@
 //! A few nodes in one thread that deliver their messages at once, for tests of a single mechanism.
 //!
-//! Like [`sim`](crate::sim) this drives the node's own replicas and coordinators over the memory
+//! Like [`sim`](crate::sim) this drives the node's own replicas and servers over the memory
 //! engine, but nothing is random: each input is carried out with everything that follows from it
 //! before the next step, and time passes only when the test says so.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `messages` | delivery of messages between nodes |
+//! | `messages` | the servers' effects, and delivery of messages between nodes |
 //! | `operations` | reads and writes |
 //! | `reports` | what the nodes report for the health of the cluster |
 //! | `contents` | stored rows, and damage to them |
@@ -19,23 +19,34 @@ mod reports;
 mod strong;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::rings::of_equal_nodes;
-use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use messages::StepPeer;
+use operations::{Answer, StepClient};
+use protocol::api::ServingState;
+use protocol::cluster::{ClusterState, Hello};
+use protocol::control::Update;
+use protocol::coordinator::CoordinatorConfig;
 use protocol::disk_space::Room;
 use protocol::messages::{PeerReply, PollAnswer, Refusal};
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
+use protocol::server::{Server, ServerSetup};
+use protocol::shards::Shard;
 use protocol::time::{Moment, Time};
 use ring::change::Phase;
 use ring::{ClusterId, NodeId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use store::MemoryEngine;
 
 pub use contents::StoredEntry;
+pub(crate) use operations::NoCache;
 pub use operations::{command, dots_of, increment, put};
 
 /// The position of all keys on the ring.
 pub const TOKEN: Token = Token(1);
+/// The tickets below it are those of inputs that a test hands to a replica by itself.
+const FIRST_TICKET: u64 = 1 << 48;
 /// The interval between two ticks unless a test chooses another, in milliseconds.
 const HALF_A_SECOND: u64 = 500;
 
@@ -67,6 +78,12 @@ pub struct StepCluster {
     strong: strong::Strong,
     /// The answers to polls, by their tickets.
     polled: BTreeMap<u64, Result<PollAnswer, Refusal>>,
+    /// The agreed state, if the nodes are to serve requests.
+    state: Option<Arc<ClusterState>>,
+    /// The ticket of the last request to a server.
+    last_ticket: u64,
+    /// The servers' answers to clients, by their tickets.
+    answers: BTreeMap<u64, Answer>,
 }
 
 /// A node: its disk and the machines that run on it.
@@ -74,7 +91,7 @@ pub struct StepCluster {
 struct StepNode {
     engine: MemoryEngine,
     replica: Replica,
-    coordinator: Coordinator,
+    server: Server<StepClient, StepPeer>,
     starts: u64,
     room: Room,
     /// No sync in the background ends.
@@ -139,6 +156,9 @@ impl StepCluster {
             forged_reply: None,
             strong: strong::Strong::default(),
             polled: BTreeMap::new(),
+            state: None,
+            last_ticket: FIRST_TICKET,
+            answers: BTreeMap::new(),
         };
         for id in (1..=nodes).map(NodeId) {
             let engine = MemoryEngine::new();
@@ -146,7 +166,7 @@ impl StepCluster {
             let node = StepNode {
                 engine,
                 replica: Replica::new(id, cluster.config.clone(), false, id.0, Past::default()),
-                coordinator: Coordinator::new(id, CoordinatorConfig::default()),
+                server: cluster.new_server(id, nodes),
                 starts: 1,
                 room: Room::Ample,
                 is_disk_stuck: false,
@@ -157,6 +177,42 @@ impl StepCluster {
         }
         cluster.heal();
         cluster
+    }
+
+    /// Returns a server that has admitted the other nodes, and is connected to none yet.
+    fn new_server(&self, node: NodeId, nodes: u64) -> Server<StepClient, StepPeer> {
+        let setup = ServerSetup {
+            here: Hello {
+                cluster: self.ring.cluster(),
+                node,
+                instance: 0,
+            },
+            shard: Shard::ONLY,
+            control: None,
+            coordinator: CoordinatorConfig::default(),
+            limits: self.config.limits.clone(),
+            accounts: Arc::default(),
+            seed: node.0,
+        };
+        let mut server = Server::new(self.now().time, setup);
+        for peer in (1..=nodes).map(NodeId).filter(|&peer| peer != node) {
+            server.handle_update(&Update::Admitted { peer, instance: 0 });
+            server.handle_update(&Update::Confirmed(peer, true));
+        }
+        server.handle_update(&Update::Serving(ServingState::Serving));
+        if let Some(state) = &self.state {
+            server.handle_update(&Update::Cluster(Arc::clone(state)));
+        }
+        server
+    }
+
+    /// Gives the servers an agreed state, and not the replicas. The ring stays as it is.
+    pub fn set_state(&mut self, state: ClusterState) {
+        let state = self.state.insert(Arc::new(state));
+        let update = Update::Cluster(Arc::clone(state));
+        for node in self.nodes.values_mut() {
+            node.server.handle_update(&update);
+        }
     }
 
     /// Returns the id of the vnode that holds all keys.
@@ -239,7 +295,11 @@ impl StepCluster {
             counts: self.counts.clone(),
             new_counts: Vec::new(),
         };
-        self.node_mut(node).coordinator.set_ring(ring);
+        self.node_mut(node).server.handle_update(&Update::Ring {
+            number: 0,
+            ring: Box::new(ring),
+            coordinates: true,
+        });
         self.handle(node, topology);
     }
 
@@ -267,6 +327,8 @@ impl StepCluster {
 
     fn start(&mut self, id: NodeId, may_lack_writes: bool, past: Past) {
         let config = self.config.clone();
+        self.node_mut(id).server = self.new_server(id, self.nodes.len() as u64);
+        self.update_reachability();
         let node = self.node_mut(id);
         node.engine.crash_process();
         node.starts += 1;
@@ -319,8 +381,13 @@ impl StepCluster {
         for &here in &all {
             for &peer in all.iter().filter(|&&peer| peer != here) {
                 let reaches = self.reaches(here, peer);
-                let coordinator = &mut self.node_mut(here).coordinator;
-                coordinator.handle_reachable(peer, reaches);
+                let now = self.now();
+                let server = &mut self.node_mut(here).server;
+                if reaches {
+                    server.handle_connected(now, peer, false);
+                } else {
+                    server.handle_disconnected(now, peer);
+                }
             }
         }
     }

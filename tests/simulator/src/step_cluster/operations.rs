@@ -1,23 +1,62 @@
-//! Writes and reads, at the replica of one node or through its coordinator.
+//! Writes and reads, at the replica of one node or through its server.
 
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::{StepCluster, TOKEN};
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
+use protocol::access::Requester;
 use protocol::coordinator::{
-    ClientOperation, Effect, OperationError, OperationResult, WriteDone, WriteOperation,
+    ClientOperation, OperationError, OperationResult, WriteDone, WriteOperation,
 };
 use protocol::keys::KeyPrefix;
 use protocol::messages::{Poll, PollAnswer, ReadRows, Refusal, Replicate, RowsRead, Selection};
-use protocol::replica::{Input, Output, WriteError};
+use protocol::replica::{Certainty, Input, Output, WriteError};
+use protocol::server::{Client, ClientRequest, RowCache};
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Sending, Written};
 use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
-use wire::Durability;
+use wire::{Durability, Request, Response, Role};
+
+/// A test that waits for an answer of a server.
+#[derive(Debug)]
+pub(super) struct StepClient {
+    requester: Arc<Requester>,
+    ticket: u64,
+    /// Whether it has handed in an operation, whose result it wants.
+    wants_result: bool,
+    result: Option<Box<OperationResult>>,
+}
+
+/// The response to a request, and the result of an operation.
+pub(super) type Answer = (Response, Option<Box<OperationResult>>);
+
+/// The memory engine has no cache.
+pub(crate) struct NoCache;
+
+impl RowCache for NoCache {}
+
+impl Client for StepClient {
+    fn requester(&self) -> &Arc<Requester> {
+        &self.requester
+    }
+
+    fn address(&self) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 0))
+    }
+
+    fn connection(&self) -> usize {
+        0
+    }
+
+    fn observe_result(&mut self, result: &OperationResult) {
+        self.result = self.wants_result.then(|| Box::new(result.clone()));
+    }
+}
 
 impl StepCluster {
     /// Writes at the replica of an owner or a stand-in.
@@ -167,7 +206,6 @@ impl StepCluster {
         sloppy: bool,
     ) -> Result<WriteDone, OperationError> {
         let now = self.now();
-        let sequence = command.operation.sequence;
         let operation = ClientOperation::Write(WriteOperation {
             vnode: self.vnode(),
             command,
@@ -179,7 +217,7 @@ impl StepCluster {
             deadline: now.time.after(Duration::from_secs(1)),
             scope: wire::Scope::Local,
         });
-        match self.operate(at, sequence, operation) {
+        match self.operate(at, operation) {
             OperationResult::Written(done) => done,
             result => panic!("{result:?} answers a write"),
         }
@@ -188,84 +226,78 @@ impl StepCluster {
     /// Carries out a client's operation through a coordinator.
     ///
     /// # Panics
-    /// If the coordinator waits for something although all calls are answered.
-    pub fn operate(
-        &mut self,
-        at: NodeId,
-        ticket: u64,
-        operation: ClientOperation,
-    ) -> OperationResult {
-        let mut results = self.operate_all(at, vec![(ticket, operation)]);
-        results.remove(&ticket).expect("it has its own ticket")
+    /// If it does not end.
+    pub fn operate(&mut self, at: NodeId, operation: ClientOperation) -> OperationResult {
+        self.operate_all(at, vec![operation]).remove(0)
     }
 
-    /// Begins several operations at once, and returns their results by their tickets.
+    /// Begins several operations at once, and returns their results in the same order.
     ///
     /// # Panics
-    /// If the coordinator waits for something although all calls are answered.
+    /// If one does not end.
     pub fn operate_all(
         &mut self,
         at: NodeId,
-        operations: Vec<(u64, ClientOperation)>,
-    ) -> BTreeMap<u64, OperationResult> {
-        let now = self.now();
-        let count = operations.len();
-        for (ticket, operation) in operations {
-            let coordinator = &mut self.node_mut(at).coordinator;
-            coordinator.handle_operation(now, ticket, operation);
+        operations: Vec<ClientOperation>,
+    ) -> Vec<OperationResult> {
+        let now = self.server_time(at);
+        let mut tickets = Vec::new();
+        for operation in operations {
+            let client = self.new_client(true);
+            tickets.push(client.ticket);
+            let server = &mut self.node_mut(at).server;
+            server.handle_operation(now, client.ticket, client, operation, &NoCache);
         }
-        let mut results = BTreeMap::new();
-        while let Some(effect) = self.node_mut(at).coordinator.poll_effect() {
-            match effect {
-                Effect::Repairs { .. } => {}
-                Effect::Submit(input) => {
-                    for output in self.submit(at, input) {
-                        self.node_mut(at).coordinator.handle_output(now, output);
-                    }
-                }
-                Effect::Call { calls, request, .. } => {
-                    for (to, call) in calls {
-                        let request = self.reaches(at, to).then(|| request.clone());
-                        request
-                            .iter()
-                            .for_each(|request| self.count_bytes(at, to, request));
-                        let reply = request.and_then(|request| self.ask(at, to, request));
-                        reply
-                            .iter()
-                            .for_each(|reply| self.count_bytes(to, at, reply));
-                        self.node_mut(at).coordinator.handle_reply(now, call, reply);
-                    }
-                }
-                Effect::Finished { ticket, result } => {
-                    results.insert(ticket, result);
-                    if results.len() == count {
-                        return results;
-                    }
-                }
-            }
-        }
-        panic!("the coordinator never answers the operation")
+        let result = |ticket| *self.await_answer(at, ticket).1.expect("it has a result");
+        tickets.into_iter().map(result).collect()
     }
 
-    /// Returns the outputs for an input. Time passes while a poll or a strong command waits.
-    fn submit(&mut self, at: NodeId, input: Input) -> Vec<Output> {
-        let (Input::Poll { ticket, .. } | Input::Strong { ticket, .. }) = input else {
-            return self.handle(at, input);
+    /// Sends the request of an admin to a node. It needs [`StepCluster::set_state`].
+    ///
+    /// # Panics
+    /// If it is for the control machine, or is not answered.
+    pub fn request(&mut self, at: NodeId, request: &Request) -> Response {
+        let mut bytes = BytesMut::new();
+        wire::encode(request, &mut bytes).expect("the request fits into a message");
+        let (now, client) = (self.server_time(at), self.new_client(false));
+        let ticket = client.ticket;
+        let request = ClientRequest {
+            ticket,
+            client,
+            arrived: now,
+            certainty: Certainty::Agreed,
+            bytes: &bytes,
         };
-        let mut outputs = self.handle(at, input);
+        let server = &mut self.node_mut(at).server;
+        server.handle_request(now, request, &NoCache, |_, _| {});
+        self.await_answer(at, ticket).0
+    }
+
+    fn new_client(&mut self, wants_result: bool) -> StepClient {
+        let role = Role::Admin(String::new());
+        StepClient {
+            requester: Arc::new(Requester { role, key: None }),
+            ticket: self.next_ticket(),
+            wants_result,
+            result: None,
+        }
+    }
+
+    pub(super) fn answer(&mut self, client: StepClient, response: Response) {
+        self.answers
+            .insert(client.ticket, (response, client.result));
+    }
+
+    /// Time passes while a request waits, as a poll or a strong command may.
+    fn await_answer(&mut self, at: NodeId, ticket: u64) -> Answer {
+        self.settle(at);
         for doubled in 0..20 {
-            let polled = self
-                .polled(ticket)
-                .map(|result| Output::Polled { ticket, result });
-            let decided = self.strong.answers.remove(&ticket);
-            let decided = decided.map(|result| Output::Decided { ticket, result });
-            if let Some(answer) = polled.or(decided) {
-                outputs.push(answer);
-                break;
+            if let Some(answer) = self.answers.remove(&ticket) {
+                return answer;
             }
             self.advance_in_steps(1, 10 << doubled);
         }
-        outputs
+        panic!("node {at} never answers")
     }
 
     /// Returns the prefix of a key in a bucket of values.

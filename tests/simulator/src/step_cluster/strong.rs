@@ -21,7 +21,7 @@ type Decided = Result<StrongResponse, StrongFailure>;
 #[derive(Debug, Default)]
 pub(super) struct Strong {
     pub(super) scope: StrongScope,
-    pub(super) answers: BTreeMap<u64, Decided>,
+    answers: BTreeMap<u64, Decided>,
     /// The node whose requests for votes stay on their way, and those requests.
     delayed: Option<(NodeId, Vec<Output>)>,
 }
@@ -146,15 +146,9 @@ impl StepCluster {
             return;
         };
         for output in outputs {
-            if let Output::Call {
-                to,
-                tag,
-                request,
-                until,
-            } = output
-                && self.reaches(from, to)
-            {
-                self.handle(to, self.arrival(from, to, tag, request, until));
+            if matches!(output, Output::Call { to, .. } if self.reaches(from, to)) {
+                self.pass_to_server(from, output);
+                self.settle(from);
             }
         }
     }

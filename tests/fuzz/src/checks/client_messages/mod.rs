@@ -94,7 +94,7 @@ impl Server {
         let response = match self.accept(request) {
             Accepted::Operation { operation, format } => self
                 .api
-                .respond(&format, self.cluster.operate(HERE, 1, operation)),
+                .respond(&format, self.cluster.operate(HERE, operation)),
             Accepted::Reply(response) => response,
             Accepted::Task(task) => run_task(task)?,
         };

@@ -126,7 +126,7 @@ impl Owners {
         self.sequence += 1;
         let result = self
             .cluster
-            .operate(self.all[0], self.sequence, ClientOperation::Read(read));
+            .operate(self.all[0], ClientOperation::Read(read));
         let OperationResult::Read(Ok(mut done)) = result else {
             panic!("{result:?}")
         };
