@@ -14,9 +14,8 @@ use super::sessions::ClientSession;
 use super::simulation::Simulation;
 use crate::invariants::Observation;
 use crdt::{Context, Dot};
-use protocol::coordinator::{
-    ClientOperation, OperationError, OperationResult, ReadDone, WriteDone,
-};
+use protocol::coordinator::{OperationError, OperationResult, ReadDone, WriteDone};
+use protocol::time::Time;
 use ring::NodeId;
 use wire::{FinishedTracker, OperationEnding, Outcome};
 
@@ -134,7 +133,7 @@ impl Simulation {
         let alone = (0..self.nodes.len()).filter(|node| {
             let process = self.nodes[*node].process.as_ref();
             let reaches = |process: &SimProcess| {
-                let coordinator = &process.coordinator;
+                let coordinator = process.stack.server.coordinator();
                 ids.iter().any(|&owner| coordinator.is_reachable(owner))
             };
             !owners.contains(node) && process.is_some_and(|process| !reaches(process))
@@ -173,7 +172,7 @@ impl Simulation {
         client: usize,
         node: usize,
         ticket: u64,
-        order: &ClientOperation,
+        deadline: Time,
     ) {
         let attempt = self.clients[client].current.map(|current| Attempt {
             operation: current.operation,
@@ -181,7 +180,7 @@ impl Simulation {
             node,
             began: self.queue.now(),
             revoked: self.ledger.revoked(),
-            until: self.nodes[node].virtual_time(order.deadline()),
+            until: self.nodes[node].virtual_time(deadline),
             dots: Vec::new(),
         });
         self.attempts

@@ -9,6 +9,7 @@ use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation, Step};
 use protocol::messages::Refusal;
 use protocol::replica::{Commit, Input, Output};
+use protocol::server::RowsWithClock;
 use protocol::storage::Stage;
 use protocol::vnode::Limits;
 use store::{Engine, StoreError};
@@ -83,6 +84,7 @@ impl Simulation {
             barrier,
             outputs,
             sync,
+            touched,
             ..
         } = commit;
         let (events, rows) = self.record_batch(node, &outputs, &changes);
@@ -94,6 +96,7 @@ impl Simulation {
             barrier,
             sync,
             outputs,
+            touched,
             events,
             rows,
         };
@@ -231,7 +234,7 @@ impl Simulation {
         };
         process.batch = None;
         let outputs = process.replica.handle_failure(refusal, &here.engine);
-        let state = process.stack.control.state();
+        let state = process.stack.control().state();
         let counts = state.map_or_else(Vec::new, |state| state.buckets.counts());
         let owned = self.rings[node].ring.vnodes_of(here.id, &counts).len();
         let known = process.replica.owned();
@@ -264,66 +267,36 @@ impl Simulation {
 
     fn release_output(&mut self, node: usize, output: Output) {
         match &output {
-            Output::Written { ticket, result } => {
-                if let Ok(written) = result {
-                    self.note_attempt(*ticket);
-                    self.promise_written(node, *ticket, &written.sending);
-                }
-                self.pass_to_coordinator(node, output);
+            Output::Written {
+                ticket,
+                result: Ok(written),
+            } => {
+                self.note_attempt(*ticket);
+                self.promise_written(node, *ticket, &written.sending);
             }
-            Output::RowsRead { .. } | Output::Held { .. } | Output::Behind { .. } => {
-                self.record_local_output(node, &output);
-                self.pass_to_coordinator(node, output);
+            Output::RowsRead {
+                ticket,
+                result: Ok(rows),
+            } => self.promise_own_rows(node, *ticket, rows),
+            Output::Behind { .. } => self.coverage.count("a peer was reported as far behind"),
+            Output::Archives { archives, .. } if archives.used().is_some() => {
+                self.coverage.count("an archive was used");
             }
-            Output::Archives { vnode, archives } => {
-                if archives.used().is_some() {
-                    self.coverage.count("an archive was used");
-                }
-                if let Some(stack) = self.stack_mut(node) {
-                    stack.api.set_archives(*vnode, archives.clone());
-                }
-                self.pass_to_coordinator(node, output);
-            }
-            Output::Decided { .. } | Output::Polled { .. } | Output::Unheard { .. } => {
-                self.pass_to_coordinator(node, output)
-            }
-            Output::Answer { .. } => self.send_answer(node, output),
-            Output::Call { .. } => self.send_call(node, output),
-            Output::PhaseDone(phase) => self.drive(node, |stack, now| {
-                stack.control.handle_phase_done(now, *phase);
-            }),
+            _ => {}
         }
+        self.drive(node, |stack, now| stack.server.handle_output(now, output));
     }
 
-    /// Passes the result of the node's own replica to its coordinator.
-    pub(crate) fn pass_to_coordinator(&mut self, node: usize, output: Output) {
-        let now = self.queue.now();
-        let moment = self.nodes[node].moment(now);
-        if let Some(process) = &mut self.nodes[node].process {
-            process.coordinator.handle_output(moment, output);
-        }
-        self.handle_effects(node);
-    }
-
-    /// Answers a read without the committer while that is idle, so that rows and clocks match.
-    pub(crate) fn read_inline(&mut self, node: usize, input: &Input) -> Option<Output> {
+    /// Reads without the committer, unless that is changing the vnode: rows and clocks must match.
+    pub(crate) fn read_inline(&mut self, node: usize, input: &Input) -> Option<RowsWithClock> {
         let here = &self.nodes[node];
-        let process = here.process.as_ref().filter(|process| !process.is_busy)?;
-        let Input::Read { ticket, read, .. } = input else {
-            return None;
-        };
-        let now = self.queue.now();
-        if read.durable.is_some() || input.is_overdue(here.moment(now).time) {
+        let process = here.process.as_ref()?;
+        let read = input.as_read().filter(|read| read.durable.is_none())?;
+        if (process.batch.iter()).any(|batch| batch.touched.contains(&read.vnode)) {
             return None;
         }
-        let disk = &here.engine;
         let vnode = process.replica.vnode(read.vnode)?;
-        let limits = Limits::default();
-        let rows = vnode.read(read, &limits, &Stage::new(disk)).ok()?;
-        Some(Output::RowsRead {
-            ticket: *ticket,
-            result: rows,
-        })
+        Some(vnode.read(read, &Limits::default(), &Stage::new(&here.engine)))
     }
 
     fn schedule_disk_step(&mut self, node: usize, step: Step) {
@@ -342,7 +315,10 @@ impl Simulation {
         let here = &mut self.nodes[node];
         let Some(process) = &here.process else { return };
         let tick = process.replica.poll_timeout().filter(|_| !process.has_tick);
-        let timeouts = [tick, process.coordinator.poll_timeout()];
+        let timeouts = [
+            tick,
+            process.stack.server.poll_timeout(here.moment(now).time),
+        ];
         let next = timeouts
             .into_iter()
             .flatten()
@@ -363,9 +339,8 @@ impl Simulation {
     /// Handles a timeout of the node's machines.
     pub(crate) fn handle_timeout(&mut self, node: usize) {
         let now = self.queue.now();
-        let here = &mut self.nodes[node];
-        let moment = here.moment(now);
-        let Some(process) = &mut here.process else {
+        let moment = self.moment_at(node);
+        let Some(process) = &mut self.nodes[node].process else {
             return;
         };
         if process.wake_at.is_some_and(|at| at <= now) {
@@ -376,12 +351,15 @@ impl Simulation {
             .poll_timeout()
             .is_some_and(|at| at <= moment.time);
         let ticks = is_due && !process.has_tick && process.has_recovered;
-        process.coordinator.handle_timeout(moment);
+        let server = &mut process.stack.server;
+        if (server.poll_timeout(moment.time)).is_some_and(|at| at <= moment.time) {
+            server.handle_timeout(moment);
+        }
         if ticks {
             process.has_tick = true;
             self.submit_input(node, Input::Tick);
         }
-        self.handle_effects(node);
+        self.carry_out_effects(node);
     }
 }
 

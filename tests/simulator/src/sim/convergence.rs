@@ -201,7 +201,7 @@ impl Simulation {
                 node,
                 replica: &process.replica,
                 source: &here.engine,
-                state: process.stack.control.state()?,
+                state: process.stack.control().state()?,
             })
         });
         resting.collect()

@@ -108,7 +108,7 @@ impl Simulation {
         let is_met = (0..self.nodes.len()).any(|other| {
             let time = self.nodes[other].moment(now).time;
             self.stack(other)
-                .is_some_and(|stack| stack.control.is_foreign(time, id))
+                .is_some_and(|stack| stack.control().is_foreign(time, id))
         });
         self.coverage
             .add("a node of another forming was met", is_met.into());

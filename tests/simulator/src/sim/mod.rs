@@ -1,7 +1,7 @@
 //! The simulator: runs whole clusters in virtual time, driven by one seed.
 //!
-//! It drives the node's own four machines over the memory engine, which separates what is in memory
-//! from what is synced, and the machines of lease holders, watchers, backups and restores.
+//! It drives the node's own server and replicas over the memory engine, which separates what is in
+//! memory from what is synced, and the machines of lease holders, watchers, backups and restores.
 //! Everything that the shell of a node does is an event in one queue: a message arrives, a batch is
 //! taken, written, synced, its outputs are released, a timer expires. A crash can happen between
 //! any two events. All randomness comes from the seed, so a seed repeats its run exactly; the hash
@@ -22,7 +22,8 @@
 //! | `queue`, `simulation` | virtual time, and the event loop |
 //! | `node`, `disk` | a node: clocks, process, disk |
 //! | `replicas`, `committer` | a replica for each shard, and its way from inputs to outputs |
-//! | `control`, `state_file`, `formings` | the control machine, its file, and how clusters form |
+//! | `server` | the effects of a node's server |
+//! | `control`, `state_file`, `formings` | messages of control machines, their file, new clusters |
 //! | `network`, `wire` | messages, with loss, delay and cuts; the same over real connections |
 //! | `requests` | the way of every request through the API |
 //! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
@@ -78,6 +79,7 @@ pub(crate) mod replicas;
 mod requests;
 pub(crate) mod restores;
 mod seed_runner;
+mod server;
 pub(crate) mod sessions;
 mod simulation;
 pub(crate) mod snapshots;

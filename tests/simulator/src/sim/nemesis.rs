@@ -1,6 +1,5 @@
 //! The nemesis: injects faults into links, processes, machines, disks and clocks.
 
-use super::control::Stack;
 use super::disk::Image;
 use super::features::Feature;
 use super::ledger::Crash;
@@ -340,7 +339,6 @@ impl Simulation {
     pub(crate) fn start(&mut self, node: usize, has_lost_data: bool) {
         let now = self.queue.now();
         let replica = self.config();
-        let coordinator = self.coordinator_config();
         let seed = self.random.u64(..);
         let engine = &self.nodes[node].engine;
         let is_marked = !has_lost_data || mark_incomplete(engine).is_some();
@@ -349,9 +347,8 @@ impl Simulation {
         }
         let shards = self.next_shards(node);
         self.nodes[node].started_at = now;
-        let stack = Stack::new(&self.plan, &self.nodes[node], now, &mut self.random);
-        let machines = (coordinator, stack);
-        self.nodes[node].start(now, (&replica, shards), machines, has_lost_data, seed);
+        let stack = self.new_stack(node);
+        self.nodes[node].start(now, (&replica, shards), stack, has_lost_data, seed);
         if let Some(wire) = &mut self.wire {
             wire.start(node);
         }
@@ -368,7 +365,7 @@ impl Simulation {
             }
         }
         self.rings[node].leaving.clear();
-        self.drain_control(node);
+        self.carry_out_effects(node);
     }
 
     fn inject_store_fault(&mut self, node: usize) {

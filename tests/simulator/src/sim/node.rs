@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::control::Stack;
 use super::disk::Image;
 use super::monotonic::DurableRead;
 use super::queue::Instant;
 use super::replicas::Replicas;
+use super::server::Stack;
 use crdt::Dot;
 use protocol::control::StoredState;
-use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::event::Event;
 use protocol::keys::RowKey;
 use protocol::replica::{Certainty, Input, Output, Past, ReplicaConfig};
@@ -65,7 +64,6 @@ pub(crate) struct DiskCopy {
 #[derive(Debug)]
 pub(crate) struct SimProcess {
     pub(crate) replica: Replicas,
-    pub(crate) coordinator: Coordinator,
     pub(crate) stack: Stack,
     /// Inputs that wait for the committer.
     pub(crate) inbox: Vec<Input>,
@@ -105,6 +103,8 @@ pub(crate) struct InFlight {
     /// A sync in the background begins when the batch is written.
     pub(crate) sync: bool,
     pub(crate) outputs: Vec<Output>,
+    /// The vnodes whose rows or clocks it changes.
+    pub(crate) touched: Vec<VnodeId>,
     pub(crate) events: BTreeMap<VnodeId, Vec<Event>>,
     pub(crate) rows: BTreeMap<VnodeId, Vec<RowKey>>,
 }
@@ -136,7 +136,7 @@ impl SimNode {
         &mut self,
         now: Instant,
         (replica, shards): (&ReplicaConfig, usize),
-        (coordinator, stack): (CoordinatorConfig, Stack),
+        stack: Stack,
         has_lost_data: bool,
         seed: u64,
     ) {
@@ -144,7 +144,6 @@ impl SimNode {
         self.paused_until = now;
         self.process = Some(SimProcess {
             replica: Replicas::new(self.id, shards, replica, has_lost_data, seed, self.past),
-            coordinator: Coordinator::new(self.id, coordinator),
             stack,
             inbox: Vec::new(),
             has_tick: false,

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use super::access::operator;
 use super::buckets::{bucket_of, creation};
-use super::control::Asker;
 use super::features::Feature;
 use super::queue::{Instant, SECOND};
 use super::regions::{nodes_in, region_of};
 use super::requests::encode;
 use super::simulation::{SimEvent, Simulation, Step};
 use crate::invariants::Observation;
-use protocol::api::Accepted;
 use protocol::cluster::{BucketProperties, ClusterState};
+use protocol::server::Handled;
 use ring::{BucketId, NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
     AcceptedHarm, BucketChange, BucketSetting, Durability, Kind, Request, Response, RingRequest,
@@ -274,35 +273,23 @@ impl Simulation {
             return;
         }
         self.trace.note(now, format_args!("n{node}: {request:?}"));
-        let mut refusal = None;
-        self.drive(node, |stack, now| {
-            let admin = operator();
-            match stack.api.accept(now, &admin, &encode(request)) {
-                Accepted::Task(task) => {
-                    stack.control.handle_task(now, ticket, &admin, task);
-                    let state = stack.control.state().expect("the API has checked that");
-                    stack.askers.insert(ticket, Asker::Operator(command(state)));
-                }
-                other => refusal = Some(other),
+        let handled = self.hand_to_server(node, ticket, (operator(), None), &encode(request));
+        self.drive(node, |stack, _| {
+            if handled == Some(Handled::Task) {
+                let state = stack.control().state().expect("the API has checked that");
+                stack.commands.insert(ticket, command(state));
             }
         });
-        if let Some(refusal) = refusal {
-            self.trace.say(now, format_args!("n{node}: {refusal:?}"));
-        }
     }
 
-    /// Handles the answer to an operator. `None` if it describes the node.
-    pub(crate) fn end_command(&mut self, node: usize, ticket: u64, response: Option<&Response>) {
-        let asker = self
-            .stack_mut(node)
-            .and_then(|stack_mut| stack_mut.askers.remove(&ticket));
-        let Some(Asker::Operator(command)) = asker else {
-            return;
-        };
+    /// Handles the answer to an operator.
+    pub(crate) fn end_command(&mut self, node: usize, ticket: u64, response: &Response) {
+        let command = (self.stack_mut(node)).and_then(|stack| stack.commands.remove(&ticket));
+        let command = command.unwrap_or(Command::Unchecked);
         if let Command::Probe(index) = command {
-            return self.end_probe(index, response);
+            return self.end_probe(index, Some(response));
         }
-        if let Some(Response::Failed(failure)) = response {
+        if let Response::Failed(failure) = response {
             let now = self.queue.now();
             let message = &failure.message;
             self.trace.say(now, format_args!("n{node}: {message}"));
@@ -344,7 +331,7 @@ impl Simulation {
                 self.schedule_step(node, delay, Step::EndDrain);
             }
             Command::Access { state, revoked } => {
-                if let Some(Response::Confirmed(done)) = response {
+                if let Response::Confirmed(done) = response {
                     self.end_change_of_rules(node, &state, revoked, done);
                 }
             }

@@ -373,18 +373,6 @@ impl Simulation {
         }
     }
 
-    /// Records an output of a replica to its own coordinator.
-    pub(crate) fn record_local_output(&mut self, node: usize, output: &Output) {
-        match output {
-            Output::RowsRead {
-                ticket,
-                result: Ok(rows),
-            } => self.promise_own_rows(node, *ticket, rows),
-            Output::Behind { .. } => self.coverage.count("a peer was reported as far behind"),
-            _ => {}
-        }
-    }
-
     /// Records that a stand-in keeps or drops a hint. Once it is dropped, the owners are bound by
     /// its promise instead.
     fn record_hint(&mut self, node: usize, key: &[u8], is_kept: bool) {

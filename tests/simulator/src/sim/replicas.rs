@@ -6,6 +6,7 @@ use protocol::repair::hints::Hints;
 use protocol::replica::{
     Commit, Input, Output, Past, Quarantine, Replica, ReplicaConfig, ScrubCounts, Unreadable,
 };
+use protocol::server::Statistics;
 use protocol::shards::{Dispatcher, Shard};
 use protocol::storage::{Source, SourceError, WriteBatch};
 use protocol::time::{Moment, Time};
@@ -196,6 +197,14 @@ impl Replicas {
     pub(crate) fn take_read_error(&mut self) -> Option<String> {
         let errors = self.shards.iter_mut().map(Replica::take_read_error);
         errors.fold(None, Option::or)
+    }
+
+    pub(crate) fn statistics(&self, now: Time) -> Statistics {
+        let mut all = Statistics::of(now, &self.shards[0]);
+        for replica in &self.shards[1..] {
+            all.add(&Statistics::of(now, replica));
+        }
+        all
     }
 
     /// Returns the replica that keeps the time of the node.

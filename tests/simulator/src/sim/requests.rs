@@ -1,5 +1,8 @@
-//! The path of every request of a client: as bytes through the network, the node's
-//! [`ClientApi`](protocol::api::ClientApi) and its coordinator, and back.
+//! The path of every request of a client: as bytes through the network, the node's server, and
+//! back.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
@@ -9,8 +12,10 @@ use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
 use crate::invariants::Observation;
-use protocol::api::{Accepted, ResponseFormat, encode_response};
+use crate::step_cluster::NoCache;
+use protocol::access::Requester;
 use protocol::coordinator::OperationResult;
+use protocol::server::{Client, ClientRequest, Handled};
 use ring::BucketId;
 use wire::{FailureCode, Request, Response};
 
@@ -41,13 +46,40 @@ pub(crate) struct Sent {
     generation: Option<BucketId>,
 }
 
-/// A request that a coordinator works on.
+/// A caller or an operator that waits for a response.
+#[derive(Debug)]
+pub(crate) struct SimClient {
+    requester: Arc<Requester>,
+    ticket: u64,
+    /// `None` for an operator.
+    pending: Option<Pending>,
+    result: Option<OperationResult>,
+}
+
+/// The request of a caller that a node works on.
 #[derive(Debug)]
 pub(crate) struct Pending {
     caller: Caller,
-    format: ResponseFormat,
     generation: Option<BucketId>,
     began: Instant,
+}
+
+impl Client for SimClient {
+    fn requester(&self) -> &Arc<Requester> {
+        &self.requester
+    }
+
+    fn address(&self) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 0))
+    }
+
+    fn connection(&self) -> usize {
+        0
+    }
+
+    fn observe_result(&mut self, result: &OperationResult) {
+        self.result = Some(result.clone());
+    }
 }
 
 /// The response of a node, with what only the checks know.
@@ -108,7 +140,7 @@ impl Simulation {
         }
     }
 
-    /// Hands a request to the API of its node, if that is running.
+    /// Hands a request to the server of its node, if that is running.
     pub(crate) fn accept_request(&mut self, sent: Sent) {
         let Sent {
             caller,
@@ -122,47 +154,55 @@ impl Simulation {
             let until = here.paused_until;
             return self.queue.at(until, SimEvent::RequestArrives(sent));
         }
-        let (moment, certainty) = here.corrected_moment(now);
-        let requester = self.requester_of(caller);
-        if let Some(stack) = self.stack_mut(node) {
-            stack.api.set_certainty(certainty);
-        }
-        let Some(stack) = self.stack(node).filter(|_| self.is_served(&sent)) else {
+        if !self.is_served(&sent) {
             return;
+        }
+        let pending = Pending {
+            caller,
+            generation: self.generation_at(node, &sent.bucket),
+            began: now,
         };
-        match stack.api.accept(moment, &requester, &sent.bytes) {
-            Accepted::Operation { operation, format } => {
+        let asker = (self.requester_of(caller), Some(pending));
+        match self.hand_to_server(node, ticket, asker, &sent.bytes) {
+            Some(Handled::Operation(deadline)) => {
                 self.observe_access(caller, node, true);
                 self.trace
                     .note(now, format_args!("n{node} accepts {ticket}"));
                 if let Caller::Client(client) = caller {
-                    self.begin_attempt(client, node, ticket, &operation);
+                    self.begin_attempt(client, node, ticket, deadline);
                 }
-                let pending = Pending {
-                    caller,
-                    format,
-                    generation: self.generation_at(node, &sent.bucket),
-                    began: now,
-                };
-                if let Some(process) = &mut self.nodes[node].process {
-                    process.stack.pending.insert(ticket, pending);
-                    process
-                        .coordinator
-                        .handle_operation(moment, ticket, operation);
-                }
-                self.handle_effects(node);
             }
-            Accepted::Reply(response) => {
-                self.coverage.count("the API answered by itself");
-                if let Response::Failed(failure) = &response
-                    && failure.code == Some(FailureCode::DENIED)
-                {
-                    self.observe_access(caller, node, false);
-                }
-                self.reply(ticket, response, None, None);
-            }
-            Accepted::Task(task) => panic!("the request of {caller:?} became {task:?}"),
+            Some(Handled::Answered) => self.coverage.count("the API answered by itself"),
+            Some(Handled::Task) => panic!("the request of {caller:?} became a task"),
+            None => {}
         }
+        self.carry_out_effects(node);
+    }
+
+    /// Hands a request to the server of a node, and leaves its effects. `None` if it is down.
+    pub(crate) fn hand_to_server(
+        &mut self,
+        node: usize,
+        ticket: u64,
+        (requester, pending): (Requester, Option<Pending>),
+        bytes: &[u8],
+    ) -> Option<Handled> {
+        let (now, certainty) = self.nodes[node].corrected_moment(self.queue.now());
+        let client = SimClient {
+            requester: Arc::new(requester),
+            ticket,
+            pending,
+            result: None,
+        };
+        let request = ClientRequest {
+            ticket,
+            client,
+            arrived: now,
+            certainty,
+            bytes,
+        };
+        let server = &mut self.stack_mut(node)?.server;
+        Some(server.handle_request(now, request, &NoCache, |_, _| {}))
     }
 
     fn generation_for(&self, caller: Caller) -> Option<BucketId> {
@@ -187,27 +227,58 @@ impl Simulation {
         !is_elsewhere && !is_closed && !self.nodes[sent.node].is_foreign
     }
 
-    /// Checks the result that a coordinator returns, and sends the response to its caller.
-    pub(crate) fn finish_request(&mut self, node: usize, ticket: u64, result: OperationResult) {
-        let Some(stack) = self.stack_mut(node) else {
-            return;
+    /// Checks a response and the result behind it, and sends it to its caller.
+    pub(crate) fn finish_request(
+        &mut self,
+        node: usize,
+        client: SimClient,
+        mut response: Response,
+        frame: &[u8],
+    ) {
+        let SimClient { ticket, result, .. } = client;
+        if self.plan.has(Feature::Encoding) {
+            response = Response::decode(frame).expect("a node sends valid responses");
+        }
+        let Some(pending) = client.pending else {
+            return self.end_command(node, ticket, &response);
         };
-        let Some(pending) = stack.pending.remove(&ticket) else {
-            return;
-        };
-        let response = stack.api.respond(&pending.format, result.clone());
+        let mut shown = None;
+        if let Some(result) = &result {
+            shown = self.observe_operation(node, ticket, &pending, result, &response);
+        } else if let Response::Failed(failure) = &response
+            && failure.code == Some(FailureCode::DENIED)
+        {
+            self.observe_access(pending.caller, node, false);
+        }
+        let reply = Some(Box::new(Reply {
+            response,
+            result,
+            shown,
+        }));
+        self.transmit(SimEvent::RequestEnds { ticket, reply });
+    }
+
+    /// Checks the result that a coordinator returns. Returns what a page of changes stands for.
+    fn observe_operation(
+        &mut self,
+        node: usize,
+        ticket: u64,
+        pending: &Pending,
+        result: &OperationResult,
+        response: &Response,
+    ) -> Option<Shown> {
         self.trace
             .note(self.queue.now(), format_args!("n{node} finishes {ticket}"));
         let mut shown = None;
         let mut needs_majority = true;
         match pending.caller {
-            Caller::Client(_) => needs_majority = self.finish_attempt(ticket, &result),
+            Caller::Client(_) => needs_majority = self.finish_attempt(ticket, result),
             Caller::Watcher(watcher) => {
                 let watched = pending.generation.zip(Some(self.watchers[watcher].vnode));
-                shown = watched.and_then(|watched| self.shown_to_watcher(node, watched, &result));
+                shown = watched.and_then(|watched| self.shown_to_watcher(node, watched, result));
                 needs_majority = false;
             }
-            Caller::Backup(Some((.., vnode))) => shown = self.shown_to_backup(node, vnode, &result),
+            Caller::Backup(Some((.., vnode))) => shown = self.shown_to_backup(node, vnode, result),
             _ => {}
         }
         let has_succeeded = !matches!(response, Response::Failed(_));
@@ -219,26 +290,7 @@ impl Simulation {
             self.ledger
                 .check(&Observation::Served { generation, began });
         }
-        self.reply(ticket, response, Some(result), shown);
-    }
-
-    fn reply(
-        &mut self,
-        ticket: u64,
-        mut response: Response,
-        result: Option<OperationResult>,
-        shown: Option<Shown>,
-    ) {
-        if self.plan.has(Feature::Encoding) {
-            let decoded = Response::decode(&encode_response(&response));
-            response = decoded.expect("a node sends valid responses");
-        }
-        let reply = Some(Box::new(Reply {
-            response,
-            result,
-            shown,
-        }));
-        self.transmit(SimEvent::RequestEnds { ticket, reply });
+        shown
     }
 
     /// Ends the wait of a caller, with a reply or without one.

@@ -163,10 +163,6 @@ pub(crate) enum Step {
     NoticeLink {
         peer: usize,
     },
-    ControlTimeout,
-    ControlCallFails {
-        call: u64,
-    },
     WriteState,
     EndStateWrite {
         number: u64,
@@ -246,7 +242,7 @@ impl Simulation {
         let at = self.queue.now();
         self.coverage.count("a run ended");
         let mut processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        if processes.any(|process| process.coordinator.values_fetched() > 0) {
+        if processes.any(|process| process.stack.server.coordinator().values_fetched() > 0) {
             self.coverage.count("a large value was fetched separately");
         }
         for (what, times) in self.wire.iter().flat_map(|wire| wire.counts()) {
@@ -282,8 +278,8 @@ impl Simulation {
             let Some(process) = &here.process else {
                 continue;
             };
-            let peers = &process.stack.confirmed;
-            let waiting = process.stack.control.waiting_for();
+            let peers = Vec::from_iter(process.stack.server.callable_peers());
+            let waiting = process.stack.control().waiting_for();
             let what = format_args!("n{node} reaches {peers:?}, and waits for {waiting:?}");
             self.trace.say(now, what);
             for vnode in process.replica.vnodes() {
@@ -366,7 +362,7 @@ impl Simulation {
             SimEvent::SeedsAreAsked => self.ask_seeds(),
             SimEvent::ForeignNodeIsWiped => self.wipe_foreign_node(),
             SimEvent::ProgramStarts => self.start_program(),
-            SimEvent::CallFails { call } => self.end_call(call, None),
+            SimEvent::CallFails { call } => self.fail_call(call),
             SimEvent::LinkHeals { .. } if self.phase == RunPhase::Standstill => {}
             SimEvent::NodeStarts { node, .. } if self.nodes[node].is_held_down => {
                 self.queue.after(SECOND, event);
@@ -403,8 +399,6 @@ impl Simulation {
                 due,
             } => self.set_reachable(node, peer, reachable, due),
             Step::NoticeLink { peer } => self.notice_link(node, peer),
-            Step::ControlTimeout => self.handle_control_timeout(node),
-            Step::ControlCallFails { call } => self.end_control_call(node, call, None, None),
             Step::WriteState => self.write_state(node),
             Step::EndStateWrite { number, has_failed } => {
                 self.end_state_write(node, number, has_failed);

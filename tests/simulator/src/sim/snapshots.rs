@@ -107,7 +107,7 @@ impl Simulation {
         request: &Request,
     ) -> Option<Response> {
         let here = &self.nodes[node];
-        let api = &self.stack(node)?.api;
+        let api = self.stack(node)?.server.api();
         let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
         let is_known = self.generation_at(node, &subject.bucket) == Some(subject.generation);
         let vnode = vnode

@@ -11,12 +11,11 @@ use super::queue::SECOND;
 use super::regions::{region_of, zone_of};
 use super::simulation::{RunPhase, Simulation};
 use crate::invariants::{Observation, Violation};
-use protocol::health::{
-    Assessment, BucketGroup, MemberReport, MemberReports, PartitionState, codes,
-};
+use protocol::control::Subject;
+use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, PartitionState};
 use protocol::quorum::majority;
-use ring::{LayoutId, NodeId, ReplicaCount, RingState, VnodeId};
-use wire::{MemberStatus, Reason, Status};
+use ring::{LayoutId, ReplicaCount, RingState, VnodeId};
+use wire::Response;
 
 /// Whether `status` says that requests succeed: by vnode, and by whether they are for strong keys.
 type Verdicts = BTreeMap<(VnodeId, bool), bool>;
@@ -112,7 +111,7 @@ impl Simulation {
         let record = state.buckets.of_name(probe.bucket);
         if self
             .stack(node)
-            .is_none_or(|stack| !stack.control.condition().coordinates)
+            .is_none_or(|stack| !stack.control().condition().coordinates)
         {
             return false;
         }
@@ -203,37 +202,14 @@ impl Simulation {
 
     /// Returns what a node reports to `status`.
     fn status_of(&self, node: usize) -> Option<MemberReport> {
-        let here = &self.nodes[node];
-        let control = &self.stack(node)?.control;
-        let condition = self.report(node)?.condition?;
-        let time = here.moment(self.queue.now()).time;
-        let member = |id: NodeId| MemberStatus {
-            node: id.0,
-            reachable: id == here.id || control.is_reachable(id),
-            view: control.view_of(time, id),
-            ..MemberStatus::default()
+        let server = &self.stack(node)?.server;
+        let (now, measured) = (self.moment_at(node), self.measure(node)?);
+        let Response::NodeStatus(status) = server.describe(now, &Subject::Node, &measured)? else {
+            return None;
         };
-        let refusal = (!condition.coordinates).then(|| Reason {
-            code: codes::STOPPING.to_owned(),
-            what: String::new(),
-            next: String::new(),
-            refuses_writes: false,
-        });
         Some(MemberReport {
-            status: Status {
-                cluster: Vec::new().into(),
-                node: here.id.0,
-                layout: self.rings[node].ring.layout().id().to_string(),
-                partitions: 0,
-                members: self.nodes.iter().map(|node| member(node.id)).collect(),
-            },
-            ready: None,
-            formats: None,
-            enforces_access: false,
-            vitals: None,
-            reasons: refusal.into_iter().collect(),
-            overdue: None,
-            impaired: condition.impaired,
+            impaired: server.report(now, &measured)?.condition?.impaired,
+            ..status.into()
         })
     }
 

@@ -77,7 +77,8 @@ impl Simulation {
         }
         self.drive(node, |stack, now| {
             stack.writer.writing = None;
-            stack.control.handle_written(now, number, !has_failed);
+            let server = &mut stack.server;
+            server.with_control(|control| control.handle_written(now, number, !has_failed));
         });
         self.begin_state_write(node);
     }
@@ -87,7 +88,7 @@ impl Simulation {
     fn crashes_with_open_request(&mut self, node: usize) -> bool {
         let is_asked = self
             .stack(node)
-            .is_some_and(|stack| !stack.askers.is_empty());
+            .is_some_and(|stack| !stack.server.is_idle());
         let crashes = is_asked && self.is_exposed_to(Feature::ProcessCrashes) && self.chance(0.02);
         if crashes {
             self.crash(node, Crash::Process);

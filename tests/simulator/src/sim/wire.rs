@@ -206,7 +206,7 @@ impl Simulation {
         let works = self.can_talk(node, peer);
         let is_connected = self
             .stack(node)
-            .is_some_and(|stack| stack.is_connected(peer));
+            .is_some_and(|stack| stack.connected.contains(&peer));
         if works != is_connected && self.wire.is_none() {
             self.set_reachable(node, peer, works, self.queue.now());
         }

@@ -1,67 +1,149 @@
-//! Requests that arrive at a simulated replica.
+//! The calls of one node to another, from the effect that makes them to their reply.
 
-use crate::sim::features::Feature;
-use crate::sim::queue::Instant;
-use crate::sim::simulation::Simulation;
-use protocol::messages::{PeerReply, PeerRequest, Refusal};
-use protocol::replica::{Input, Output};
+use super::SimMessage;
+use crate::sim::control::Body;
+use crate::sim::simulation::{SimEvent, Simulation};
+use protocol::cluster::ClusterRequest;
+use protocol::messages::PeerRequest;
+use protocol::server::{Caller, NodeReply, NodeRequest, PeerCall};
+use ring::NodeId;
+use ring::gossip::Delivery;
+
+/// A call that has not been answered.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Call {
+    from: usize,
+    incarnation: u32,
+    pub(crate) to: usize,
+    caller: Caller,
+}
+
+/// A peer that waits for a reply.
+#[derive(Debug)]
+pub(crate) struct SimPeer {
+    node: usize,
+    instance: u64,
+    /// It is unique in the run, so it serves as the ticket too.
+    call: u64,
+    /// What it has asked of the control machine.
+    asked: Option<Box<ClusterRequest>>,
+}
+
+impl SimPeer {
+    pub(crate) fn new(node: usize, instance: u64, call: u64, request: &NodeRequest) -> Self {
+        let asked = match request {
+            NodeRequest::Cluster(request) => Some(Box::new(request.clone())),
+            _ => None,
+        };
+        Self {
+            node,
+            instance,
+            call,
+            asked,
+        }
+    }
+}
 
 impl Simulation {
-    pub(super) fn handle_request(
+    pub(crate) fn start_call(
         &mut self,
-        (from, instance): (usize, u64),
-        to: usize,
-        call: u64,
-        request: PeerRequest,
-        left: Instant,
+        from: usize,
+        to: NodeId,
+        caller: Caller,
+        request: NodeRequest,
     ) {
-        let sender = self.nodes[from].id;
-        let Some(stack) = self.stack(to) else { return };
-        let is_removed = self.rings[to].ring.is_removed(sender);
-        if is_removed || !stack.admitted.contains(sender, instance) {
-            self.coverage
-                .add("a removed node was refused", is_removed.into());
-            let reply = PeerReply::Refused(Refusal::NotOwner);
-            let answer = Output::Answer {
-                to: sender,
-                call,
-                reply,
-            };
-            return self.send_answer(to, answer);
-        }
-        let now = self.queue.now();
-        self.record_request(to, call, &request);
-        self.record_deadline(to, call, left);
-        let from = self.nodes[from].id;
-        let until = self.nodes[to].moment(now + left).time;
-        if self.plan.has(Feature::InlineReads)
-            && let PeerRequest::Read(read) = &request
-            && let Some(Output::RowsRead {
-                result: Ok(rows), ..
-            }) = self.read_inline(
-                to,
-                &Input::Read {
-                    ticket: 0,
-                    read: read.clone(),
-                    until,
-                },
-            )
-        {
-            let answer = Output::Answer {
-                to: from,
-                call,
-                reply: PeerReply::Rows(rows),
-            };
-            return self.send_answer(to, answer);
-        }
-        self.submit_input(
+        let call = self.next_number();
+        let to = self.index_of(to);
+        let incarnation = self.nodes[from].incarnation;
+        let open = Call {
+            from,
+            incarnation,
             to,
-            Input::Request {
+            caller,
+        };
+        self.calls.insert(call, open);
+        if !self.has_connection(from, to) {
+            return self.queue.after(0, SimEvent::CallFails { call });
+        }
+        self.queue
+            .after(self.plan.call_timeout, SimEvent::CallFails { call });
+        let NodeRequest::Replica { left, request } = request else {
+            return self.send_control(from, to, Body::Request(call, request), Delivery::Stream);
+        };
+        if let PeerRequest::Repair { .. } = request {
+            self.coverage.count("a read started a repair");
+        }
+        let message = SimMessage::Request {
+            from,
+            instance: self.stack(from).map_or(0, |stack| stack.instance),
+            to,
+            call,
+            request,
+            left: u64::try_from(left.as_micros()).unwrap_or(u64::MAX),
+        };
+        self.send(from, to, message);
+    }
+
+    /// Hands the request of a peer to the server of a node.
+    pub(crate) fn handle_call(&mut self, node: usize, peer: SimPeer, request: NodeRequest) {
+        let from = self.nodes[peer.node].id;
+        let is_refused = matches!(request, NodeRequest::Replica { .. })
+            && (self.stack(node)).is_some_and(|stack| stack.server.is_removed(from));
+        self.coverage
+            .add("a removed node was refused", is_refused.into());
+        self.drive(node, |stack, now| {
+            let call = PeerCall {
+                ticket: peer.call,
                 from,
-                call,
+                instance: Some(peer.instance),
+                arrived: now.time,
                 request,
-                until,
-            },
-        );
+                bytes: 0,
+                reply_to: peer,
+            };
+            stack.server.handle_call(now, call);
+        });
+    }
+
+    pub(crate) fn send_reply(&mut self, from: usize, peer: SimPeer, reply: NodeReply) {
+        let SimPeer { node: to, call, .. } = peer;
+        if let (NodeReply::Cluster(reply), Some(request)) = (&reply, &peer.asked) {
+            self.observe_reply(from, request, reply);
+        }
+        let NodeReply::Replica(reply) = reply else {
+            return self.send_control(from, to, Body::Reply(call, reply), Delivery::Stream);
+        };
+        self.promise_answer(from, call, &reply);
+        let message = SimMessage::Reply {
+            from,
+            to,
+            call,
+            reply,
+        };
+        self.send(from, to, message);
+    }
+
+    /// Ends a call that has no reply, as soon as its node is not paused.
+    pub(crate) fn fail_call(&mut self, call: u64) {
+        let paused_until = self
+            .calls
+            .get(&call)
+            .map(|open| self.nodes[open.from].paused_until);
+        match paused_until.filter(|&until| until > self.queue.now()) {
+            Some(until) => self.queue.at(until, SimEvent::CallFails { call }),
+            None => self.end_call(call, None),
+        }
+    }
+
+    /// Ends a call, unless it has ended before.
+    pub(crate) fn end_call(&mut self, call: u64, reply: Option<NodeReply>) {
+        if let Some(open) = self.calls.remove(&call)
+            && self.nodes[open.from].incarnation == open.incarnation
+        {
+            let call = (self.nodes[open.to].id, open.caller);
+            self.drive(open.from, |stack, now| {
+                stack.server.handle_reply(now, call, reply, 0);
+            });
+        }
     }
 }

@@ -1,16 +1,17 @@
 //! Messages, and what can happen to them: loss, delay, duplication, reordering, cuts.
 
-mod requests;
+mod calls;
+
+use std::time::Duration;
 
 use crate::sim::features::Feature;
 use crate::sim::queue::{Instant, MS};
 use crate::sim::simulation::{SimEvent, Simulation};
 use crate::sim::summaries::{ReplySummary, RequestSummary};
-use protocol::coordinator::Effect;
 use protocol::messages::{PeerReply, PeerRequest, codec};
-use protocol::replica::{Input, Output};
-use protocol::time::Time;
-use ring::NodeId;
+use protocol::server::{NodeReply, NodeRequest};
+
+pub(crate) use calls::{Call, SimPeer};
 
 /// A message in transit.
 #[derive(Debug, Clone)]
@@ -33,190 +34,7 @@ pub(crate) enum SimMessage {
     },
 }
 
-/// A call that has not been answered.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Call {
-    from: usize,
-    incarnation: u32,
-    pub(crate) to: usize,
-    caller: Caller,
-}
-
-/// Which machine of the node made a call, and its own id for the call.
-#[derive(Debug, Clone, Copy)]
-enum Caller {
-    Coordinator(u64),
-    Replica(u64),
-}
-
 impl Simulation {
-    /// Carries out all pending effects of a node's coordinator.
-    pub(crate) fn handle_effects(&mut self, node: usize) {
-        loop {
-            let process = self.nodes[node].process.as_mut();
-            let Some(effect) = process.and_then(|process| process.coordinator.poll_effect()) else {
-                break;
-            };
-            match effect {
-                Effect::Repairs { .. } => {}
-                Effect::Submit(input) => self.submit(node, input),
-                Effect::Call {
-                    calls,
-                    request,
-                    until,
-                } => {
-                    for (to, call) in calls {
-                        let caller = Caller::Coordinator(call);
-                        self.start_call(node, to, caller, request.clone(), until);
-                    }
-                }
-                Effect::Finished { ticket, result } => self.finish_request(node, ticket, result),
-            }
-        }
-        self.schedule_timeout(node);
-        if self
-            .stack(node)
-            .is_some_and(|stack| stack.control.awaited_ring().is_some())
-        {
-            self.drain_control(node);
-        }
-    }
-
-    fn submit(&mut self, node: usize, input: Input) {
-        if let Input::Repair { .. } = input {
-            self.coverage.count("a read started a repair");
-        }
-        if let Input::Write {
-            stands_in: true, ..
-        } = input
-        {
-            self.coverage.count("a stand-in coordinated a write");
-        }
-        let inline = if self.plan.has(Feature::InlineReads) {
-            self.read_inline(node, &input)
-        } else {
-            None
-        };
-        match inline {
-            Some(output) => self.pass_to_coordinator(node, output),
-            None => self.submit_input(node, input),
-        }
-    }
-
-    pub(crate) fn send_call(&mut self, node: usize, output: Output) {
-        if let Output::Call {
-            to,
-            tag,
-            request,
-            until,
-        } = output
-        {
-            self.start_call(node, to, Caller::Replica(tag), request, until);
-        }
-    }
-
-    pub(crate) fn send_answer(&mut self, node: usize, output: Output) {
-        if let Output::Answer { to, call, reply } = output {
-            self.promise_answer(node, call, &reply);
-            let to = self.index_of(to);
-            self.send(
-                node,
-                to,
-                SimMessage::Reply {
-                    from: node,
-                    to,
-                    call,
-                    reply,
-                },
-            );
-        }
-    }
-
-    fn start_call(
-        &mut self,
-        from: usize,
-        to: NodeId,
-        caller: Caller,
-        request: PeerRequest,
-        until: Time,
-    ) {
-        let until = self.nodes[from].virtual_time(until);
-        let left = until.saturating_sub(self.queue.now());
-        if let PeerRequest::Repair { .. } = request {
-            self.coverage.count("a read started a repair");
-        }
-        let stack = self
-            .stack(from)
-            .filter(|stack| stack.confirmed.contains(&to));
-        let instance = stack.map(|stack| stack.instance);
-        let call = self.next_number();
-        let to = self.index_of(to);
-        let incarnation = self.nodes[from].incarnation;
-        self.calls.insert(
-            call,
-            Call {
-                from,
-                incarnation,
-                to,
-                caller,
-            },
-        );
-        let Some(instance) = instance else {
-            return self.queue.after(0, SimEvent::CallFails { call });
-        };
-        let timeout = self.plan.call_timeout;
-        self.queue.after(timeout, SimEvent::CallFails { call });
-        self.send(
-            from,
-            to,
-            SimMessage::Request {
-                from,
-                instance,
-                to,
-                call,
-                request,
-                left,
-            },
-        );
-    }
-
-    /// Ends a call, with its reply or with `None` if it failed.
-    pub(crate) fn end_call(&mut self, call: u64, reply: Option<PeerReply>) {
-        let Some(Call {
-            from,
-            incarnation,
-            to,
-            caller,
-        }) = self.calls.remove(&call)
-        else {
-            return;
-        };
-        if self.nodes[from].incarnation != incarnation {
-            return;
-        }
-        let now = self.queue.now();
-        let moment = self.nodes[from].moment(now);
-        match caller {
-            Caller::Coordinator(call) => {
-                if let Some(process) = &mut self.nodes[from].process {
-                    process.coordinator.handle_reply(moment, call, reply);
-                }
-                self.handle_effects(from);
-            }
-            Caller::Replica(tag) => {
-                let from_peer = self.nodes[to].id;
-                self.submit_input(
-                    from,
-                    Input::Reply {
-                        from: from_peer,
-                        tag,
-                        reply,
-                    },
-                );
-            }
-        }
-    }
-
     /// Sends a message from one node to another.
     fn send(&mut self, from: usize, to: usize, message: SimMessage) {
         let Some(message) = self.send_over_wire(message) else {
@@ -274,7 +92,11 @@ impl Simulation {
                 self.trace
                     .say(now, format_args!("    {}", RequestSummary(&request)));
                 let request = self.through_codec(request, PeerRequest::decode);
-                self.handle_request((from, instance), to, call, request, left);
+                self.record_request(to, call, &request);
+                self.record_deadline(to, call, left);
+                let left = Duration::from_micros(left);
+                let request = NodeRequest::Replica { left, request };
+                self.handle_call(to, SimPeer::new(from, instance, call, &request), request);
             }
             SimMessage::Reply {
                 from,
@@ -287,7 +109,7 @@ impl Simulation {
                 self.trace
                     .say(now, format_args!("    {}", ReplySummary(&reply)));
                 let reply = self.through_codec(reply, PeerReply::decode);
-                self.end_call(call, Some(reply));
+                self.end_call(call, Some(NodeReply::Replica(reply)));
             }
         }
     }

@@ -1,0 +1,248 @@
+//! Drives the [`Server`] of each node, and shows the checks what it does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::control::member;
+use super::features::Feature;
+use super::network::SimPeer;
+use super::operators::Command;
+use super::queue::MS;
+use super::requests::SimClient;
+use super::simulation::{CLUSTER, Simulation, Step};
+use super::state_file::StateWriter;
+use protocol::cluster::{ClusterState, Hello};
+use protocol::control::{self, Control, ControlSetup, LayoutJob, Update};
+use protocol::replica::Input;
+use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice, Server, ServerSetup};
+use protocol::shards::Shard;
+use protocol::time::Moment;
+use ring::change::Phase;
+use ring::{MemberState, NodeId};
+
+/// What a process has above its replicas.
+#[derive(Debug)]
+pub(crate) struct Stack {
+    pub(crate) server: Server<SimClient, SimPeer>,
+    pub(crate) instance: u64,
+    /// The commands of operators that wait for their responses, by ticket.
+    pub(crate) commands: BTreeMap<u64, Command>,
+    pub(crate) writer: StateWriter,
+    /// The peers that the process has a connection to.
+    pub(crate) connected: BTreeSet<usize>,
+    /// The members that it no longer dials.
+    pub(crate) removed: BTreeSet<NodeId>,
+    /// The layouts that are being made.
+    jobs: Vec<LayoutJob>,
+}
+
+impl Stack {
+    pub(crate) fn control(&self) -> &Control {
+        self.server.control().expect("it is the first shard")
+    }
+}
+
+impl Simulation {
+    /// Returns the machines of a new process, which start with what is on the disk.
+    pub(crate) fn new_stack(&mut self, node: usize) -> Stack {
+        let on_disk = &self.nodes[node];
+        let now = on_disk.moment(self.queue.now());
+        let here = Hello {
+            cluster: CLUSTER,
+            node: on_disk.id,
+            instance: self.random.u64(..),
+        };
+        let setup = ControlSetup {
+            here,
+            member: member(&self.plan, here.node),
+            http: None,
+            stored: on_disk.state_file.clone(),
+            last_stamp: on_disk.past.stamp,
+            seed: self.random.u64(..),
+        };
+        let control = Control::new(now, setup).expect("the state of a simulated cluster is small");
+        let setup = ServerSetup {
+            here,
+            shard: Shard::ONLY,
+            control: Some(control),
+            coordinator: self.coordinator_config(),
+            limits: self.config().limits,
+            accounts: Arc::default(),
+            seed: here.instance,
+        };
+        Stack {
+            server: Server::new(now.time, setup),
+            instance: here.instance,
+            commands: BTreeMap::new(),
+            writer: StateWriter::default(),
+            connected: BTreeSet::new(),
+            removed: BTreeSet::new(),
+            jobs: Vec::new(),
+        }
+    }
+
+    /// Returns the stack of a node, if it is running.
+    pub(crate) fn stack(&self, node: usize) -> Option<&Stack> {
+        Some(&self.nodes[node].process.as_ref()?.stack)
+    }
+
+    pub(crate) fn stack_mut(&mut self, node: usize) -> Option<&mut Stack> {
+        Some(&mut self.nodes[node].process.as_mut()?.stack)
+    }
+
+    /// Returns the agreed state as a node knows it, if that is running and has the cluster's.
+    pub(crate) fn state_of(&self, node: usize) -> Option<&ClusterState> {
+        let stack = self.stack(node).filter(|_| !self.nodes[node].is_foreign);
+        stack?.control().state()
+    }
+
+    /// Returns the time as the server of a node gets it.
+    pub(crate) fn moment_at(&self, node: usize) -> Moment {
+        self.nodes[node].corrected_moment(self.queue.now()).0
+    }
+
+    /// Hands an input to the server of a running node, and carries out the effects.
+    pub(crate) fn drive(&mut self, node: usize, input: impl FnOnce(&mut Stack, Moment)) {
+        let now = self.moment_at(node);
+        if let Some(stack) = self.stack_mut(node) {
+            input(stack, now);
+            self.carry_out_effects(node);
+        }
+    }
+
+    /// Does the same for its control machine.
+    pub(crate) fn drive_control(&mut self, node: usize, input: impl FnOnce(&mut Control, Moment)) {
+        self.drive(node, |stack, now| {
+            stack.server.with_control(|control| input(control, now));
+        });
+    }
+
+    pub(crate) fn carry_out_effects(&mut self, node: usize) {
+        let now = self.moment_at(node);
+        while let Some(effect) =
+            (self.stack_mut(node)).and_then(|stack| stack.server.poll_effect(now))
+        {
+            self.carry_out(node, now, effect);
+        }
+        self.schedule_timeout(node);
+    }
+
+    fn carry_out(&mut self, node: usize, now: Moment, effect: Effect<SimClient, SimPeer>) {
+        match effect {
+            Effect::Call { calls, request } => {
+                for (peer, caller) in calls {
+                    self.start_call(node, peer, caller, request.clone());
+                }
+            }
+            Effect::Gossip(message) => self.send_gossip(node, message),
+            Effect::Reply { to, reply } => self.send_reply(node, to, reply),
+            Effect::Respond {
+                to,
+                response,
+                frame,
+                ..
+            } => self.finish_request(node, to, response, &frame),
+            Effect::Submit(queued) => {
+                self.observe_input(node, &queued.input);
+                self.submit_input(node, queued.input);
+            }
+            Effect::Read(input) => {
+                let may_bypass = self.plan.has(Feature::InlineReads);
+                let rows = may_bypass.then(|| self.read_inline(node, &input));
+                match rows.flatten().zip(self.stack_mut(node)) {
+                    Some((rows, stack)) => stack.server.handle_rows(now, input, rows),
+                    None => self.submit_input(node, input),
+                }
+            }
+            Effect::Persist { number, bytes } => self.persist_state(node, number, bytes),
+            Effect::Run(Job::Layout(job)) => self.begin_layout(node, job),
+            Effect::Run(Job::Sizes(job)) => {
+                let finished = job.run(&self.nodes[node].engine);
+                self.drive(node, |stack, now| stack.server.handle_job(now, finished));
+            }
+            Effect::Measure(inquiry) => {
+                if let Some((measured, stack)) = self.measure(node).zip(self.stack_mut(node)) {
+                    stack.server.handle_measurements(now, inquiry, &measured);
+                }
+            }
+            Effect::Update(update) => self.observe_update(node, &update),
+            Effect::Notice(Notice::Control(control::Notice::MemberDown)) => {
+                self.coverage.count("a member was considered down");
+            }
+            Effect::Notice(Notice::Control(control::Notice::Refuted)) => {
+                self.coverage.count("a suspicion was refuted");
+            }
+            Effect::Notice(_) => {}
+            Effect::Forward(_) => unreachable!("it is the first shard"),
+        }
+    }
+
+    /// Returns what the runtime would measure of a running node.
+    pub(crate) fn measure(&self, node: usize) -> Option<Measurements> {
+        let replica = &self.nodes[node].process.as_ref()?.replica;
+        Some(Measurements {
+            statistics: Arc::new(replica.statistics(self.moment_at(node).time)),
+            ..Measurements::default()
+        })
+    }
+
+    fn observe_input(&mut self, node: usize, input: &Input) {
+        match input {
+            Input::Repair { .. } => self.coverage.count("a read started a repair"),
+            Input::Write {
+                stands_in: true, ..
+            } => self.coverage.count("a stand-in coordinated a write"),
+            Input::Phase(phase) => {
+                self.trace
+                    .note(self.queue.now(), format_args!("n{node}: {phase:?}"));
+                if let Phase::Leave(_) = phase {
+                    self.note_leaving(node);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn observe_update(&mut self, node: usize, update: &Update) {
+        match update {
+            Update::Members(members) => {
+                let removed = members.iter();
+                let removed = removed.filter(|member| member.state == MemberState::Removed);
+                if let Some(stack) = self.stack_mut(node) {
+                    stack.removed = removed.map(|member| member.id).collect();
+                }
+                self.observe_mark(node, members);
+            }
+            Update::Ring { .. } | Update::Cluster(_) if self.nodes[node].is_foreign => {}
+            Update::Ring { ring, .. } => self.observe_ring(node, ring),
+            Update::Cluster(state) => self.observe_buckets(state),
+            Update::Health(..) | Update::Serving(_) => {
+                self.trace
+                    .note(self.queue.now(), format_args!("n{node}: {update:?}"));
+            }
+            Update::Admitted { peer, instance } => self.observe_admission(node, *peer, *instance),
+            _ => {}
+        }
+    }
+
+    fn begin_layout(&mut self, node: usize, mut job: LayoutJob) {
+        // The ring has two partitions, and a change should still take several steps.
+        job.partitions = 1;
+        if let Some(stack) = self.stack_mut(node) {
+            stack.jobs.push(job);
+        }
+        let delay = self.up_to(100 * MS);
+        self.schedule_step(node, delay, Step::FinishLayout);
+    }
+
+    /// Finishes the newest job, so that older ones can end late.
+    pub(crate) fn finish_layout(&mut self, node: usize) {
+        self.coverage.count("a layout was made");
+        self.drive(node, |stack, now| {
+            if let Some(job) = stack.jobs.pop() {
+                let made = FinishedJob::Layout(Box::new(job.run()));
+                stack.server.handle_job(now, made);
+            }
+        });
+    }
+}
