@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Counts the instructions of a get and a put in the simulator, and fails if one has grown by more
-# than 5 %. That covers coordinators and replicas, but not the API, QUIC or RocksDB.
+# than 5 %. That covers the servers and the replicas, from the bytes of a request to those of its
+# response, but not QUIC or RocksDB.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -26,7 +26,7 @@ use crate::rings::of_equal_nodes;
 use messages::StepPeer;
 use operations::{Answer, StepClient};
 use protocol::api::ServingState;
-use protocol::cluster::{ClusterState, Hello};
+use protocol::cluster::{ClusterState, Hello, InitGate, InitMember, InitPlan, Secret};
 use protocol::control::Update;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::disk_space::Room;
@@ -36,7 +36,9 @@ use protocol::server::{Server, ServerSetup};
 use protocol::shards::Shard;
 use protocol::time::{Moment, Time};
 use ring::change::Phase;
-use ring::{ClusterId, NodeId, QBits, ReplicaCount, Ring, Token, VnodeId};
+use ring::{
+    Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, Ring, Token, VnodeId, Zone,
+};
 use store::MemoryEngine;
 
 pub use contents::StoredEntry;
@@ -130,6 +132,41 @@ impl StepCluster {
         Self::start_all(nodes, ring, counts, ReplicaConfig::default(), 0)
     }
 
+    /// Creates three nodes with one partition that serve requests. `prepare` adds buckets and rules
+    /// to their agreed state.
+    ///
+    /// # Panics
+    /// Never: the plan of the cluster is valid.
+    #[must_use]
+    pub fn serving(prepare: impl FnOnce(&mut ClusterState)) -> Self {
+        let member = |node: u64| InitMember {
+            node: NodeId(node),
+            name: MemberName::new(format!("n{node}")).expect("a valid name"),
+            addresses: vec![Address::new(format!("n{node}.test:7400")).expect("an address")],
+            zone: Zone::new("z").expect("a valid zone"),
+            weight: 100,
+        };
+        let plan = InitPlan {
+            cluster: ClusterId(1),
+            secret: Secret::new([7; 16]),
+            members: (1..=3).map(member).collect(),
+            q_bits: QBits::new(0).expect("a valid number of partitions"),
+            n: ReplicaCount::DEFAULT,
+            gate: Some(InitGate::newest(false)),
+        };
+        let mut state = ClusterState::from_plan(&plan).expect("a valid plan");
+        prepare(&mut state);
+        let ring = state.ring.as_ref().expect("a plan makes a ring");
+        let ring = ring.ring(plan.cluster, ring.newest().id());
+        let mut cluster = Self::on_ring(3, ring, vec![plan.n]);
+        let state = Arc::clone(cluster.state.insert(Arc::new(state)));
+        for node in cluster.nodes.values_mut() {
+            node.server
+                .handle_update(&Update::Cluster(Arc::clone(&state)));
+        }
+        cluster
+    }
+
     fn start_all(
         nodes: u64,
         ring: Ring,
@@ -204,15 +241,6 @@ impl StepCluster {
             server.handle_update(&Update::Cluster(Arc::clone(state)));
         }
         server
-    }
-
-    /// Gives the servers an agreed state, and not the replicas. The ring stays as it is.
-    pub fn set_state(&mut self, state: ClusterState) {
-        let state = self.state.insert(Arc::new(state));
-        let update = Update::Cluster(Arc::clone(state));
-        for node in self.nodes.values_mut() {
-            node.server.handle_update(&update);
-        }
     }
 
     /// Returns the id of the vnode that holds all keys.

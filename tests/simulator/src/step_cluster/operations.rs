@@ -252,7 +252,7 @@ impl StepCluster {
         tickets.into_iter().map(result).collect()
     }
 
-    /// Sends the request of an admin to a node. It needs [`StepCluster::set_state`].
+    /// Sends the request of an admin to a node. The cluster must be [`StepCluster::serving`].
     ///
     /// # Panics
     /// If it is for the control machine, or is not answered.
