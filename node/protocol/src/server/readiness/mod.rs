@@ -82,7 +82,9 @@ impl Readiness {
         };
         let all = vnodes;
         let membership = match state.standing {
-            Standing::Member => (state.initialised && vnodes == 0).then_some(Problem::NoVnodes),
+            Standing::Member => {
+                (state.initialised && vnodes + damaged == 0).then_some(Problem::NoVnodes)
+            }
             Standing::Guest => Some(Problem::Guest),
             Standing::Left => Some(Problem::Left),
             Standing::Removed => Some(Problem::Removed),

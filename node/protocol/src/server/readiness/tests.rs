@@ -47,6 +47,14 @@ fn a_node_is_ready_when_nearly_all_vnodes_are() {
     assert!(!serving(0, 0, 0).is_ready);
 }
 
+/// Otherwise `status` takes it for a starting node, and counts on its vnodes.
+#[test]
+fn a_node_whose_vnodes_are_all_damaged_says_only_that() {
+    let readiness = serving(0, 0, 4);
+    assert!(!readiness.is_ready);
+    assert_eq!(readiness.problems, [Problem::Damaged(4)]);
+}
+
 #[test]
 fn a_node_is_ready_with_a_nearly_full_disk_and_not_with_a_full_one() {
     let scarce = with(|statistics| statistics.room = Room::Scarce);
