@@ -95,6 +95,7 @@ searches! {
     Node(ExistingBucketNeedsMajority) progress 7 [LastingFaults],
     Node(NewBucketCatchesUp) progress 22 [LastingFaults],
     Common(StatusIgnoresVotes) status 110 [StrongKeys LastingFaults],
+    Node(DropAwaitsReplica) drops 0 [Drops InlineReads StalledDrops],
     Ring(NewestOwnersOnly) convergence 99 [RingChanges],
     Ring(ForgottenWhileRead) durability 334 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],

@@ -1,11 +1,18 @@
 //! After `empty` or `drop` has succeeded, no request that needs a majority of a key's owners reads
 //! or writes the old keys. That holds unless owners have lost their disks, and the deletion with
-//! it.
+//! it. It rests on each node showing no such rows once it knows of the deletion.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    if let Observation::RowsShown {
+        node,
+        is_dropped: true,
+    } = observation
+    {
+        return Err(format!("node {node} shows rows that it knows are dropped"));
+    }
     let Observation::Served { generation, began } = observation else {
         return Ok(());
     };

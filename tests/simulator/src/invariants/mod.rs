@@ -175,6 +175,8 @@ pub(crate) enum Observation<'a> {
         peer: usize,
         is_foreign: bool,
     },
+    /// A node has shown rows of a bucket, of whose drop it may know.
+    RowsShown { node: usize, is_dropped: bool },
     /// A watcher has applied a page.
     PageApplied {
         /// The events that it was shown before, and with this page.

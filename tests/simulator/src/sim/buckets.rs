@@ -14,8 +14,10 @@ use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
 use super::turns::TurnBucket;
 use super::{bits, expiring_clients, leases, probes, strong_clients};
+use crate::invariants::Observation;
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, RowKey, data_range};
+use protocol::messages::ReadRows;
 use protocol::storage::{Source, Table};
 use ring::{BucketId, ReplicaCount, Token, VnodeId};
 use wire::{AccessRequest, BucketChange, CreateBucket, Key, KeyExpiry, Kind, OperationId, Request};
@@ -117,8 +119,22 @@ impl Simulation {
         let known = self.ledger.generations.get(&name);
         let known = known.filter(|_| change.needs_owners()).into_iter();
         let generations = known.flatten().copied().collect();
+        if self.plan.has(Feature::StalledDrops) {
+            self.coverage.count("a disk stalled during a drop");
+            let stalled = self.random.usize(..self.nodes.len());
+            self.nodes[stalled].stalled_until = self.queue.now() + self.up_to(2 * SECOND);
+        }
         let request = Request::ChangeBucket { name, change };
         self.command(node, &request, |_| Command::Delete { generations });
+    }
+
+    /// Checks a read that a node has answered with rows, without its committer.
+    pub(crate) fn observe_rows(&mut self, node: usize, read: &ReadRows) {
+        if let Some((generation, stack)) = read.selection.bucket().zip(self.stack(node)) {
+            let is_dropped = stack.dropped.contains(generation);
+            self.ledger
+                .check(&Observation::RowsShown { node, is_dropped });
+        }
     }
 
     /// Returns an error while a node stores rows of a generation that it knows to be dropped.

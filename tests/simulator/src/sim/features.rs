@@ -89,8 +89,10 @@ features! {
     NoHints 15,
     /// A vnode that is catching up waits for every owner, even for unreachable ones.
     LongPatience 35,
-    /// Reads bypass the committer while it is idle.
+    /// Reads bypass the committer unless it is changing their vnode.
     InlineReads 50,
+    /// A disk stalls while a bucket is deleted, so that its replica hears of that late.
+    StalledDrops 50 "a disk stalled during a drop",
     /// Every message is encoded and decoded.
     Encoding 15,
     /// Owners scrub their rows. After convergence one disk silently loses a row.

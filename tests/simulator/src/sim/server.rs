@@ -13,6 +13,7 @@ use super::simulation::{CLUSTER, Simulation, Step};
 use super::state_file::StateWriter;
 use protocol::cluster::{ClusterState, Hello};
 use protocol::control::{self, Control, ControlSetup, LayoutJob, Update};
+use protocol::keys::DroppedBuckets;
 use protocol::replica::Input;
 use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice, Server, ServerSetup};
 use protocol::shards::Shard;
@@ -32,6 +33,8 @@ pub(crate) struct Stack {
     pub(crate) connected: BTreeSet<usize>,
     /// The members that it no longer dials.
     pub(crate) removed: BTreeSet<NodeId>,
+    /// The buckets whose drop the node may have confirmed.
+    pub(crate) dropped: DroppedBuckets,
     /// The layouts that are being made.
     jobs: Vec<LayoutJob>,
 }
@@ -77,6 +80,7 @@ impl Simulation {
             writer: StateWriter::default(),
             connected: BTreeSet::new(),
             removed: BTreeSet::new(),
+            dropped: DroppedBuckets::default(),
             jobs: Vec::new(),
         }
     }
@@ -148,8 +152,11 @@ impl Simulation {
             }
             Effect::Read(input) => {
                 let may_bypass = self.plan.has(Feature::InlineReads);
-                let rows = may_bypass.then(|| self.read_inline(node, &input));
-                match rows.flatten().zip(self.stack_mut(node)) {
+                let rows = may_bypass.then(|| self.read_inline(node, &input)).flatten();
+                if let (Some(Ok(Ok(_))), Some(read)) = (&rows, input.as_read()) {
+                    self.observe_rows(node, read);
+                }
+                match rows.zip(self.stack_mut(node)) {
                     Some((rows, stack)) => stack.server.handle_rows(now, input, rows),
                     None => self.submit_input(node, input),
                 }
@@ -215,7 +222,12 @@ impl Simulation {
             }
             Update::Ring { .. } | Update::Cluster(_) if self.nodes[node].is_foreign => {}
             Update::Ring { ring, .. } => self.observe_ring(node, ring),
-            Update::Cluster(state) => self.observe_buckets(state),
+            Update::Cluster(state) => {
+                if let Some(stack) = self.stack_mut(node) {
+                    stack.dropped = state.buckets.dropped();
+                }
+                self.observe_buckets(state);
+            }
             Update::Health(..) | Update::Serving(_) => {
                 self.trace
                     .note(self.queue.now(), format_args!("n{node}: {update:?}"));
