@@ -295,6 +295,8 @@ pub enum Mutant {
     BelowQuorumCalledNotApplied,
     /// A node reads a dropped bucket until its replica has heard of the drop.
     DropAwaitsReplica,
+    /// A request does not count against the quota of its client.
+    QuotaNotCharged,
 }
 
 impl Mutant {

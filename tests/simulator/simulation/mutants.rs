@@ -96,6 +96,7 @@ searches! {
     Node(NewBucketCatchesUp) progress 22 [LastingFaults],
     Common(StatusIgnoresVotes) status 110 [StrongKeys LastingFaults],
     Node(DropAwaitsReplica) drops 0 [Drops InlineReads StalledDrops],
+    Node(QuotaNotCharged) quotas 0 [Quotas],
     Ring(NewestOwnersOnly) convergence 99 [RingChanges],
     Ring(ForgottenWhileRead) durability 334 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],

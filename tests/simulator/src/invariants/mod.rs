@@ -25,6 +25,7 @@
 //! | `one_copy` | a key that is used in turns behaves as one copy would | every answer |
 //! | `outcomes` | a write reported as *not applied* is not applied | the end |
 //! | `progress` | requests succeed beside faults that last | the standstill |
+//! | `quotas` | a client gets its quota at each node, and no more | every request |
 //! | `quorum_reads` | a read sees each write whose quorum overlaps its own | every read |
 //! | `quorums` | an acknowledged write has reached w nodes | every write |
 //! | `removals` | an acknowledged removal has removed what its client meant | every read |
@@ -66,6 +67,7 @@ mod outcomes;
 mod progress;
 pub(crate) mod quorum_reads;
 mod quorums;
+mod quotas;
 mod removals;
 mod retries;
 mod returned_states;
@@ -101,7 +103,7 @@ use protocol::storage::Source;
 use protocol::vnode::Vnode;
 use ring::change::Mark;
 use ring::{BucketId, ReplicaCount, VnodeId};
-use wire::{Content, Failure, Key, State};
+use wire::{Content, Failure, Key, Quota, State};
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
@@ -177,6 +179,15 @@ pub(crate) enum Observation<'a> {
     },
     /// A node has shown rows of a bucket, of whose drop it may know.
     RowsShown { node: usize, is_dropped: bool },
+    /// A node has compared a request with the quota of its client, if that has one.
+    QuotaChecked {
+        node: usize,
+        quota: Option<Quota>,
+        /// When this process has admitted the earlier requests of that client.
+        admitted: &'a [Instant],
+        now: Instant,
+        is_refused: bool,
+    },
     /// A watcher has applied a page.
     PageApplied {
         /// The events that it was shown before, and with this page.
@@ -338,6 +349,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     access,
     backups,
     formings,
+    quotas,
     progress,
     status,
     watches,

@@ -1,5 +1,6 @@
 //! Access rules. Most clients are the *shop*, which may do everything with the keys. One client and
-//! one watcher are the *guest*, whose rights operators grant and revoke at any node.
+//! one watcher are the *guest*, whose rights operators grant and revoke at any node. Another
+//! client may have a quota, and is then the *tenant*.
 
 use super::buckets::bucket_of;
 use super::features::Feature;
@@ -13,7 +14,7 @@ use crate::invariants::Observation;
 use protocol::access::Requester;
 use protocol::cluster::ClusterState;
 use ring::RingState;
-use wire::{AccessChange, AccessRequest, Confirmation, Grant, Request, Right, Role};
+use wire::{AccessChange, AccessRequest, Confirmation, Grant, Quota, Request, Right, Role};
 
 impl Simulation {
     /// Returns who a caller is.
@@ -22,7 +23,11 @@ impl Simulation {
             // Each caller has to finish its work then, whatever became of the grants.
             return operator();
         }
-        let name = if self.is_guest(caller) { GUEST } else { SHOP };
+        let name = match caller {
+            _ if self.is_guest(caller) => GUEST,
+            Caller::Client(1) if self.plan.has(Feature::Quotas) => TENANT,
+            _ => SHOP,
+        };
         Requester {
             role: Role::Client(name.to_owned()),
             key: None,
@@ -44,6 +49,24 @@ impl Simulation {
             is_allowed,
             disk_since: self.nodes[node].disk_since,
         });
+    }
+
+    /// Checks whether a node was right to refuse a request for its quota, or not to.
+    pub(crate) fn observe_quota(&mut self, node: usize, quota: Option<Quota>, is_refused: bool) {
+        self.coverage.add("a quota was used up", is_refused.into());
+        let now = self.queue.now();
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
+        let admitted = &mut process.stack.within_quota;
+        self.ledger.check(&Observation::QuotaChecked {
+            node,
+            quota,
+            admitted,
+            now,
+            is_refused,
+        });
+        admitted.extend((quota.is_some() && !is_refused).then_some(now));
     }
 
     /// An operator grants the guest some rights, or revokes them all.
@@ -91,11 +114,23 @@ impl Simulation {
     }
 }
 
-/// Returns the grant that the shop needs.
-pub(crate) fn rights_of_shop(plan: &Plan) -> Option<AccessChange> {
+/// Returns the grants that the programs need, and the quota.
+pub(crate) fn rules_of_programs(plan: &Plan) -> Vec<AccessChange> {
     let rights = [Right::Read, Right::Write, Right::Backup];
-    let is_needed = plan.has(Feature::AccessRules);
-    is_needed.then(|| AccessChange::Grant(grant(SHOP, &rights, "*")))
+    let clients = [SHOP, TENANT].into_iter();
+    let clients = clients.filter(|&client| client == SHOP || plan.has(Feature::Quotas));
+    let grants = clients.map(|client| AccessChange::Grant(grant(client, &rights, "*")));
+    let limit = AccessChange::Limit {
+        client: TENANT.to_owned(),
+        quota: Some(Quota {
+            requests_per_second: 1 + plan.seed % 3,
+            bytes_per_second: 0,
+        }),
+    };
+    let grants = grants.filter(|_| plan.has(Feature::AccessRules));
+    grants
+        .chain(plan.has(Feature::Quotas).then_some(limit))
+        .collect()
 }
 
 fn grant(client: &str, rights: &[Right], pattern: &str) -> Grant {
@@ -114,4 +149,5 @@ pub(crate) fn operator() -> Requester {
 }
 
 const SHOP: &str = "shop";
+const TENANT: &str = "tenant";
 const GUEST: &str = "guest";

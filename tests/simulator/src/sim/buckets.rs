@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 
-use super::access::rights_of_shop;
+use super::access::rules_of_programs;
 use super::features::Feature;
 use super::ledger::TestKey;
 use super::operators::Command;
@@ -90,8 +90,8 @@ impl Simulation {
         for (name, properties) in program_buckets(&self.plan) {
             self.command(node, &creation(name, properties), |_| Command::Unchecked);
         }
-        if let Some(grant) = rights_of_shop(&self.plan) {
-            let request = Request::Access(AccessRequest::Change(grant));
+        for change in rules_of_programs(&self.plan) {
+            let request = Request::Access(AccessRequest::Change(change));
             self.command(node, &request, |_| Command::Unchecked);
         }
     }

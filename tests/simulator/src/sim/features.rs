@@ -73,6 +73,8 @@ features! {
     Drops 20 "a bucket was dropped",
     /// Access rules are enforced, and operators grant and revoke the rights of one client.
     AccessRules 25 "a request was denied",
+    /// One client may send only a few requests a second to each node.
+    Quotas 20 "a quota was used up",
     /// The cap of the event logs is so low that they are cut.
     ShortLogs 25 "an event log was cut",
     /// Two new actors are enough for an archive.

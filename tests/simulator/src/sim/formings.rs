@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::access::rights_of_shop;
+use super::access::rules_of_programs;
 use super::bits;
 use super::buckets::program_buckets;
 use super::control::member;
@@ -37,9 +37,9 @@ impl Simulation {
             let created = stored.state.buckets.create(&name, properties, stamp);
             created.expect("a valid bucket");
         }
-        if let Some(grant) = rights_of_shop(&self.plan) {
-            let granted = stored.state.access.apply(&grant, stamp.node, 0);
-            granted.expect("a valid grant");
+        for change in rules_of_programs(&self.plan) {
+            let applied = stored.state.access.apply(&change, stamp.node, 0);
+            applied.expect("a valid rule");
         }
         self.observe_buckets(&stored.state);
         for node in &mut self.nodes[..self.plan.initial_nodes] {

@@ -13,7 +13,7 @@ use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
 use crate::invariants::Observation;
 use crate::step_cluster::NoCache;
-use protocol::access::Requester;
+use protocol::access::{Requester, Verdict};
 use protocol::coordinator::OperationResult;
 use protocol::server::{Client, ClientRequest, Handled};
 use ring::BucketId;
@@ -202,7 +202,15 @@ impl Simulation {
             bytes,
         };
         let server = &mut self.stack_mut(node)?.server;
-        Some(server.handle_request(now, request, &NoCache, |_, _| {}))
+        let mut judged = None;
+        let handled = server.handle_request(now, request, &NoCache, |_, judgement| {
+            let is_denied = matches!(judgement.decision.verdict, Verdict::Denied(_));
+            judged = (!is_denied).then_some((judgement.decision.quota, judgement.is_over_quota));
+        });
+        if let Some((quota, is_refused)) = judged {
+            self.observe_quota(node, quota, is_refused);
+        }
+        Some(handled)
     }
 
     fn generation_for(&self, caller: Caller) -> Option<BucketId> {

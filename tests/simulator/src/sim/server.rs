@@ -7,7 +7,7 @@ use super::control::member;
 use super::features::Feature;
 use super::network::SimPeer;
 use super::operators::Command;
-use super::queue::MS;
+use super::queue::{Instant, MS};
 use super::requests::SimClient;
 use super::simulation::{CLUSTER, Simulation, Step};
 use super::state_file::StateWriter;
@@ -35,6 +35,8 @@ pub(crate) struct Stack {
     pub(crate) removed: BTreeSet<NodeId>,
     /// The buckets whose drop the node may have confirmed.
     pub(crate) dropped: DroppedBuckets,
+    /// When it has admitted requests of the client with a quota.
+    pub(crate) within_quota: Vec<Instant>,
     /// The layouts that are being made.
     jobs: Vec<LayoutJob>,
 }
@@ -81,6 +83,7 @@ impl Simulation {
             connected: BTreeSet::new(),
             removed: BTreeSet::new(),
             dropped: DroppedBuckets::default(),
+            within_quota: Vec::new(),
             jobs: Vec::new(),
         }
     }

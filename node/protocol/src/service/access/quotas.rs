@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::meter::Meter;
+use crate::mutants::mutant;
 use common::time::Time;
 use wire::{Quota, Role};
 
@@ -45,6 +46,7 @@ impl Quotas {
         if !wait.is_zero() {
             return Err(wait);
         }
+        mutant!(QuotaNotCharged => return Ok(()));
         usage.requests.charge(now, request);
         usage.bytes.charge(now, cost(bytes, quota.bytes_per_second));
         Ok(())
