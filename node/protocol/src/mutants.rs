@@ -297,6 +297,8 @@ pub enum Mutant {
     DropAwaitsReplica,
     /// A request does not count against the quota of its client.
     QuotaNotCharged,
+    /// A node takes all writes until its disk is full.
+    ReserveIgnored,
 }
 
 impl Mutant {

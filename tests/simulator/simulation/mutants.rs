@@ -97,6 +97,7 @@ searches! {
     Common(StatusIgnoresVotes) status 110 [StrongKeys LastingFaults],
     Node(DropAwaitsReplica) drops 0 [Drops InlineReads StalledDrops],
     Node(QuotaNotCharged) quotas 0 [Quotas],
+    Node(ReserveIgnored) disk_space 0 [FullDisks],
     Ring(NewestOwnersOnly) convergence 99 [RingChanges],
     Ring(ForgottenWhileRead) durability 334 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],

@@ -13,6 +13,7 @@
 //! the node back and forth.
 
 use crate::base::storage::Budget;
+use crate::mutants::mutant;
 
 /// How much free space there is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,6 +79,7 @@ impl Room {
     /// Whether a write is accepted that does, or does not, grow the store.
     #[must_use]
     pub fn takes(self, grows: bool) -> bool {
+        mutant!(ReserveIgnored => return self.takes_writes());
         match self {
             Self::Ample => true,
             Self::Scarce => !grows,

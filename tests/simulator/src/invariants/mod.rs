@@ -13,6 +13,7 @@
 //! | `convergence` | replicas become byte-identical | the end |
 //! | `counters` | an increment counts once, however often it is retried | the end |
 //! | `deadlines` | a request is not executed after its caller has given up | every batch |
+//! | `disk_space` | a nearly full disk takes deletes and no values | every write |
 //! | `drops` | no majority serves the keys of an emptied bucket | every request |
 //! | `durability` | an acknowledged write survives as its level says | every start, the end |
 //! | `expiry` | an expired value is not shown | every answer |
@@ -53,6 +54,7 @@ mod contiguity;
 pub(crate) mod convergence;
 mod counters;
 mod deadlines;
+mod disk_space;
 mod drops;
 mod durability;
 mod expiry;
@@ -186,6 +188,17 @@ pub(crate) enum Observation<'a> {
         /// When this process has admitted the earlier requests of that client.
         admitted: &'a [Instant],
         now: Instant,
+        is_refused: bool,
+    },
+    /// A replica has answered the write of a client while its disk had so much space.
+    SpaceChecked {
+        node: usize,
+        free_bytes: u64,
+        /// The write stores a value.
+        puts: bool,
+        only_deletes: bool,
+        is_applied: bool,
+        /// It was refused for a lack of space.
         is_refused: bool,
     },
     /// A watcher has applied a page.
@@ -349,6 +362,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     access,
     backups,
     formings,
+    disk_space,
     quotas,
     progress,
     status,

@@ -54,6 +54,7 @@ impl Simulation {
         }
         let now = self.queue.now();
         let known = self.known_operations(node);
+        self.measure_disk(node);
         let here = &mut self.nodes[node];
         let moment = here.moment(now);
         here.batch_wall_ahead = here.wall_ahead;
@@ -90,6 +91,7 @@ impl Simulation {
         let (events, rows) = self.record_batch(node, &outputs, &changes);
         self.observe_writes(node, &outputs, &known);
         self.observe_deadlines(node, &outputs);
+        self.observe_space(node, &outputs);
         let batch = changes;
         let in_flight = InFlight {
             batch,

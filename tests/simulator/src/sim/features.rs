@@ -133,6 +133,8 @@ features! {
     WrongClocks 15,
     /// A few calls of the storage engine fail.
     StoreFaults 35 "a store failed",
+    /// A disk has less than its reserve free for some seconds, or nearly nothing.
+    FullDisks 25 "a write was refused for a full disk",
     /// The last faults stay for a while, and requests must succeed in spite of them.
     LastingFaults 35 "a request succeeded beside a lasting fault",
     /// A bit of a stored row is flipped.

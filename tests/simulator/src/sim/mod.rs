@@ -33,7 +33,7 @@
 //! | `turns` | keys that are used in turns, and faults that are aimed at their attempts |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
-//! | `nemesis`, `damage` | fault injection; damaged and lost rows |
+//! | `nemesis`, `damage`, `disk_space` | fault injection; damaged and lost rows; full disks |
 //! | `regions` | long links, cuts and scopes; regions that join and leave |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
@@ -57,6 +57,7 @@ mod coverage;
 mod damage;
 mod deadlines;
 pub mod disk;
+pub(crate) mod disk_space;
 pub(crate) mod expiring_clients;
 mod features;
 mod formings;

@@ -47,6 +47,7 @@ impl Simulation {
                 self.coverage.count("a wall clock was wrong by hours");
             }
             Feature::StoreFaults => self.inject_store_fault(node),
+            Feature::FullDisks => self.fill_disk(node),
             Feature::FlippedBits => self.flip_bit(node),
             Feature::RingChanges => self.change_role(),
             Feature::Commands => self.operate(node),

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::disk::Image;
+use super::disk_space::{AMPLE, RESERVE};
 use super::monotonic::DurableRead;
 use super::queue::Instant;
 use super::replicas::Replicas;
 use super::server::Stack;
 use crdt::Dot;
 use protocol::control::StoredState;
+use protocol::disk_space::RoomGauge;
 use protocol::event::Event;
 use protocol::keys::RowKey;
 use protocol::replica::{Certainty, Input, Output, Past, ReplicaConfig};
@@ -42,6 +44,8 @@ pub(crate) struct SimNode {
     pub(crate) paused_until: Instant,
     /// Until then its disk writes nothing.
     pub(crate) stalled_until: Instant,
+    /// The free space of its disk.
+    pub(crate) free_bytes: u64,
     /// It does not start before all faults are healed.
     pub(crate) is_held_down: bool,
     /// The last known state of the clock, which a real node stores on its disk.
@@ -65,6 +69,7 @@ pub(crate) struct DiskCopy {
 pub(crate) struct SimProcess {
     pub(crate) replica: Replicas,
     pub(crate) stack: Stack,
+    pub(crate) gauge: RoomGauge,
     /// Inputs that wait for the committer.
     pub(crate) inbox: Vec<Input>,
     /// Whether a tick is among them.
@@ -124,6 +129,7 @@ impl SimNode {
             batch_wall_ahead: 0,
             paused_until: 0,
             stalled_until: 0,
+            free_bytes: AMPLE,
             is_held_down: false,
             past: Past::default(),
             copies: Vec::new(),
@@ -145,6 +151,7 @@ impl SimNode {
         self.process = Some(SimProcess {
             replica: Replicas::new(self.id, shards, replica, has_lost_data, seed, self.past),
             stack,
+            gauge: RoomGauge::new(RESERVE),
             inbox: Vec::new(),
             has_tick: false,
             is_busy: false,

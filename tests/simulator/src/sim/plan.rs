@@ -275,6 +275,7 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::ClockJumps, 30..=120),
     (Feature::WrongClocks, 30..=120),
     (Feature::StoreFaults, 30..=120),
+    (Feature::FullDisks, 20..=100),
     (Feature::FlippedBits, 30..=120),
 ];
 

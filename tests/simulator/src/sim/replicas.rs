@@ -1,6 +1,7 @@
 //! The replicas of a simulated node: one, or one for each of its shards. They are used like a
 //! single one, and write their batches together.
 
+use protocol::disk_space::Room;
 use protocol::messages::Refusal;
 use protocol::repair::hints::Hints;
 use protocol::replica::{
@@ -132,6 +133,13 @@ impl Replicas {
             outputs.extend(answers.filter_map(|output| self.dispatcher.collect(shard, output)));
         }
         outputs
+    }
+
+    pub(crate) fn set_space(&mut self, free_bytes: u64, room: Room) {
+        for replica in &mut self.shards {
+            replica.handle_free(free_bytes);
+            replica.set_room(room);
+        }
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {

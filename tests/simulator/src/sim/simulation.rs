@@ -9,6 +9,7 @@ use super::backups::Backups;
 use super::clients::{Attempt, Client};
 use super::control::ControlMessage;
 use super::coverage::{Coverage, FullSyncs};
+use super::disk_space::AMPLE;
 use super::expiring_clients::ExpiringClients;
 use super::features::{Feature, random_for};
 use super::leases::Contender;
@@ -138,6 +139,8 @@ pub(crate) enum SimEvent {
     LossesAreChecked,
     /// The nemesis looks for a disk whose loss leaves a gap.
     WipeIsDue { tries: u32 },
+    /// A full disk has space again.
+    SpaceIsFreed { node: usize },
     /// A node's disk is copied.
     DiskIsCopied { node: usize },
 }
@@ -381,6 +384,7 @@ impl Simulation {
             SimEvent::FaultStrikes { fault, node } => self.strike(fault, node),
             SimEvent::LossesAreChecked => self.check_losses(),
             SimEvent::WipeIsDue { tries } => self.wipe_last_copy(tries),
+            SimEvent::SpaceIsFreed { node } => self.nodes[node].free_bytes = AMPLE,
             SimEvent::DiskIsCopied { node } => self.copy_disk(node),
         }
     }

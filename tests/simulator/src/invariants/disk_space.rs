@@ -1,0 +1,29 @@
+//! A node stores no value while less than its reserve is free, and nothing below a quarter of it.
+//! It takes deletes from half of the reserve on, and everything when there is ample space.
+
+use super::Observation;
+use crate::sim::disk_space::{AMPLE, RESERVE};
+use crate::sim::ledger::Ledger;
+
+pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
+    let Observation::SpaceChecked {
+        node,
+        free_bytes,
+        puts,
+        only_deletes,
+        is_applied,
+        is_refused,
+    } = *observation
+    else {
+        return Ok(());
+    };
+    let needed = if puts { RESERVE } else { RESERVE / 4 };
+    let enough = if only_deletes { RESERVE / 2 } else { AMPLE };
+    if is_applied && free_bytes < needed {
+        Err(format!("node {node} writes with {free_bytes} free bytes"))
+    } else if is_refused && free_bytes >= enough {
+        Err(format!("node {node} refuses with {free_bytes} free bytes"))
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,67 @@
+//! Disks that run out of space, and get it back.
+
+use super::features::Feature;
+use super::queue::SECOND;
+use super::simulation::{SimEvent, Simulation};
+use crate::invariants::Observation;
+use protocol::disk_space::RoomGauge;
+use protocol::replica::{Output, WriteError};
+use protocol::vnode::{Action, Rejected, Sending};
+
+/// The bytes that a node wants to keep free.
+pub(crate) const RESERVE: u64 = RoomGauge::LEAST;
+/// The free bytes of a disk without this fault.
+pub(crate) const AMPLE: u64 = 1 << 40;
+
+impl Simulation {
+    /// Something else takes the space of a node's disk for a while.
+    pub(crate) fn fill_disk(&mut self, node: usize) {
+        self.nodes[node].free_bytes = self.random.u64(RESERVE / 16..RESERVE / 2 + RESERVE / 8);
+        let duration = self.up_to(8 * SECOND);
+        self.queue.after(duration, SimEvent::SpaceIsFreed { node });
+    }
+
+    /// Tells the replicas of a node how much space is free, before they take a batch.
+    pub(crate) fn measure_disk(&mut self, node: usize) {
+        let here = &mut self.nodes[node];
+        if let Some(process) = &mut here.process
+            && self.plan.has(Feature::FullDisks)
+        {
+            let room = process.gauge.handle_free(here.free_bytes);
+            process.replica.set_space(here.free_bytes, room);
+        }
+    }
+
+    /// Checks the writes of clients that a batch has accepted against the free space.
+    pub(crate) fn observe_space(&mut self, node: usize, outputs: &[Output]) {
+        for output in outputs {
+            let Output::Written { ticket, result } = output else {
+                continue;
+            };
+            let is_refused = matches!(result, Err(WriteError::Rejected(Rejected::DiskFull)));
+            self.coverage
+                .add("a write was refused for a full disk", is_refused.into());
+            let is_applied = (result.as_ref()).is_ok_and(|written| {
+                !written.repeated && matches!(written.sending, Sending::Changes(_))
+            });
+            let Some(attempt) = self.attempts.get(ticket) else {
+                continue;
+            };
+            let changes = self.ledger.operations[attempt.operation].changes.iter();
+            let mut actions = changes
+                .flat_map(|change| &change.edits)
+                .map(|edit| &edit.action);
+            let observed = Observation::SpaceChecked {
+                node,
+                free_bytes: self.nodes[node].free_bytes,
+                puts: actions
+                    .clone()
+                    .any(|action| matches!(action, Action::Put(_))),
+                only_deletes: actions.all(|action| matches!(action, Action::Clear(_))),
+                is_applied,
+                is_refused,
+            };
+            self.ledger.check(&observed);
+        }
+    }
+}
