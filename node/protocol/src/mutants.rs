@@ -299,6 +299,8 @@ pub enum Mutant {
     QuotaNotCharged,
     /// A node takes all writes until its disk is full.
     ReserveIgnored,
+    /// The API never learns the sizes of buckets.
+    SizesUnpublished,
 }
 
 impl Mutant {

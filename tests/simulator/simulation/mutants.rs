@@ -98,6 +98,7 @@ searches! {
     Node(DropAwaitsReplica) drops 0 [Drops InlineReads StalledDrops],
     Node(QuotaNotCharged) quotas 0 [Quotas],
     Node(ReserveIgnored) disk_space 0 [FullDisks],
+    Node(SizesUnpublished) size_limits 0 [SizeLimits],
     Ring(NewestOwnersOnly) convergence 99 [RingChanges],
     Ring(ForgottenWhileRead) durability 334 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],

@@ -12,6 +12,7 @@ use super::{
     Statistics,
 };
 use crate::base::storage::Source;
+use crate::mutants::mutant;
 use crate::node::shards::Shard;
 use crate::service::api::NodeTask;
 use crate::service::cluster::ClusterRequest;
@@ -182,6 +183,7 @@ impl<C: Client, P> Server<C, P> {
             FinishedJob::Layout(made) => plane.drive(|control| control.handle_layout(now, *made)),
             FinishedJob::Sizes(gauge, sizes) => {
                 plane.size_gauge = Some(gauge);
+                mutant!(SizesUnpublished => return);
                 if let Some(sizes) = sizes {
                     self.publish(Update::BucketSizes(sizes));
                 }

@@ -33,6 +33,7 @@
 //! | `retries` | a vnode that holds an operation's events recognises its retries | every write |
 //! | `returned_states` | a write returns the state right after itself | every write |
 //! | `sessions` | a session reads its own writes and never an older state | every read |
+//! | `size_limits` | a full bucket refuses puts, and nothing else | every write |
 //! | `spans` | an atomic batch arrives as a whole | every commit |
 //! | `status` | `status` agrees with what requests do | the standstill |
 //! | `stock` | a bounded counter is not oversold | every answer |
@@ -74,6 +75,7 @@ mod removals;
 mod retries;
 mod returned_states;
 mod sessions;
+mod size_limits;
 mod spans;
 mod status;
 mod stock;
@@ -199,6 +201,15 @@ pub(crate) enum Observation<'a> {
         only_deletes: bool,
         is_applied: bool,
         /// It was refused for a lack of space.
+        is_refused: bool,
+    },
+    /// A node has let a write to the limited bucket pass, or has refused it for the limit.
+    SizeChecked {
+        node: usize,
+        /// What its vnodes held when it measured last, scaled to all partitions.
+        size: u64,
+        limit: Option<u64>,
+        puts: bool,
         is_refused: bool,
     },
     /// A watcher has applied a page.
@@ -362,6 +373,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     access,
     backups,
     formings,
+    size_limits,
     disk_space,
     quotas,
     progress,

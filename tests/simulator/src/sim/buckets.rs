@@ -12,6 +12,7 @@ use super::plan::Plan;
 use super::queue::SECOND;
 use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
+use super::size_limits::limited_bucket;
 use super::turns::TurnBucket;
 use super::{bits, expiring_clients, leases, probes, strong_clients};
 use crate::invariants::Observation;
@@ -201,6 +202,7 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
         .chain(turns)
         .chain(plan.has(Feature::KeyExpiry).then_some(expiring))
         .chain(copies)
+        .chain(limited_bucket(plan))
         .chain(plan.has(Feature::LastingFaults).then_some(probes))
         .chain(strong.filter(|_| plan.has_votes()))
         .collect()

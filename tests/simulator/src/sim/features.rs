@@ -75,6 +75,8 @@ features! {
     AccessRules 25 "a request was denied",
     /// One client may send only a few requests a second to each node.
     Quotas 20 "a quota was used up",
+    /// A client fills a bucket to its limit, and deletes from it.
+    SizeLimits 20 "a bucket was full",
     /// The cap of the event logs is so low that they are cut.
     ShortLogs 25 "an event log was cut",
     /// Two new actors are enough for an archive.
@@ -152,6 +154,11 @@ pub(crate) const EXCLUSIONS: &[(Feature, Feature, &str)] = &[
         Feature::UnnoticedOldDisks,
         Feature::Leases,
         "such a voter can also give a lease to two holders",
+    ),
+    (
+        Feature::SizeLimits,
+        Feature::SelfForming,
+        "a request sets no limit below 1 MiB, which is more than a run writes",
     ),
     (
         Feature::FlippedBits,

@@ -29,7 +29,7 @@
 //! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
-//! | `expiring_clients` | keys that expire as a whole |
+//! | `expiring_clients`, `size_limits` | keys that expire as a whole; a bucket with a limit |
 //! | `turns` | keys that are used in turns, and faults that are aimed at their attempts |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
@@ -83,6 +83,7 @@ mod seed_runner;
 mod server;
 pub(crate) mod sessions;
 mod simulation;
+mod size_limits;
 pub(crate) mod snapshots;
 mod standstill;
 mod state_file;

@@ -90,7 +90,10 @@ impl Probe {
                 monotonic: false,
                 scope: Scope::Local,
             }),
-            Wish::Write => Request::Write(self.write(operation, timeout_ms)),
+            Wish::Write => {
+                let put = Mutation::Put(vec![1].into());
+                Request::Write(write(bucket, &self.key, put, operation, timeout_ms))
+            }
             Wish::Strong => Request::Strong(StrongRequest {
                 bucket,
                 key: self.key.clone(),
@@ -114,31 +117,6 @@ impl Probe {
                 lease_request(u64::MAX, acquire, timeout)
             }
             Wish::Create => creation(bucket, BucketProperties::new(KIND, self.vnode.n)),
-        }
-    }
-
-    fn write(&self, operation: OperationId, timeout_ms: u32) -> WriteRequest {
-        WriteRequest {
-            bucket: self.bucket.to_owned(),
-            partition: self.key.partition.clone(),
-            items: vec![WriteItem {
-                sort: Vec::new().into(),
-                edits: vec![Edit::of_key(KIND, Mutation::Put(vec![1].into()))],
-                context: Vec::new().into(),
-                only_if_current: false,
-                fingerprint: None,
-            }],
-            operation,
-            age_ms: 0,
-            ttl_ms: None,
-            w: None,
-            durability: None,
-            return_value: false,
-            timeout_ms,
-            sloppy: None,
-            pw: None,
-            scope: Scope::Local,
-            finished: None,
         }
     }
 }
@@ -225,6 +203,38 @@ impl Simulation {
             }
             response => probe.has_succeeded = response.is_some(),
         }
+    }
+}
+
+/// Returns a write of a register, with the defaults of its bucket.
+pub(super) fn write(
+    bucket: String,
+    key: &Key,
+    mutation: Mutation,
+    operation: OperationId,
+    timeout_ms: u32,
+) -> WriteRequest {
+    WriteRequest {
+        bucket,
+        partition: key.partition.clone(),
+        items: vec![WriteItem {
+            sort: Vec::new().into(),
+            edits: vec![Edit::of_key(KIND, mutation)],
+            context: Vec::new().into(),
+            only_if_current: false,
+            fingerprint: None,
+        }],
+        operation,
+        age_ms: 0,
+        ttl_ms: None,
+        w: None,
+        durability: None,
+        return_value: false,
+        timeout_ms,
+        sloppy: None,
+        pw: None,
+        scope: Scope::Local,
+        finished: None,
     }
 }
 

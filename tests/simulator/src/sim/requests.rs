@@ -32,6 +32,9 @@ pub(crate) enum Caller {
     Backup(Option<Asked>),
     Restore,
     Probe(usize),
+    Filler {
+        puts: bool,
+    },
 }
 
 /// A request on its way to a node.
@@ -136,6 +139,7 @@ impl Simulation {
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
             Caller::Backup(_) => self.wake_backup(),
             Caller::Restore => self.wake_restore(),
+            Caller::Filler { .. } => self.wake_filler(),
             Caller::Probe(_) => {}
         }
     }
@@ -168,8 +172,10 @@ impl Simulation {
                 self.observe_access(caller, node, true);
                 self.trace
                     .note(now, format_args!("n{node} accepts {ticket}"));
-                if let Caller::Client(client) = caller {
-                    self.begin_attempt(client, node, ticket, deadline);
+                match caller {
+                    Caller::Client(client) => self.begin_attempt(client, node, ticket, deadline),
+                    Caller::Filler { puts } => self.observe_size(node, puts, false),
+                    _ => {}
                 }
             }
             Some(Handled::Answered) => self.coverage.count("the API answered by itself"),
@@ -253,10 +259,14 @@ impl Simulation {
         let mut shown = None;
         if let Some(result) = &result {
             shown = self.observe_operation(node, ticket, &pending, result, &response);
-        } else if let Response::Failed(failure) = &response
-            && failure.code == Some(FailureCode::DENIED)
-        {
-            self.observe_access(pending.caller, node, false);
+        } else if let Response::Failed(failure) = &response {
+            if failure.code == Some(FailureCode::DENIED) {
+                self.observe_access(pending.caller, node, false);
+            } else if let Caller::Filler { puts } = pending.caller
+                && failure.code == Some(FailureCode::BUCKET_FULL)
+            {
+                self.observe_size(node, puts, true);
+            }
         }
         let reply = Some(Box::new(Reply {
             response,
@@ -326,6 +336,7 @@ impl Simulation {
             Caller::Watcher(watcher) => self.end_poll(watcher, reply),
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
             Caller::Probe(index) => self.end_probe(index, response),
+            Caller::Filler { .. } => {}
             Caller::Restore => self.end_restore_request(reply.map(|reply| reply.response)),
         }
     }

@@ -37,6 +37,8 @@ pub(crate) struct Stack {
     pub(crate) dropped: DroppedBuckets,
     /// When it has admitted requests of the client with a quota.
     pub(crate) within_quota: Vec<Instant>,
+    /// The size of the limited bucket when it measured last. `None` if the check does not know it.
+    pub(crate) bucket_size: Option<u64>,
     /// The layouts that are being made.
     jobs: Vec<LayoutJob>,
 }
@@ -84,6 +86,7 @@ impl Simulation {
             removed: BTreeSet::new(),
             dropped: DroppedBuckets::default(),
             within_quota: Vec::new(),
+            bucket_size: Some(0),
             jobs: Vec::new(),
         }
     }
@@ -166,10 +169,7 @@ impl Simulation {
             }
             Effect::Persist { number, bytes } => self.persist_state(node, number, bytes),
             Effect::Run(Job::Layout(job)) => self.begin_layout(node, job),
-            Effect::Run(Job::Sizes(job)) => {
-                let finished = job.run(&self.nodes[node].engine);
-                self.drive(node, |stack, now| stack.server.handle_job(now, finished));
-            }
+            Effect::Run(Job::Sizes(job)) => self.measure_sizes(node, job),
             Effect::Measure(inquiry) => {
                 if let Some((measured, stack)) = self.measure(node).zip(self.stack_mut(node)) {
                     stack.server.handle_measurements(now, inquiry, &measured);

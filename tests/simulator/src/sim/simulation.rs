@@ -233,6 +233,7 @@ impl Simulation {
         self.start_expiring_clients();
         self.start_turns();
         self.start_contenders();
+        self.wake_filler();
         self.queue.at(SECOND, SimEvent::ProgramStarts);
         for (feature, mean) in self.ledger.plan.recurring() {
             let first = SECOND + self.random.u64(0..=mean);
