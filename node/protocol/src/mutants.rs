@@ -301,6 +301,8 @@ pub enum Mutant {
     ReserveIgnored,
     /// The API never learns the sizes of buckets.
     SizesUnpublished,
+    /// A node that has started is ready without the writes that it has missed.
+    ReadyWhileBehind,
 }
 
 impl Mutant {

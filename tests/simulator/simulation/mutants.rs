@@ -99,6 +99,7 @@ searches! {
     Node(QuotaNotCharged) quotas 0 [Quotas],
     Node(ReserveIgnored) disk_space 0 [FullDisks],
     Node(SizesUnpublished) size_limits 0 [SizeLimits],
+    Node(ReadyWhileBehind) readiness 0 [RollingRestarts],
     Ring(NewestOwnersOnly) convergence 99 [RingChanges],
     Ring(ForgottenWhileRead) durability 334 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],

@@ -29,6 +29,7 @@
 //! | `quotas` | a client gets its quota at each node, and no more | every request |
 //! | `quorum_reads` | a read sees each write whose quorum overlaps its own | every read |
 //! | `quorums` | an acknowledged write has reached w nodes | every write |
+//! | `readiness` | a ready node has what it missed; all get ready | starts, the end |
 //! | `removals` | an acknowledged removal has removed what its client meant | every read |
 //! | `retries` | a vnode that holds an operation's events recognises its retries | every write |
 //! | `returned_states` | a write returns the state right after itself | every write |
@@ -71,6 +72,7 @@ mod progress;
 pub(crate) mod quorum_reads;
 mod quorums;
 mod quotas;
+mod readiness;
 mod removals;
 mod retries;
 mod returned_states;
@@ -107,7 +109,7 @@ use protocol::storage::Source;
 use protocol::vnode::Vnode;
 use ring::change::Mark;
 use ring::{BucketId, ReplicaCount, VnodeId};
-use wire::{Content, Failure, Key, Quota, State};
+use wire::{Content, Failure, Key, NodeStatus, Quota, State};
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
@@ -212,6 +214,15 @@ pub(crate) enum Observation<'a> {
         puts: bool,
         is_refused: bool,
     },
+    /// A node no longer waits for a running peer, and lacks these of the events that the peer had
+    /// when the node started.
+    StartEnded {
+        node: usize,
+        peer: usize,
+        lacking: &'a DotSet,
+    },
+    /// An owner says this of itself after the cluster has converged.
+    StatusAtRest { node: usize, status: &'a NodeStatus },
     /// A watcher has applied a page.
     PageApplied {
         /// The events that it was shown before, and with this page.
@@ -373,6 +384,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     access,
     backups,
     formings,
+    readiness,
     size_limits,
     disk_space,
     quotas,

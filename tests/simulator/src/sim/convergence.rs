@@ -91,6 +91,7 @@ impl Simulation {
                 }
                 Ok(()) if unchanged >= UNCHANGED_SECONDS => {
                     self.check_scrubs(lost.as_ref());
+                    self.observe_readiness();
                     self.ledger.check(&Observation::Converged(&self.resting()));
                     return Ok(());
                 }

@@ -149,6 +149,7 @@ pub const SOMETIMES: &[&str] = &[
     "a duplicate increment was cancelled",
     "a full sync was finished",
     "a share was folded",
+    "a restarted node had what it had missed",
     "a bucket was full",
     "a write was refused for a full disk",
     "a quota was used up",

@@ -117,6 +117,8 @@ features! {
     Isolation 40,
     /// A process is killed and restarted.
     ProcessCrashes 45 "a process crashed",
+    /// Nodes are stopped in order, each as soon as the one before is ready.
+    RollingRestarts 25 "a restarted node had what it had missed",
     /// A machine loses power.
     MachineCrashes 35 "a machine crashed",
     /// A disk is replaced by an empty one.

@@ -34,6 +34,7 @@
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
 //! | `nemesis`, `damage`, `disk_space` | fault injection; damaged and lost rows; full disks |
+//! | `restarts` | orderly restarts, and when a node is ready |
 //! | `regions` | long links, cuts and scopes; regions that join and leave |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
@@ -78,6 +79,7 @@ mod record;
 pub(crate) mod regions;
 pub(crate) mod replicas;
 mod requests;
+mod restarts;
 pub(crate) mod restores;
 mod seed_runner;
 mod server;

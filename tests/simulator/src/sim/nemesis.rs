@@ -30,6 +30,7 @@ impl Simulation {
             Feature::LongCuts => self.cut_for_long(node),
             Feature::Isolation => self.split_network(node),
             Feature::ProcessCrashes => self.crash(node, Crash::Process),
+            Feature::RollingRestarts => self.restart(node),
             Feature::MachineCrashes => self.crash(node, Crash::Machine),
             Feature::Wipes if self.random.bool() => self.wipe_last_copy(100),
             Feature::Wipes if self.may_lose_disk(node) => self.replace_disk(node, None),

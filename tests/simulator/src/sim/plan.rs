@@ -267,6 +267,7 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::LongCuts, 100..=300),
     (Feature::Isolation, 40..=150),
     (Feature::ProcessCrashes, 20..=120),
+    (Feature::RollingRestarts, 20..=80),
     (Feature::MachineCrashes, 30..=150),
     (Feature::Wipes, 80..=300),
     (Feature::OldDisks, 80..=300),

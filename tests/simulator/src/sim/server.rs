@@ -9,6 +9,7 @@ use super::network::SimPeer;
 use super::operators::Command;
 use super::queue::{Instant, MS};
 use super::requests::SimClient;
+use super::restarts::Missed;
 use super::simulation::{CLUSTER, Simulation, Step};
 use super::state_file::StateWriter;
 use protocol::cluster::{ClusterState, Hello};
@@ -39,6 +40,8 @@ pub(crate) struct Stack {
     pub(crate) within_quota: Vec<Instant>,
     /// The size of the limited bucket when it measured last. `None` if the check does not know it.
     pub(crate) bucket_size: Option<u64>,
+    /// What the others had at its start. `None` once it no longer waits for them.
+    pub(crate) missed: Option<Vec<Missed>>,
     /// The layouts that are being made.
     jobs: Vec<LayoutJob>,
 }
@@ -87,6 +90,7 @@ impl Simulation {
             dropped: DroppedBuckets::default(),
             within_quota: Vec::new(),
             bucket_size: Some(0),
+            missed: Some(self.events_elsewhere(node)),
             jobs: Vec::new(),
         }
     }
@@ -133,6 +137,14 @@ impl Simulation {
             (self.stack_mut(node)).and_then(|stack| stack.server.poll_effect(now))
         {
             self.carry_out(node, now, effect);
+        }
+        let has_stopped = |stack: &Stack| {
+            stack
+                .control()
+                .has_stopped(now.time, stack.server.is_idle())
+        };
+        if self.stack(node).is_some_and(has_stopped) {
+            self.schedule_step(node, 0, Step::Exit);
         }
         self.schedule_timeout(node);
     }
@@ -181,6 +193,9 @@ impl Simulation {
             }
             Effect::Notice(Notice::Control(control::Notice::Refuted)) => {
                 self.coverage.count("a suspicion was refuted");
+            }
+            Effect::Notice(Notice::Health(health)) if health.start_up.is_none() => {
+                self.observe_started(node);
             }
             Effect::Notice(_) => {}
             Effect::Forward(_) => unreachable!("it is the first shard"),

@@ -49,6 +49,8 @@ pub(crate) struct Simulation {
     pub(crate) rings: Vec<NodeRing>,
     /// The node that operators have decided to remove. A run has at most one.
     pub(crate) removing: Option<usize>,
+    /// The node that was last asked to stop, and its process then.
+    pub(crate) restarted: Option<(usize, u32)>,
     /// The nodes that may not have all their votes.
     pub(crate) recovering: BTreeSet<usize>,
     pub(crate) clients: Vec<Client>,
@@ -174,6 +176,7 @@ pub(crate) enum Step {
     FinishLayout,
     ApplyPlan(AcceptedHarm),
     EndDrain,
+    Exit,
 }
 
 impl Simulation {
@@ -187,6 +190,7 @@ impl Simulation {
             phase: RunPhase::Faults,
             rings: ids.clone().map(|_| NodeRing::new(&ring)).collect(),
             removing: None,
+            restarted: None,
             recovering: (0..plan.nodes).collect(),
             strong: StrongClients::default(),
             expiring: ExpiringClients::default(),
@@ -410,6 +414,7 @@ impl Simulation {
             }
             Step::FinishLayout => self.finish_layout(node),
             Step::ApplyPlan(accepted) => self.apply_plan(node, accepted),
+            Step::Exit => self.exit(node),
             Step::EndDrain => self.set_drained(node, false),
         }
     }

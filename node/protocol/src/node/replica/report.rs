@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
 use std::time::Duration;
 
+use crate::mutants::mutant;
 use crate::node::lifecycle::{Quarantine, Unreadable};
 use crate::node::repair::hints::Hints;
 use crate::node::repair::scrub::ScrubCounts;
@@ -146,6 +147,7 @@ impl Replica {
     /// Vnodes that a change of the ring is filling do not count.
     #[must_use]
     pub fn peers_ahead(&self) -> BTreeSet<NodeId> {
+        mutant!(ReadyWhileBehind => return BTreeSet::new());
         let owned = self
             .vnodes
             .awake()
