@@ -3,9 +3,9 @@
 mod chart;
 mod doctor;
 mod formation;
-mod formings;
 mod installation;
 mod prometheus;
+mod separate_clusters;
 mod traces;
 
 use anyhow::ensure;

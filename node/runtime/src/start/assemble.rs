@@ -9,9 +9,9 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
+use super::auto_init::form;
 use super::certificates::CertificateWatch;
 use super::error::StartError;
-use super::formation::form;
 use super::open::{Opened, Ports};
 use crate::audit::Audit;
 use crate::clock::Clock;

@@ -1,10 +1,10 @@
 //! Starts and stops a node: opens its files and ports, and assembles its threads.
 
 mod assemble;
+mod auto_init;
 mod certificates;
 mod check;
 mod error;
-mod formation;
 mod init;
 mod node;
 mod open;

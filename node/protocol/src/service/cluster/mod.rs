@@ -18,11 +18,11 @@
 //! of a member or a bucket, and send it on. They leave requests for such a bucket to nodes that
 //! know the new properties.
 
+mod admitted_peers;
 mod ballots;
 mod buckets;
 mod exchange;
-mod formation;
-mod formings;
+mod founders;
 mod holders;
 mod instances;
 mod messages;
@@ -36,6 +36,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use admitted_peers::Admitted;
 pub use ballots::{
     Ballot, Decisions, DiskId, Electorate, Motion, Proposal, REMEMBERED_REQUESTS, Tally, Vote,
     Voter,
@@ -49,8 +50,7 @@ pub use common::gate::{Feature, Gate};
 pub use common::harm::{Harm, Harms, Survey};
 pub use common::step_size::StepSize;
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
-pub use formation::{Introduction, Obstacle, Shape, founders};
-pub use formings::Admitted;
+pub use founders::{Introduction, Obstacle, Shape, founders};
 pub use holders::Holders;
 pub(crate) use holders::uninformed_majorities;
 pub use instances::Alarm;

@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `agreed_state` | the replies to peers; what follows from a change of the agreed state |
 //! | `members` | who is reachable; this node's own record; what follows from gossip |
-//! | `forming` | what the node says of its forming, of other ones, and of the wait for one |
+//! | `identity` | what the node says of its forming, of other ones, and of the wait for one |
 //! | `persistence` | when the state is written, and which replies wait for that |
 //! | `ring_changes` | which ring the node works by; who makes the next layout, and when |
 //! | `tasks` | which of the following files a client's request goes to |
@@ -38,7 +38,7 @@ mod agreed_state;
 mod ballots;
 mod buckets;
 mod effect;
-mod forming;
+mod identity;
 mod member_info;
 mod members;
 mod persistence;

@@ -31,8 +31,8 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
+use crate::service::cluster::admitted_peers::{Admitted, ForeignNodes};
 use crate::service::cluster::ballots::{DiskId, Voter};
-use crate::service::cluster::formings::{Admitted, ForeignNodes};
 use crate::service::cluster::instances::{Alarm, Instances};
 use crate::service::cluster::messages::{
     ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer,
