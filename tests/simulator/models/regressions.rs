@@ -11,7 +11,9 @@ use protocol::messages::{Change, Pull};
 use protocol::replica::{Input, Past, Replica, ReplicaConfig};
 use protocol::storage::{Stage, Table};
 use protocol::time::{Moment, Time};
-use protocol::vnode::{Action, Command, Limits, Sending, Vnode, VnodeSetup, mark_all_catching_up};
+use protocol::vnode::{
+    Action, Command, Conditions, Limits, Sending, Vnode, VnodeSetup, mark_all_catching_up,
+};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use simulator::rings::of_equal_nodes;
 use store::{Engine, MemoryEngine};
@@ -188,7 +190,13 @@ impl TestVnode {
         };
         let command = Command::single(prefix(), action, context, operation);
         let written = self.commit(|vnode, stage| {
-            vnode.write(Hlc::at(sequence), &command, &Limits::default(), stage)
+            vnode.write(
+                Hlc::at(sequence),
+                &command,
+                &Limits::default(),
+                &Conditions::default(),
+                stage,
+            )
         });
         let written = written
             .expect("the disk has no errors")

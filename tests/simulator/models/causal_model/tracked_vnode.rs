@@ -100,7 +100,13 @@ impl TrackedVnode {
         let written = self.commit(|vnode, stage| {
             let hlc = Hlc::at(sequence);
             vnode
-                .write(hlc, &command, &Limits::default(), stage)
+                .write(
+                    hlc,
+                    &command,
+                    &Limits::default(),
+                    &protocol::vnode::Conditions::default(),
+                    stage,
+                )
                 .expect("the disk has no errors")
         });
         self.received.entry(key).or_default().insert(event);

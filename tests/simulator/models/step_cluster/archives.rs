@@ -111,7 +111,7 @@ fn a_vnode_that_has_an_archive_but_not_its_events_does_not_claim_them() {
 
 fn three() -> (StepCluster, [NodeId; 3]) {
     let mut config = ReplicaConfig::default();
-    config.limits.is_gate_open = true;
+    config.initial_conditions.is_gate_open = true;
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
     let nodes = cluster.nodes();

@@ -46,7 +46,7 @@ fn rows() -> u64 {
 /// Returns the configuration of replicas whose cluster has turned on all formats.
 fn in_newest_format() -> ReplicaConfig {
     let mut config = ReplicaConfig::default();
-    config.limits.policies = std::sync::Arc::new(protocol::vnode::Policies {
+    config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
         has_format_5: true,
         latest_buckets: [ring::BucketId(1)].into(),
     });

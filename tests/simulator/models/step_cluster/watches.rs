@@ -446,7 +446,7 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
 fn a_journal_is_cut_at_the_cap_and_its_watcher_is_told() {
     let mut config = config();
     config.limits.event_log_bytes = 20_000;
-    config.limits.is_gate_open = true;
+    config.initial_conditions.is_gate_open = true;
     let mut cluster = StepCluster::new(3, 3, config);
     let mut watcher = Watcher::new();
     let [a, ..] = cluster.nodes::<3>();

@@ -10,7 +10,9 @@ use protocol::messages::{Bundle, Change, KeyedRow, Page, Pulled, Range, Selectio
 use protocol::storage::{Source, Stage, Table};
 use protocol::time::Time;
 use protocol::vnode::clears::Clears;
-use protocol::vnode::{Command, Limits, Rejected, Vnode, VnodeSetup, Written, read_rows};
+use protocol::vnode::{
+    Command, Conditions, Limits, Rejected, Vnode, VnodeSetup, Written, read_rows,
+};
 use ring::{BucketId, NodeId, PartitionId, QBits, ReplicaCount, Token, VnodeId};
 use store::{Engine, MemoryEngine};
 
@@ -49,7 +51,9 @@ impl VnodeOnDisk {
     /// If the vnode refuses it.
     pub fn write(&mut self, hlc: Hlc, command: &Command) -> Result<Written, Rejected> {
         let limits = Limits::default();
-        let written = self.commit(|vnode, stage| vnode.write(hlc, command, &limits, stage));
+        let written = self.commit(|vnode, stage| {
+            vnode.write(hlc, command, &limits, &Conditions::default(), stage)
+        });
         written.expect("the disk has no errors")
     }
 
@@ -151,8 +155,9 @@ impl VnodeOnDisk {
     pub fn sweep_records(&mut self, after: Duration) -> usize {
         let limits = Limits::default();
         self.vnode.age_records(Time::default(), &limits);
-        let swept =
-            self.commit(|vnode, stage| vnode.sweep_records(Time::at(after), &limits, stage));
+        let swept = self.commit(|vnode, stage| {
+            vnode.sweep_records(Time::at(after), &limits, &Conditions::default(), stage)
+        });
         swept.expect("the disk has no errors")
     }
 

@@ -26,7 +26,7 @@ use crate::node::lifecycle::scrub_pass::Pass;
 use crate::node::lifecycle::slots::Unreadable;
 use crate::node::lifecycle::topology::Topology;
 use crate::node::shards::Shard;
-use crate::partition::vnode::{Limits, Vnode, VnodeSetup};
+use crate::partition::vnode::{Conditions, Limits, Vnode, VnodeSetup};
 use common::time::Time;
 use crdt::Clock;
 use ring::{NodeId, ReplicaCount, VnodeId};
@@ -37,6 +37,7 @@ use wire::Durability;
 pub(crate) struct Vnodes {
     pub(super) slots: Slots<Vnode, Quarantine>,
     pub(crate) topology: Topology,
+    pub(crate) conditions: Conditions,
     dropped: DroppedBuckets,
     /// The last shutdown may have lost acknowledged writes: the machine crashed.
     may_lack_writes: bool,
@@ -63,12 +64,14 @@ impl Vnodes {
     pub(crate) fn new(
         node: NodeId,
         shard: Shard,
+        conditions: Conditions,
         may_lack_writes: bool,
         random: fastrand::Rng,
     ) -> Self {
         Self {
             slots: Slots::default(),
             topology: Topology::new(node, shard),
+            conditions,
             dropped: DroppedBuckets::default(),
             may_lack_writes,
             has_looked_for_leftovers: false,
@@ -81,6 +84,11 @@ impl Vnodes {
             read_error: None,
             started: Vec::new(),
         }
+    }
+
+    /// Is there enough free disk space for writes that grow the store?
+    pub(crate) fn takes_growth(&self) -> bool {
+        self.conditions.room.takes_growth()
     }
 
     /// Returns a vnode that serves.
@@ -187,7 +195,7 @@ impl Vnodes {
                 Ok(Ok(done))
             }
             Err(error @ SourceError::Unreadable { .. }) => {
-                self.restart(id, &error, limits, batch);
+                self.restart(id, &error, batch);
                 Ok(Err(Refusal::Storage))
             }
             Err(error @ (SourceError::Corrupt { .. } | SourceError::Senseless { .. })) => {
@@ -273,9 +281,9 @@ impl Vnodes {
     }
 
     /// Restarts the vnodes that could not be read, if it is time to try that again.
-    pub(crate) fn restart_unreadable(&mut self, limits: &Limits, batch: &mut Batch<'_>) {
+    pub(crate) fn restart_unreadable(&mut self, batch: &mut Batch<'_>) {
         let now = batch.now.time;
-        if self.next_restart(limits).is_none_or(|next| now < next) {
+        if self.next_restart().is_none_or(|next| now < next) {
             return;
         }
         let retries = self.slots.retries();
@@ -294,10 +302,10 @@ impl Vnodes {
 
     /// Returns when to restart the next vnode that could not be read. A restart writes, so none
     /// takes place while the disk is full.
-    pub(crate) fn next_restart(&self, limits: &Limits) -> Option<Time> {
+    pub(crate) fn next_restart(&self) -> Option<Time> {
         let retries = self.slots.retries();
         let next = retries.map(|(_, backoff)| backoff.next_restart()).min();
-        next.filter(|_| limits.room.takes_writes())
+        next.filter(|_| self.conditions.room.takes_writes())
     }
 
     /// Returns what a vnode starts with: an actor that has never existed.
@@ -311,19 +319,13 @@ impl Vnodes {
     }
 
     /// Restarts a vnode that has failed in the middle of a change.
-    fn restart(
-        &mut self,
-        id: VnodeId,
-        error: &SourceError,
-        limits: &Limits,
-        batch: &mut Batch<'_>,
-    ) {
+    fn restart(&mut self, id: VnodeId, error: &SourceError, batch: &mut Batch<'_>) {
         if let Some(backoff) = self.slots.backoff(id) {
             backoff.forgive(batch.now.time);
         }
         let before = self.slots.take(id);
         self.set_unreadable(id, before, error);
-        self.restart_unreadable(limits, batch);
+        self.restart_unreadable(batch);
     }
 
     /// Starts a vnode from the store, in place of the one that served last. Returns `None` if it is

@@ -120,7 +120,7 @@ impl Surveyor<'_> {
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
-        if limits.policies.has_format_5 {
+        if self.replication.vnodes.conditions.policies.has_format_5 {
             self.end_surveys(batch.now.time);
             self.fold(limits, batch)?;
             self.begin_surveys(batch);

@@ -38,8 +38,7 @@ impl Replica {
     /// Limits the memory of deferred records, and of the reports that free them.
     pub(super) fn cap_deferred_records(&mut self, now: Time) {
         let deferred: usize = self.vnodes.awake().map(Vnode::deferred_records).sum();
-        let limits = &mut self.config.limits;
-        limits.may_defer_records = deferred < limits.deferred_records;
+        self.vnodes.conditions.may_defer_records = deferred < self.config.limits.deferred_records;
         self.reports.forget_silent(now);
     }
 
@@ -54,7 +53,7 @@ impl Replica {
             let window_ms = self.config.limits.retry_window.milliseconds();
             self.keeps_records_until = now.after(Duration::from_millis(window_ms));
         }
-        self.config.limits.spare_records = match now < self.keeps_records_until {
+        self.vnodes.conditions.spare_records = match now < self.keeps_records_until {
             true => usage.limit / 2 / RECORD_BYTES / self.vnodes.values().count().max(1) as u64,
             false => 0,
         };
@@ -86,7 +85,7 @@ impl Replica {
     /// Begins to cut as few logs as bring all of them below the cap. Returns whether it did.
     pub(super) fn cap_logs(&mut self, now: Time) -> bool {
         let LogUsage { bytes, limit, .. } = self.log_usage();
-        if bytes <= limit || !self.config.limits.is_gate_open {
+        if bytes <= limit || !self.vnodes.conditions.is_gate_open {
             return false;
         }
         let being_cut: u64 = self.vnodes.awake().map(Vnode::bytes_to_cut).sum();

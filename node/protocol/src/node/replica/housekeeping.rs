@@ -22,7 +22,7 @@ use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::node::replication::{ReplicaConfig, log_rights};
 use crate::partition::retries::{FinishedReports, RECORDS_PER_SWEEP};
-use crate::partition::vnode::{Limits, Trimmed, Vnode};
+use crate::partition::vnode::{Conditions, Limits, Trimmed, Vnode};
 use common::time::Time;
 use crdt::Hlc;
 use crdt::kinds::Leaf;
@@ -106,7 +106,7 @@ impl Replica {
         let mut config = self.pace.background(&self.config, batch.now.time);
         let limits = &mut config.limits;
         limits.rows_at_once = self.housekeeping.allowance.rows(limits.rows_at_once);
-        if !limits.room.takes_writes() || limits.rows_at_once == 0 {
+        if !self.vnodes.conditions.room.takes_writes() || limits.rows_at_once == 0 {
             self.housekeeping.wait(batch.now.time);
             return Ok(());
         }
@@ -166,6 +166,7 @@ impl Replica {
         let reachable: BTreeSet<NodeId> = self.peers.reachable().filter(is_responsive).collect();
         let mut made = Vec::new();
         let reports = &self.reports;
+        let conditions = self.vnodes.conditions.clone();
         let mut entries = 0;
         let mut last = None;
         // The more requests a batch has, the more events follow, and the longer it takes anyway.
@@ -185,8 +186,15 @@ impl Replica {
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
                         vnode.set_absence(absence.flatten());
-                        let mut cleaned =
-                            clean(vnode, hlc, now, passed_ms, reports, limits, stage)?;
+                        let mut cleaned = clean(
+                            vnode,
+                            hlc,
+                            now,
+                            passed_ms,
+                            reports,
+                            (limits, &conditions),
+                            stage,
+                        )?;
                         if may_even_out {
                             cleaned.add(
                                 vnode
@@ -317,7 +325,7 @@ fn clean(
     now: Time,
     passed_ms: u64,
     reports: &FinishedReports,
-    limits: &Limits,
+    (limits, conditions): (&Limits, &Conditions),
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
     let undone = vnode.cancel_duplicates(hlc, stage)?.into_iter();
@@ -337,7 +345,7 @@ fn clean(
     };
     made.extend(trimmed.own_changes);
     let cut = vnode.log_cutter().cut_log(limits, stage)?;
-    made.extend(vnode.update_archives(hlc, limits, stage)?);
+    made.extend(vnode.update_archives(hlc, limits, conditions, stage)?);
     made.extend(
         vnode
             .journal_writer()
@@ -351,7 +359,7 @@ fn clean(
     made.extend(
         vnode
             .state_mut()
-            .remove_outlasting(hlc, passed_ms, limits, stage)?,
+            .remove_outlasting(hlc, passed_ms, limits, conditions, stage)?,
     );
     let windows = vnode
         .window_sweeper()
@@ -362,13 +370,13 @@ fn clean(
     let mut swept = 0;
     vnode.age_records(now, limits);
     if vnode.next_record_sweep(limits).is_some_and(|at| at <= now) {
-        expired = vnode.sweep_records(now, limits, stage)?;
+        expired = vnode.sweep_records(now, limits, conditions, stage)?;
         swept = RECORDS_PER_SWEEP;
     }
     let is_marked = vnode.update_catch_up_marker(stage);
     let settled = vnode.settle_rows(limits, stage)? + vnode.add_contexts(limits, stage)?;
     let has_no_op = vnode.resolve_missing_causes(stage);
-    vnode.update_summary(limits, stage);
+    vnode.update_summary(limits, conditions, stage);
     let changed = trimmed.entries + cut + expired + settled + made.len() + cancellations.len();
     let is_changed = has_no_op || purged.is_changed || vnode.has_new_archives() || changed > 0;
     Ok(Cleaned {

@@ -109,7 +109,13 @@ impl Replica {
         let mut random = fastrand::Rng::with_seed(seed);
         Self {
             hlc: Stamps::new(past, config.max_drift_ms),
-            vnodes: Vnodes::new(node, config.shard, may_lack_writes, random.fork()),
+            vnodes: Vnodes::new(
+                node,
+                config.shard,
+                config.initial_conditions.clone(),
+                may_lack_writes,
+                random.fork(),
+            ),
             hints: Hints::new(&config.hints, config.shard),
             peers: Peers::new(config.call_timeout),
             config,
@@ -146,7 +152,7 @@ impl Replica {
         source: &dyn Source,
     ) -> Result<Commit, SourceError> {
         let mut batch = Batch::new(self.hlc.correct(now), inputs.len(), source);
-        self.config.limits.certainty = self.hlc.certainty();
+        self.vnodes.conditions.certainty = self.hlc.certainty();
         self.hints.handle_time(batch.now.time);
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
@@ -221,14 +227,14 @@ impl Replica {
     /// Returns which writes the free disk space allows.
     #[must_use]
     pub fn room(&self) -> Room {
-        self.config.limits.room
+        self.vnodes.conditions.room
     }
 
     /// Sets how much free disk space there is. If it is scarce, writes that grow the store are
     /// refused and nothing is pulled; if it is spent, every write is refused and housekeeping
     /// stops.
     pub fn set_room(&mut self, room: Room) {
-        self.config.limits.room = room;
+        self.vnodes.conditions.room = room;
     }
 
     fn handle_all(&mut self, inputs: Vec<Input>, batch: &mut Batch<'_>) -> Result<(), SourceError> {
@@ -321,11 +327,11 @@ impl Replica {
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::GateOpened => {
-                self.config.limits.is_gate_open = true;
+                self.vnodes.conditions.is_gate_open = true;
                 self.vnodes.wake_all();
             }
             Input::Policies(policies) => {
-                self.config.limits.policies = policies;
+                self.vnodes.conditions.policies = policies;
                 self.vnodes.wake_all();
             }
             Input::Topology {
@@ -417,7 +423,7 @@ impl Replica {
         self.peers.set(&peers, batch.now.time);
         self.surveys.give_up();
         self.hlc.expect_peers(&peers);
-        self.config.limits.certainty = self.hlc.certainty();
+        self.vnodes.conditions.certainty = self.hlc.certainty();
         self.strong().handle_topology(batch);
         if self.hints.are_loaded() {
             let topology = &self.vnodes.topology;

@@ -64,7 +64,7 @@ impl Replica {
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let unanswered = Unanswered::of(reply.as_ref());
-        if !self.config.takes_growth() && call.purpose.brings_rows() {
+        if !self.vnodes.takes_growth() && call.purpose.brings_rows() {
             self.handle_failed_call(call, unanswered, batch.now.time);
             return Ok(());
         }

@@ -71,11 +71,16 @@ impl Replica {
                 let now = batch.now.time;
                 self.peers.handle_contact(from, now);
                 let mut differences = self.replication().differences(now, from, &prints);
-                differences.outlook = self.config.limits.policies.has_format_5.then(|| Outlook {
-                    silent: self.peers.silences(now),
-                    keeps_hints: !self.hints.is_empty(),
-                    agreed_ms: self.hlc.agreed_ms(),
-                });
+                differences.outlook =
+                    self.vnodes
+                        .conditions
+                        .policies
+                        .has_format_5
+                        .then(|| Outlook {
+                            silent: self.peers.silences(now),
+                            keeps_hints: !self.hints.is_empty(),
+                            agreed_ms: self.hlc.agreed_ms(),
+                        });
                 // Times to live are refused until the clock of this peer is known.
                 if let Some(peer) = self.peers.get_mut(&from).filter(|_| self.hlc.awaits(from)) {
                     peer.next_compare = now;
@@ -100,7 +105,7 @@ impl Replica {
         batch: &mut Batch<'_>,
     ) -> Result<Result<RowsRead, Refusal>, SourceError> {
         if let Some(durability) = read.durable {
-            if !self.config.limits.room.takes_writes() {
+            if !self.vnodes.conditions.room.takes_writes() {
                 return Ok(Err(Refusal::DiskFull));
             }
             batch.barrier = batch.barrier.max(durability);

@@ -79,7 +79,7 @@ impl Replica {
     /// Returns when to hand in [`Input::Tick`](crate::node::replica::Input::Tick).
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
-        let pulls = self.pulls.may_be_due() && self.config.takes_growth();
+        let pulls = self.pulls.may_be_due() && self.vnodes.takes_growth();
         // Housekeeping goes along with the comparisons, which a node without peers does not make.
         let is_in_use = self.vnodes.values().next().is_some();
         let alone = is_in_use.then(|| self.last_tick.after(self.config.compare_every));
@@ -87,7 +87,7 @@ impl Replica {
             self.peers.poll_timeout().or(alone),
             pulls.then(|| self.last_tick.after(PULL_EVERY)),
             self.next_sync(),
-            self.vnodes.next_restart(&self.config.limits),
+            self.vnodes.next_restart(),
             self.hints.poll_timeout(),
             self.housekeeping.poll_timeout(),
             self.rights_queue.poll_timeout(),
@@ -103,7 +103,7 @@ impl Replica {
     pub(super) fn handle_tick(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let now = batch.now.time;
         self.last_tick = now;
-        self.vnodes.restart_unreadable(&self.config.limits, batch);
+        self.vnodes.restart_unreadable(batch);
         for (tag, call) in self.peers.end_overdue_calls(now) {
             self.rights_queue.end_call(tag, call.peer, None);
             self.handle_failed_call(&call, Unanswered::Late, now);

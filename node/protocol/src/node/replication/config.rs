@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::node::shards::Shard;
-use crate::partition::vnode::Limits;
+use crate::partition::vnode::{Conditions, Limits};
 
 /// How often and for how long a replica does its background work.
 #[derive(Debug, Clone)]
@@ -12,6 +12,8 @@ pub struct ReplicaConfig {
     pub shard: Shard,
     /// Limits of every vnode.
     pub limits: Limits,
+    /// The conditions of the vnodes until the replica is told others.
+    pub initial_conditions: Conditions,
     /// How many hints are kept.
     pub hints: HintConfig,
     /// The time between two comparisons of clocks with one peer, jittered by a quarter. Default 1
@@ -55,11 +57,6 @@ pub struct ReplicaConfig {
 }
 
 impl ReplicaConfig {
-    /// Is there enough free disk space for writes that grow the store?
-    pub(crate) fn takes_growth(&self) -> bool {
-        self.limits.room.takes_growth()
-    }
-
     /// Returns the configuration for background work in this many parts. Each part reads fewer
     /// rows, because all writes wait for it, and `per_round` of them take the time of a whole.
     pub(super) fn in_parts(&self, parts: u32, per_round: u32) -> Self {
@@ -85,6 +82,7 @@ impl Default for ReplicaConfig {
         Self {
             shard: Shard::ONLY,
             limits: Limits::default(),
+            initial_conditions: Conditions::default(),
             hints: HintConfig::default(),
             compare_every: Duration::from_secs(1),
             pull_delay: Duration::from_millis(200),

@@ -128,7 +128,7 @@ impl Replication<'_> {
             batch.barrier = batch.barrier.max(*durability);
             return Some(self.confirm_held(answer_to, *id, dots, batch));
         }
-        if !self.config.takes_growth() {
+        if !self.vnodes.takes_growth() {
             return Some(PeerReply::Refused(Refusal::DiskFull));
         }
         let page = u64::try_from(self.config.limits.events_per_pull).unwrap_or(u64::MAX);
@@ -197,7 +197,7 @@ impl Replication<'_> {
                 && !vnode.is_bundle_outdated(from, &pulled.bundle)
                 && !vnode.sends_too_early(from, &pulled.bundle)
         };
-        if self.vnodes.get(&id).is_some_and(accepts) && self.config.takes_growth() {
+        if self.vnodes.get(&id).is_some_and(accepts) && self.vnodes.takes_growth() {
             self.absorb_bundle(id, &pulled.bundle, durability, batch)
         } else {
             Ok(Ok(()))

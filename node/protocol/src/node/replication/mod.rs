@@ -64,13 +64,14 @@ impl Replication<'_> {
         }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let passed_ms = command.has_windows().then(|| self.hlc.passed_ms());
+        let conditions = self.vnodes.conditions.clone();
         let written =
             self.vnodes
                 .change(id, &self.config.limits, batch, |vnode, limits, stage| {
                     if let Some(passed_ms) = passed_ms {
                         vnode.set_passed_ms(passed_ms);
                     }
-                    let mut written = vnode.write(hlc, command, limits, stage)?;
+                    let mut written = vnode.write(hlc, command, limits, &conditions, stage)?;
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
                         written.rows = vnode.read_back(command, written.repeated, limits, stage);
@@ -143,12 +144,12 @@ impl Replication<'_> {
             }
             Err(refusal) => return Ok(PeerReply::Refused(refusal)),
         }
-        let answers =
-            self.vnodes
-                .change(*id, &self.config.limits, batch, |vnode, limits, stage| {
-                    let may_defer = finished.is_some() && limits.may_defer_records;
-                    vnode.receive_write(hlc, changes, may_defer, stage)
-                })?;
+        let may_defer = finished.is_some() && self.vnodes.conditions.may_defer_records;
+        let answers = self
+            .vnodes
+            .change(*id, &self.config.limits, batch, |vnode, _, stage| {
+                vnode.receive_write(hlc, changes, may_defer, stage)
+            })?;
         Ok(match answers {
             Ok(answers) => {
                 self.entered(*id, *durability, &answers, batch);
@@ -221,7 +222,7 @@ impl Replication<'_> {
         let vnode = self.vnodes.get(&id);
         let is_new = |event: &&Event| vnode.is_none_or(|vnode| !vnode.clock().contains(event.dot));
         let grows = events.filter(is_new).any(Event::grows);
-        !self.config.limits.room.takes(grows)
+        !self.vnodes.conditions.room.takes(grows)
     }
 
     /// Pulls what this replica lacks of a key from a peer that has it. Returns the tag of the call,

@@ -196,7 +196,7 @@ impl Owner<'_, '_> {
             return Err(StrongError::Refused(Refusal::Overloaded));
         }
         let decision = draft.write(content, condition);
-        if !limits.room.takes(decision.version != 0) {
+        if !self.vnodes.conditions.room.takes(decision.version != 0) {
             return Err(StrongError::DiskFull);
         }
         Ok(written(decision, Try::First))

@@ -287,7 +287,7 @@ impl Owner<'_, '_> {
         } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
             job.step = Step::Done(Err(StrongError::NotProposer));
         } else if !is_ready && now.since(job.since) >= self.state.view.patience {
-            let has_room = self.config.limits.room.takes_writes();
+            let has_room = self.vnodes.conditions.room.takes_writes();
             job.step = Step::Done(Err(if has_room {
                 StrongError::NotReady
             } else {

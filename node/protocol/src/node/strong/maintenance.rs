@@ -96,7 +96,7 @@ impl Owner<'_, '_> {
     fn look_for_work(&mut self) -> Result<(), Halt> {
         let now = self.now();
         let vnode = self.vnode()?;
-        let has_room = self.config.limits.room.takes_writes();
+        let has_room = self.vnodes.conditions.room.takes_writes();
         if !vnode.is_voter() {
             // Until then the transfer does the work, at the pace that the operator has set.
             let has_data =

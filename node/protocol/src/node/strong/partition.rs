@@ -202,7 +202,7 @@ impl Owner<'_, '_> {
     /// snapshot looks like one that has crashed.
     pub(super) fn is_ready(&self) -> bool {
         let is_ready = |vnode: &Vnode| vnode.is_voter() && vnode.may_be_compared();
-        self.config.limits.room.takes_writes() && self.vnode().is_ok_and(is_ready)
+        self.vnodes.conditions.room.takes_writes() && self.vnode().is_ok_and(is_ready)
     }
 
     pub(super) fn read<T>(

@@ -147,7 +147,7 @@ impl Owner<'_, '_> {
 
     /// Sends the votes whose dots are on the disk.
     pub(super) fn release_votes(&mut self, next: &mut Next) -> Result<(), Halt> {
-        let can_sync = self.config.limits.room.takes_writes();
+        let can_sync = self.vnodes.conditions.room.takes_writes();
         let vnode = self
             .vnodes
             .get(&self.id)

@@ -119,7 +119,7 @@ impl WatchHandler<'_> {
         page: Box<ChangePage>,
         batch: &mut Batch<'_>,
     ) {
-        if self.replication.config.limits.room.takes_writes() {
+        if self.replication.vnodes.conditions.room.takes_writes() {
             batch.barrier = batch.barrier.max(Durability::Wal);
         }
         let unconfirmed = &mut self.watches.unconfirmed;

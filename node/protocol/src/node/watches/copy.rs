@@ -27,15 +27,10 @@ impl Watches {
 
 impl WatchHandler<'_> {
     pub(super) fn copy_journals(&mut self, batch: &mut Batch<'_>) {
-        let Replication {
-            config,
-            vnodes,
-            peers,
-            ..
-        } = &mut self.replication;
+        let Replication { vnodes, peers, .. } = &mut self.replication;
         let copies = &mut self.watches.copies;
         while copies.in_flight.len() < MAX_IN_FLIGHT
-            && config.takes_growth()
+            && vnodes.takes_growth()
             && let Some(id) = copies.due.pop_first()
         {
             let next = vnodes

@@ -207,7 +207,7 @@ impl WatchHandler<'_> {
             let journal = vnode.journals().get(bucket);
             vnode.serves_polls() && !journal.is_some_and(|journal| journal.serves(needed))
         });
-        if is_needed && config.takes_growth() {
+        if is_needed && vnodes.takes_growth() {
             let hlc = hlc.stamp(batch.now.wall_ms);
             let made = vnodes.change(id, &config.limits, batch, |vnode, _, stage| {
                 vnode

@@ -7,7 +7,7 @@ use crate::base::archives::{Archives, new_row};
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::partition::vnode::{Conditions, Limits, Vnode};
 use crdt::dots::Archive;
 use crdt::{Actor, Context, Hlc, Row, Version};
 
@@ -34,13 +34,14 @@ impl Vnode {
         &mut self,
         hlc: Hlc,
         limits: &Limits,
+        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Change>, SourceError> {
         let is_held = |dot| {
             self.state.log.unlogged().contains(dot) || self.state.owners.is_durable_everywhere(dot)
         };
         self.use_archive(self.archives().successor(&self.state.clock, is_held));
-        if !self.is_archive_due(limits) {
+        if !self.is_archive_due(limits, conditions) {
             return Ok(None);
         }
         let (key, body) = new_row(
@@ -74,11 +75,11 @@ impl Vnode {
     }
 
     /// Has the clock enough actors that are in no archive, and is none on its way to the owners?
-    fn is_archive_due(&self, limits: &Limits) -> bool {
+    fn is_archive_due(&self, limits: &Limits, conditions: &Conditions) -> bool {
         let used = self.archives().used();
         let is_new = |actor: &Actor| used.is_none_or(|used| !used.has_actor(*actor));
         let rest = self.state.clock.dots().bases().without_archive();
-        limits.is_gate_open
+        conditions.is_gate_open
             && rest.actors().filter(is_new).count() >= limits.actors_per_archive
             && self.may_be_compared()
             && self

@@ -1,12 +1,6 @@
 //! How much a vnode keeps, and how much one operation, message or pass may take.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use crate::base::certainty::Certainty;
-use crate::base::disk_space::Room;
 use crate::partition::retries::RetryWindow;
-use ring::BucketId;
 
 /// How much a vnode keeps, and how much one operation, message or pass may take.
 #[derive(Debug, Clone)]
@@ -46,14 +40,9 @@ pub struct Limits {
     /// records expire. A record takes about 150 bytes; if the write inserted list items, 20 more
     /// and 8 for each item. Default 4,194,304.
     pub records: u64,
-    /// A vnode with fewer records keeps the expired ones too: a node that is away may hold other
-    /// attempts of their operations. Default 0.
-    pub spare_records: u64,
     /// Deferred records of one shard. Each takes about 120 bytes of memory. Beyond this limit
     /// records are stored at once. Default 262,144.
     pub deferred_records: usize,
-    /// The shard is below that limit. Default true.
-    pub may_defer_records: bool,
     /// Bytes that the event logs of a node may take, with the records that they hold back. Beyond
     /// that they are cut. Default 1 GiB.
     pub event_log_bytes: u64,
@@ -61,24 +50,6 @@ pub struct Limits {
     pub actors_per_archive: usize,
     /// Events between two summaries of a vnode. A start reads about so many. Default 256.
     pub events_per_summary: u64,
-    /// All nodes understand archives, summaries and logs that are cut. Default false.
-    pub is_gate_open: bool,
-    /// How far the time can be relied on. Default [`Certainty::Agreed`].
-    pub certainty: Certainty,
-    /// What else the cluster has agreed on.
-    pub policies: Arc<Policies>,
-    /// How much free disk space there is: it decides which writes are accepted. Default
-    /// [`Room::Ample`].
-    pub room: Room,
-}
-
-/// The parts of the agreed state that housekeeping depends on.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Policies {
-    /// All nodes understand format 5.
-    pub has_format_5: bool,
-    /// The buckets that show only the latest of concurrent values.
-    pub latest_buckets: BTreeSet<BucketId>,
 }
 
 impl Default for Limits {
@@ -97,16 +68,10 @@ impl Default for Limits {
             events_per_range: 16,
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
-            spare_records: 0,
             deferred_records: 262_144,
-            may_defer_records: true,
             event_log_bytes: 1 << 30,
             actors_per_archive: 8,
             events_per_summary: 256,
-            is_gate_open: false,
-            certainty: Certainty::Agreed,
-            policies: Arc::default(),
-            room: Room::Ample,
         }
     }
 }

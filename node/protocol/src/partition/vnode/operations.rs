@@ -15,7 +15,7 @@ use crate::partition::retries::{
 };
 use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::write::share_of;
-use crate::partition::vnode::{Limits, State, Vnode};
+use crate::partition::vnode::{Conditions, Limits, State, Vnode};
 use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, cleared, counter};
@@ -114,7 +114,7 @@ impl Vnode {
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
     /// count it twice. Beyond half of the limit for records, and after a cut, only those of retries
-    /// and the [spare](Limits::spare_records) ones stay. Returns how many it removed.
+    /// and the [spare](Conditions::spare_records) ones stay. Returns how many it removed.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -122,6 +122,7 @@ impl Vnode {
         &mut self,
         now: Time,
         limits: &Limits,
+        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let window = limits.retry_window;
@@ -131,7 +132,7 @@ impl Vnode {
                 .next_expired(self.state.clock.dots(), now, window, stage)?;
         let clocks = self.state.clocks();
         let has_room = self.state.records.count() < limits.records / 2;
-        if self.state.records.count() < limits.spare_records {
+        if self.state.records.count() < conditions.spare_records {
             expired.clear();
         }
         expired.retain(|(_, record)| {

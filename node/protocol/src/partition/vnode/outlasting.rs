@@ -11,7 +11,7 @@ use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::windows::{Windows, is_in_window};
 use crate::partition::retries::RowChange;
-use crate::partition::vnode::{Limits, State};
+use crate::partition::vnode::{Conditions, State};
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, value};
 use crdt::{Context, Dot, Hlc, Row};
@@ -47,12 +47,12 @@ impl State {
         &mut self,
         hlc: Hlc,
         passed_ms: u64,
-        limits: &Limits,
+        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         let mut made = Vec::new();
         for (key, since_ms) in std::mem::take(&mut self.rows.contested.0) {
-            let is_latest = |bucket| limits.policies.latest_buckets.contains(&bucket);
+            let is_latest = |bucket| conditions.policies.latest_buckets.contains(&bucket);
             if key.leaf() == Leaf::Value && !key.bucket().is_some_and(is_latest) {
                 continue;
             }

@@ -12,7 +12,7 @@
 use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
-use crate::partition::vnode::{Limits, State, Vnode};
+use crate::partition::vnode::{Conditions, Limits, State, Vnode};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use ring::VnodeId;
@@ -103,9 +103,14 @@ impl Summarised {
 
 impl Vnode {
     /// Writes the summary if much has changed since the last one.
-    pub(crate) fn update_summary(&mut self, limits: &Limits, stage: &mut Stage<'_>) {
+    pub(crate) fn update_summary(
+        &mut self,
+        limits: &Limits,
+        conditions: &Conditions,
+        stage: &mut Stage<'_>,
+    ) {
         let changes = self.summarised.changes_in(&self.state);
-        if limits.is_gate_open && changes >= limits.events_per_summary {
+        if conditions.is_gate_open && changes >= limits.events_per_summary {
             self.summarised
                 .write(&mut self.state, &self.cuts.retries, stage);
         }

@@ -9,7 +9,7 @@ use crate::base::storage::{SourceError, Stage};
 use crate::partition::retries::{Record, RowChange};
 use crate::partition::vnode::plan::{Body, Plan, Planned, Planner};
 use crate::partition::vnode::state::EventOrigin;
-use crate::partition::vnode::{Limits, State, Vnode};
+use crate::partition::vnode::{Conditions, Limits, State, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
@@ -86,15 +86,18 @@ impl Vnode {
         hlc: Hlc,
         command: &Command,
         limits: &Limits,
+        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
         if command.age_ms == 0 {
-            return self.writer().write(hlc, command, limits, stage);
+            return self.writer().write(hlc, command, limits, conditions, stage);
         }
         if let Err(rejected) = self.cuts.check_room_for_retry() {
             return Ok(Err(rejected));
         }
-        let written = self.writer().write(hlc, command, limits, stage)?;
+        let written = self
+            .writer()
+            .write(hlc, command, limits, conditions, stage)?;
         if written.as_ref().is_ok_and(|written| written.repeated)
             && let Some(record) = self.state.records.get(command.operation, stage)?
         {
@@ -136,6 +139,7 @@ impl Writer<'_> {
         hlc: Hlc,
         command: &Command,
         limits: &Limits,
+        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
         if limits.retry_window.has_passed(command.elapsed_ms()) {
@@ -143,7 +147,7 @@ impl Writer<'_> {
                 window_ms: limits.retry_window.milliseconds(),
             }));
         }
-        if !limits.room.takes_writes() {
+        if !conditions.room.takes_writes() {
             return Ok(Err(Rejected::DiskFull));
         }
         let renamed = self.under_other_id(command, stage)?;
@@ -160,7 +164,7 @@ impl Writer<'_> {
             }
             return self.repeat(command, &earlier.dots, stage).map(Ok);
         }
-        if !limits.room.takes(command.grows()) {
+        if !conditions.room.takes(command.grows()) {
             return Ok(Err(Rejected::DiskFull));
         }
         if self.state.records.count() >= limits.records {
@@ -168,7 +172,7 @@ impl Writer<'_> {
                 limit: limits.records,
             }));
         }
-        let planner = Planner::new(self.state, limits, stage);
+        let planner = Planner::new(self.state, limits, conditions, stage);
         let Planned { plans, is_step } = match planner.plan(hlc.milliseconds(), command)? {
             Ok(planned) => planned,
             Err(rejected) => return Ok(Err(rejected)),
@@ -176,7 +180,9 @@ impl Writer<'_> {
         let recording = match earlier.is_recorded {
             _ if is_step => Recording::Never,
             true => Recording::Again,
-            false if command.finished.is_some() && limits.may_defer_records => Recording::Deferred,
+            false if command.finished.is_some() && conditions.may_defer_records => {
+                Recording::Deferred
+            }
             false => Recording::First,
         };
         self.state.expect_unused_windows(command, stage)?;

@@ -114,7 +114,7 @@ impl AntiEntropy<'_> {
     /// Starts the pulls that are due, as many as may be under way.
     pub(crate) fn pull(&mut self, batch: &mut Batch<'_>) {
         self.pace.begin_look();
-        if !self.pulls.may_pull || !self.config.takes_growth() {
+        if !self.pulls.may_pull || !self.vnodes.takes_growth() {
             return;
         }
         let mut busy = self.peers.pulling();

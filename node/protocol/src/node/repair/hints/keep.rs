@@ -8,7 +8,7 @@ use crate::node::batch::WriteError;
 use crate::node::repair::hints::Hints;
 use crate::node::repair::hints::store::{HintStore, StoreSetup, StoreSize};
 use crate::node::replication::HintConfig;
-use crate::partition::vnode::{Command, Limits, Written};
+use crate::partition::vnode::{Command, Conditions, Limits, Written};
 use crdt::Hlc;
 use crdt::kinds::Leaf;
 use ring::VnodeId;
@@ -124,6 +124,7 @@ impl Hints {
         setup: StoreSetup,
         command: &Command,
         limits: &Limits,
+        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Written, WriteError> {
         let id = setup.id;
@@ -131,7 +132,7 @@ impl Hints {
         let written = self.open(hlc, setup, stage).and_then(|store| {
             let written = store.map(|store| {
                 store.change(stage, |vnode, stage| {
-                    vnode.write(hlc, command, limits, stage)
+                    vnode.write(hlc, command, limits, conditions, stage)
                 })
             });
             written.transpose()

@@ -125,9 +125,14 @@ impl StandIn<'_> {
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let setup = setup(id, self.vnodes);
         let limits = &self.config.limits;
-        Ok(self
-            .hints
-            .write(hlc, setup, command, limits, &mut batch.stage))
+        Ok(self.hints.write(
+            hlc,
+            setup,
+            command,
+            limits,
+            &self.vnodes.conditions,
+            &mut batch.stage,
+        ))
     }
 
     /// Asks owners how far they are, sends them what they lack, and deletes what all hold durably.
@@ -150,7 +155,7 @@ impl StandIn<'_> {
             self.peers
                 .call(owner, Purpose::Hint(HintCall::Compare), request, batch);
         }
-        if self.config.limits.room.takes_writes() {
+        if self.vnodes.conditions.room.takes_writes() {
             self.hints.delete_delivered(&mut batch.stage);
         }
         self.send_hints(batch)
@@ -251,7 +256,7 @@ impl StandIn<'_> {
             // All of them were removed, and the next layout has yet to name new ones.
             return Err(Refusal::NotOwner);
         }
-        if !self.config.takes_growth() {
+        if !self.vnodes.takes_growth() {
             return Err(Refusal::DiskFull);
         }
         Ok(())

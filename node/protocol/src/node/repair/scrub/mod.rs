@@ -269,7 +269,7 @@ impl Scrub {
         };
         self.counts.alarms += finding.alarms;
         self.counts.lacking_there += finding.lacking_there;
-        if finding.restored.is_empty() || !config.limits.room.takes_growth() {
+        if finding.restored.is_empty() || !vnodes.conditions.room.takes_growth() {
             return Ok(Some(next));
         }
         let restored = vnodes.change(id, &config.limits, batch, |vnode, _, stage| {

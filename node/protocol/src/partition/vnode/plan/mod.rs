@@ -30,9 +30,9 @@ use crate::base::keys::RowKey;
 use crate::base::storage::{Source, SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::partition::retries::{Retry, RetrySiblings, has_aliases};
-use crate::partition::vnode::Limits;
 use crate::partition::vnode::state::State;
 use crate::partition::vnode::write::share_of;
+use crate::partition::vnode::{Conditions, Limits};
 use crdt::dots::DotSet;
 use crdt::kinds::counter::Share;
 use crdt::kinds::map::Path;
@@ -84,6 +84,7 @@ pub(crate) type Checked<T> = Result<Result<T, Rejected>, SourceError>;
 pub(crate) struct Planner<'a> {
     vnode: &'a State,
     limits: &'a Limits,
+    conditions: &'a Conditions,
     stage: &'a Stage<'a>,
     /// `None` for a first try.
     retry: Option<Retry>,
@@ -162,10 +163,16 @@ impl Body {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(vnode: &'a State, limits: &'a Limits, stage: &'a Stage<'a>) -> Self {
+    pub(super) fn new(
+        vnode: &'a State,
+        limits: &'a Limits,
+        conditions: &'a Conditions,
+        stage: &'a Stage<'a>,
+    ) -> Self {
         Self {
             vnode,
             limits,
+            conditions,
             stage,
             retry: None,
             heard: None,
@@ -186,7 +193,7 @@ impl<'a> Planner<'a> {
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
     pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Planned> {
         self.now_ms = now_ms;
-        if !self.limits.certainty.suffices(command.can_hear) && self.needs_time(command)? {
+        if !self.conditions.certainty.suffices(command.can_hear) && self.needs_time(command)? {
             return Ok(Err(Rejected::TimeUnknown));
         }
         // A stand-in knows of no owners.
@@ -200,7 +207,7 @@ impl<'a> Planner<'a> {
             return Ok(Err(Rejected::Unheard));
         }
         self.disagreement = Disagreement::of(command, &self.vnode.clock);
-        let can_pull = self.limits.room.takes_growth();
+        let can_pull = self.conditions.room.takes_growth();
         let prevents = |disagreement: &Disagreement<'_>| disagreement.prevents(command, can_pull);
         if self.disagreement.as_ref().is_some_and(prevents) {
             return Ok(Err(Rejected::OwnersDiffer));

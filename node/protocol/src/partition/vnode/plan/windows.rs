@@ -131,7 +131,7 @@ impl Planner<'_> {
                 mutant!(DeletedEndInherited => continue);
                 // "Unset" would lose against the old end if another owner closes the window.
                 window.end = match end {
-                    End::UNSET if self.limits.policies.has_format_5 => End::UNSET_AGAIN,
+                    End::UNSET if self.conditions.policies.has_format_5 => End::UNSET_AGAIN,
                     End::UNSET => End::NEVER,
                     end => end,
                 };
@@ -139,7 +139,8 @@ impl Planner<'_> {
             if open.is_empty() {
                 let id = new_id(command.operation, end, &windows.before);
                 open.push(Window { id, end });
-                let is_noted = rows.windows.absence.is_some() && self.limits.policies.has_format_5;
+                let is_noted =
+                    rows.windows.absence.is_some() && self.conditions.policies.has_format_5;
                 windows.opened = is_noted.then_some((id, began_ms));
             }
             windows.changed.extend(&open);

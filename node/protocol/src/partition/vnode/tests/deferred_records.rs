@@ -86,10 +86,11 @@ fn entries_stay_until_their_records_are_stored() {
 #[test]
 fn a_start_finds_deferred_records_in_spite_of_a_summary() {
     let [_, mut owner, _] = owners_with(2);
-    owner.limits.is_gate_open = true;
+    owner.conditions.is_gate_open = true;
     owner.limits.events_per_summary = 1;
     owner.vnode.handle_synced();
-    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, stage));
+    let conditions = owner.conditions.clone();
+    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, &conditions, stage));
     owner.restart(8);
     assert_eq!(owner.vnode.deferred_records(), 2);
     assert!(recognises(&mut owner, 1) && recognises(&mut owner, 2));
@@ -113,7 +114,7 @@ fn a_second_application_is_found_and_stays_known_after_a_start() {
 #[test]
 fn records_are_stored_at_once_above_the_limit() {
     let mut owner = Owner::new(NODES[0]);
-    owner.limits.may_defer_records = false;
+    owner.conditions.may_defer_records = false;
     first_attempt(&mut owner, 1);
     assert_eq!(owner.stored(Table::Records), 1);
 }
@@ -124,7 +125,7 @@ fn a_full_sync_sends_each_record_once() {
         let mut donor = Owner::new(NODES[0]);
         donor.limits.rows_per_page = 1;
         for op in 1..=40 {
-            donor.limits.may_defer_records = op % stored_every != 0;
+            donor.conditions.may_defer_records = op % stored_every != 0;
             first_attempt(&mut donor, op);
         }
         let mut keys = Vec::new();

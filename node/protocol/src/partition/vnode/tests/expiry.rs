@@ -80,8 +80,9 @@ fn a_retry_at_another_coordinator_expires_when_the_first_try_does() {
         ..with_ttl(1, 1_000, put("a"))
     };
     let later = Hlc::at(1_001 + 250);
+    let conditions = owners[1].conditions.clone();
     let retried = owners[1].commit(|vnode, stage, limits| {
-        let written = vnode.write(later, &again, limits, stage);
+        let written = vnode.write(later, &again, limits, &conditions, stage);
         written.unwrap().unwrap()
     });
     assert!(!retried.repeated);

@@ -37,8 +37,8 @@ use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{Change, Pull, Range, Selection};
 use crate::base::storage::{KeyRange, Source, SourceError, Stage, Table, Visit};
 use crate::partition::vnode::{
-    Action, Command, FieldEdit, Limits, Rejected, Selected, Sending, Target, Trimmed, Vnode,
-    VnodeSetup, Written, read_rows,
+    Action, Command, Conditions, FieldEdit, Limits, Rejected, Selected, Sending, Target, Trimmed,
+    Vnode, VnodeSetup, Written, read_rows,
 };
 use common::time::Time;
 use crdt::dots::DotSet;
@@ -86,6 +86,7 @@ struct Owner {
     vnode: Vnode,
     disk: Disk,
     limits: Limits,
+    conditions: Conditions,
 }
 
 const ID: VnodeId = VnodeId {
@@ -103,6 +104,7 @@ impl Owner {
             vnode,
             disk,
             limits: Limits::default(),
+            conditions: Conditions::default(),
         }
     }
 
@@ -141,7 +143,12 @@ impl Owner {
     /// Applies a command. Its stamp is 1 s and as many milliseconds as its operation id says.
     fn run(&mut self, command: &Command) -> Result<Written, Rejected> {
         let hlc = Hlc::at(1_000 + command.operation.sequence);
-        self.commit(|vnode, stage, limits| vnode.write(hlc, command, limits, stage).unwrap())
+        let conditions = self.conditions.clone();
+        self.commit(|vnode, stage, limits| {
+            vnode
+                .write(hlc, command, limits, &conditions, stage)
+                .unwrap()
+        })
     }
 
     fn receive(&mut self, changes: &[Change]) -> Vec<Change> {
@@ -191,7 +198,9 @@ impl Owner {
         let now = Time::at(std::time::Duration::from_secs(60 * minutes));
         self.commit(|vnode, stage, limits| {
             vnode.age_records(Time::default(), limits);
-            vnode.sweep_records(now, limits, stage).unwrap()
+            vnode
+                .sweep_records(now, limits, &Conditions::default(), stage)
+                .unwrap()
         })
     }
 

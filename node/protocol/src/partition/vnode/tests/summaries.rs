@@ -40,10 +40,11 @@ fn increment(owner: &mut Owner, ops: std::ops::Range<u64>) {
 }
 
 fn summarise(owner: &mut Owner) {
-    owner.limits.is_gate_open = true;
+    owner.conditions.is_gate_open = true;
     owner.limits.events_per_summary = 1;
     owner.vnode.handle_synced();
-    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, stage));
+    let conditions = owner.conditions.clone();
+    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, &conditions, stage));
 }
 
 #[test]

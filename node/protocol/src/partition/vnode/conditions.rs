@@ -1,0 +1,49 @@
+//! What changes around the vnodes while a node runs. Their [`Limits`](super::Limits) do not.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::base::certainty::Certainty;
+use crate::base::disk_space::Room;
+use ring::BucketId;
+
+/// The state of the node and of the cluster that the work of a vnode depends on.
+#[derive(Debug, Clone)]
+pub struct Conditions {
+    /// How much free disk space there is: it decides which writes are accepted. Default
+    /// [`Room::Ample`].
+    pub room: Room,
+    /// How far the time can be relied on. Default [`Certainty::Agreed`].
+    pub certainty: Certainty,
+    /// All nodes understand archives, summaries and logs that are cut. Default false.
+    pub is_gate_open: bool,
+    /// What else the cluster has agreed on.
+    pub policies: Arc<Policies>,
+    /// The shard is below its limit of deferred records. Default true.
+    pub may_defer_records: bool,
+    /// A vnode with fewer records keeps the expired ones too: a node that is away may hold other
+    /// attempts of their operations. Default 0.
+    pub spare_records: u64,
+}
+
+/// The parts of the agreed state that housekeeping depends on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Policies {
+    /// All nodes understand format 5.
+    pub has_format_5: bool,
+    /// The buckets that show only the latest of concurrent values.
+    pub latest_buckets: BTreeSet<BucketId>,
+}
+
+impl Default for Conditions {
+    fn default() -> Self {
+        Self {
+            room: Room::Ample,
+            certainty: Certainty::Agreed,
+            is_gate_open: false,
+            policies: Arc::default(),
+            may_defer_records: true,
+            spare_records: 0,
+        }
+    }
+}
