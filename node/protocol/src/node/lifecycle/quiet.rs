@@ -45,7 +45,7 @@ impl Vnodes {
 
     /// Wakes all vnodes.
     pub(crate) fn wake_all(&mut self) {
-        self.slots.values_mut().for_each(drop);
+        self.slots.wake_all();
     }
 
     /// Wakes the vnodes whose alarms are due. `passed_ms` has passed by every wall clock.
@@ -53,7 +53,7 @@ impl Vnodes {
         while let Some(id) =
             pop_due(&mut self.alarms, &passed_ms).or_else(|| pop_due(&mut self.record_alarms, &now))
         {
-            self.slots.get_mut(&id);
+            self.slots.wake(id);
         }
     }
 }

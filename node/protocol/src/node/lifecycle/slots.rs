@@ -105,6 +105,19 @@ impl<T, D> Slots<T, D> {
         }
     }
 
+    /// Has background work visit a vnode again.
+    pub(crate) fn wake(&mut self, id: VnodeId) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.is_awake = true;
+            self.awake.insert(id);
+        }
+    }
+
+    /// Does the same for all vnodes.
+    pub(crate) fn wake_all(&mut self) {
+        self.awake.extend(self.slots.keys());
+    }
+
     /// Leaves a vnode out of background work until it is woken.
     pub(crate) fn sleep(&mut self, id: VnodeId) {
         self.awake.remove(&id);
@@ -126,7 +139,7 @@ impl<T, D> Slots<T, D> {
 
     /// Returns all vnodes that serve, and wakes them.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.awake.extend(self.slots.keys());
+        self.wake_all();
         let slots = self.slots.values_mut();
         slots.filter_map(|slot| match &mut slot.state {
             State::Serving(vnode) => Some(&mut **vnode),
