@@ -16,16 +16,12 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::base::disk_space::Allowance;
-use crate::base::messages::Change;
-use crate::base::storage::{SourceError, Stage};
+use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::node::replication::{ReplicaConfig, log_rights};
-use crate::partition::retries::{FinishedReports, RECORDS_PER_SWEEP};
-use crate::partition::vnode::{Conditions, Limits, Trimmed, Vnode};
+use crate::partition::vnode::{Limits, Round, Vnode};
 use common::time::Time;
-use crdt::Hlc;
-use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
@@ -165,7 +161,6 @@ impl Replica {
         let is_responsive = |peer: &NodeId| self.rights_queue.is_responsive(*peer, &self.peers);
         let reachable: BTreeSet<NodeId> = self.peers.reachable().filter(is_responsive).collect();
         let mut made = Vec::new();
-        let reports = &self.reports;
         let conditions = self.vnodes.conditions.clone();
         let mut entries = 0;
         let mut last = None;
@@ -178,50 +173,40 @@ impl Replica {
         // Each vnode counts as an entry, so the step ends before it needs more of them.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
         for id in ids.collect::<Vec<_>>() {
-            // What has come for a waiting request must not be granted away before it has enough.
-            let may_even_out = !self.rights_queue.is_waiting_in(id);
+            let round = Round {
+                hlc,
+                now,
+                passed_ms,
+                reports: &self.reports,
+                limits,
+                conditions: &conditions,
+                // What has come for a waiting request is not granted away before it has enough.
+                grantees: (!self.rights_queue.is_waiting_in(id)).then_some(&reachable),
+            };
             let absence = has_silent_peers
                 .then(|| (self.peers).absence_among(&self.vnodes.other_owners(id), batch.now));
             let cleaned =
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
                         vnode.set_absence(absence.flatten());
-                        let mut cleaned = clean(
-                            vnode,
-                            hlc,
-                            now,
-                            passed_ms,
-                            reports,
-                            (limits, &conditions),
-                            stage,
-                        )?;
-                        if may_even_out {
-                            cleaned.add(
-                                vnode
-                                    .rights_writer()
-                                    .even_out_rights(hlc, &reachable, stage)?,
-                            );
-                            cleaned.has_more |= vnode.state().has_uneven_rights();
-                        }
-                        Ok(cleaned)
+                        vnode.clean(&round, stage)
                     })?;
             // To look at a vnode takes about as long as to trim an entry, even if it has none.
-            entries += 1;
             let cleaned = cleaned.unwrap_or_default();
+            entries += 1 + cleaned.entries + cleaned.made.len();
             if cleaned.is_marked {
                 batch.barrier = batch.barrier.max(Durability::Wal);
             }
             self.freed_records += cleaned.freed_records as u64;
             self.housekeeping.has_more |= cleaned.has_more;
-            if cleaned.is_changed {
+            if cleaned.is_changed() {
                 batch.touched.push(id);
                 made.push((id, cleaned.made, cleaned.cancellations));
             }
-            if cleaned.copies_journals {
+            if self.vnodes.get(&id).is_some_and(Vnode::copies_journals) {
                 self.watches.copy_soon(id);
             }
             self.vnodes.sleep_if_quiet(id, limits);
-            entries += cleaned.entries;
             if entries >= most {
                 last = Some(id);
                 break;
@@ -290,109 +275,6 @@ impl Replica {
         }
         Ok(self.vnodes.get(&id).map_or(0, Vnode::rows_swept))
     }
-}
-
-/// What housekeeping has done in one vnode.
-#[derive(Default)]
-struct Cleaned {
-    /// How many entries were looked at, or could have been.
-    entries: usize,
-    is_changed: bool,
-    has_more: bool,
-    /// The vnode has marked itself as catching up.
-    is_marked: bool,
-    copies_journals: bool,
-    freed_records: usize,
-    /// The events that the vnode has made.
-    made: Vec<Change>,
-    /// Those that cancel duplicate increments, which are not among them.
-    cancellations: Vec<Change>,
-}
-
-impl Cleaned {
-    fn add(&mut self, made: Vec<Change>) {
-        self.entries += made.len();
-        self.is_changed |= !made.is_empty();
-        self.made.extend(made);
-    }
-}
-
-/// Does the housekeeping of one vnode, except for expired versions. New events get the stamp `hlc`;
-/// `passed_ms` has passed by every wall clock.
-fn clean(
-    vnode: &mut Vnode,
-    hlc: Hlc,
-    now: Time,
-    passed_ms: u64,
-    reports: &FinishedReports,
-    (limits, conditions): (&Limits, &Conditions),
-    stage: &mut Stage<'_>,
-) -> Result<Cleaned, SourceError> {
-    let undone = vnode.cancel_duplicates(hlc, stage)?.into_iter();
-    let (cancellations, mut made): (Vec<_>, Vec<_>) =
-        undone.partition(|change| change.event.row.leaf() == Leaf::Share);
-    let purged = vnode.purger().purge_cleared(hlc, limits, stage)?;
-    made.extend(purged.own_changes);
-    let mut freed_records = 0;
-    let trimmed = if vnode.trimmer().is_trim_due() {
-        freed_records = vnode.forget_finished(reports);
-        let ranges = vnode.trimmer().trim_ranges(limits, stage)?;
-        let mut trimmed = vnode.trim(hlc, limits, stage)?;
-        trimmed.entries += ranges;
-        trimmed
-    } else {
-        Trimmed::default()
-    };
-    made.extend(trimmed.own_changes);
-    let cut = vnode.log_cutter().cut_log(limits, stage)?;
-    made.extend(vnode.update_archives(hlc, limits, conditions, stage)?);
-    made.extend(
-        vnode
-            .journal_writer()
-            .remove_expired_watched(hlc, passed_ms, stage)?,
-    );
-    made.extend(
-        vnode
-            .journal_writer()
-            .expire_journals(hlc, passed_ms, stage)?,
-    );
-    made.extend(
-        vnode
-            .state_mut()
-            .remove_outlasting(hlc, passed_ms, limits, conditions, stage)?,
-    );
-    let windows = vnode
-        .window_sweeper()
-        .sweep(hlc, passed_ms, limits, stage)?;
-    let has_more_windows = windows.has_more();
-    made.extend(windows.made);
-    let mut expired = 0;
-    let mut swept = 0;
-    vnode.age_records(now, limits);
-    if vnode.next_record_sweep(limits).is_some_and(|at| at <= now) {
-        expired = vnode.sweep_records(now, limits, conditions, stage)?;
-        swept = RECORDS_PER_SWEEP;
-    }
-    let is_marked = vnode.update_catch_up_marker(stage);
-    let settled = vnode.settle_rows(limits, stage)? + vnode.add_contexts(limits, stage)?;
-    let has_no_op = vnode.resolve_missing_causes(stage);
-    vnode.update_summary(limits, conditions, stage);
-    let changed = trimmed.entries + cut + expired + settled + made.len() + cancellations.len();
-    let is_changed = has_no_op || purged.is_changed || vnode.has_new_archives() || changed > 0;
-    Ok(Cleaned {
-        entries: purged.rows + trimmed.entries + cut + swept + settled + made.len(),
-        is_changed,
-        has_more: purged.has_more
-            || trimmed.has_more
-            || has_more_windows
-            || cut > 0
-            || vnode.full_sync().lacks_contexts(),
-        is_marked,
-        freed_records,
-        copies_journals: vnode.copies_journals(),
-        made,
-        cancellations,
-    })
 }
 
 /// The time between two rounds.

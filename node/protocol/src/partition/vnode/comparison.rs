@@ -183,24 +183,6 @@ impl Vnode {
             && self.filling.as_ref().is_none_or(has_heard)
     }
 
-    /// Does it agree with all other owners, and has housekeeping nothing to do but to sweep records
-    /// from time to time?
-    pub(crate) fn is_quiet(&self) -> bool {
-        *self.state.log.unlogged() == self.state.clock
-            && *self.state.owners.durable() == self.state.clock
-            && self.peers().all(|(peer, _)| self.agrees_with(peer))
-            && self.state.owners.catch_up().is_over()
-            && self.full_sync.is_over(&self.state.clock)
-            && self.cuts.are_over()
-            && self.missing_causes.is_empty()
-            && self.state.records.is_idle()
-            && self.clears().is_empty()
-            && self.state.rows.windows.is_idle()
-            && self.state.rows.contested.is_empty()
-            && !self.state.has_uneven_rights()
-            && !self.copies_journals()
-    }
-
     /// Another owner has reported its clock; `None` if it equals the clock of this vnode.
     fn hear(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
         let first_clocks = &mut self.state.counters.first_clocks;
