@@ -7,6 +7,7 @@ mod cap;
 mod catching_up;
 mod damage;
 mod dropped_buckets;
+mod duplicates;
 mod finished;
 mod folds;
 mod gaps;
