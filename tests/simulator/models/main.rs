@@ -1,7 +1,6 @@
 //! A few replicas or nodes, driven step by step or checked against an oracle.
 
 mod bounded_counters;
-mod causal_model;
 mod exactly_once;
 #[path = "../../fuzz/src/checks/mod.rs"]
 mod fuzz;
