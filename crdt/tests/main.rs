@@ -1,7 +1,5 @@
-//! The laws of all kinds, their results for concurrent writes, and the model of counters.
+//! The laws of all kinds, and their results for concurrent writes.
 
 mod common;
-mod counter_model;
-mod counters;
 mod laws;
 mod semantics;
