@@ -8,6 +8,7 @@
 //! - [`exactly_once`]: the model of exactly-once writes, on the node's own vnodes.
 //! - [`environment`]: settings from environment variables, such as durations and seeds.
 
+mod client;
 pub mod environment;
 pub mod exactly_once;
 pub mod history;

@@ -10,6 +10,7 @@ use super::plan::Plan;
 use super::queue::Instant;
 use super::requests::Caller;
 use super::simulation::Simulation;
+use crate::client::operator;
 use crate::invariants::Observation;
 use protocol::access::Requester;
 use protocol::cluster::ClusterState;
@@ -138,13 +139,6 @@ fn grant(client: &str, rights: &[Right], pattern: &str) -> Grant {
         client: client.to_owned(),
         rights: rights.to_vec(),
         buckets: vec![pattern.parse().expect("a valid pattern")],
-    }
-}
-
-pub(crate) fn operator() -> Requester {
-    Requester {
-        role: Role::Admin("operator".to_owned()),
-        key: None,
     }
 }
 

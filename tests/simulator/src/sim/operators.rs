@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::access::operator;
 use super::buckets::{bucket_of, creation};
 use super::features::Feature;
 use super::queue::{Instant, SECOND};
 use super::regions::{nodes_in, region_of};
 use super::requests::encode;
 use super::simulation::{SimEvent, Simulation, Step};
+use crate::client::operator;
 use crate::invariants::Observation;
 use protocol::cluster::{BucketProperties, ClusterState};
 use protocol::server::Handled;

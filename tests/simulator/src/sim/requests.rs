@@ -1,9 +1,6 @@
 //! The path of every request of a client: as bytes through the network, the node's server, and
 //! back.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 
 use super::backups::Asked;
@@ -11,11 +8,11 @@ use super::features::Feature;
 use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
+use crate::client::{NoCache, TestClient};
 use crate::invariants::Observation;
-use crate::step_cluster::NoCache;
 use protocol::access::{Requester, Verdict};
 use protocol::coordinator::OperationResult;
-use protocol::server::{Client, ClientRequest, Handled};
+use protocol::server::{ClientRequest, Handled};
 use ring::BucketId;
 use wire::{FailureCode, Request, Response};
 
@@ -49,15 +46,8 @@ pub(crate) struct Sent {
     generation: Option<BucketId>,
 }
 
-/// A caller or an operator that waits for a response.
-#[derive(Debug)]
-pub(crate) struct SimClient {
-    requester: Arc<Requester>,
-    ticket: u64,
-    /// `None` for an operator.
-    pending: Option<Pending>,
-    result: Option<OperationResult>,
-}
+/// A caller that waits for a response, or an operator.
+pub(crate) type SimClient = TestClient<Pending>;
 
 /// The request of a caller that a node works on.
 #[derive(Debug)]
@@ -65,24 +55,6 @@ pub(crate) struct Pending {
     caller: Caller,
     generation: Option<BucketId>,
     began: Instant,
-}
-
-impl Client for SimClient {
-    fn requester(&self) -> &Arc<Requester> {
-        &self.requester
-    }
-
-    fn address(&self) -> SocketAddr {
-        SocketAddr::from(([127, 0, 0, 1], 0))
-    }
-
-    fn connection(&self) -> usize {
-        0
-    }
-
-    fn observe_result(&mut self, result: &OperationResult) {
-        self.result = Some(result.clone());
-    }
 }
 
 /// The response of a node, with what only the checks know.
@@ -194,12 +166,7 @@ impl Simulation {
         bytes: &[u8],
     ) -> Option<Handled> {
         let (now, certainty) = self.nodes[node].corrected_moment(self.queue.now());
-        let client = SimClient {
-            requester: Arc::new(requester),
-            ticket,
-            pending,
-            result: None,
-        };
+        let client = SimClient::new(requester, ticket, pending);
         let request = ClientRequest {
             ticket,
             client,
@@ -249,11 +216,12 @@ impl Simulation {
         mut response: Response,
         frame: &[u8],
     ) {
-        let SimClient { ticket, result, .. } = client;
+        let ticket = client.ticket;
+        let result = client.result.map(|result| *result);
         if self.plan.has(Feature::Encoding) {
             response = Response::decode(frame).expect("a node sends valid responses");
         }
-        let Some(pending) = client.pending else {
+        let Some(pending) = client.asked else {
             return self.end_command(node, ticket, &response);
         };
         let mut shown = None;

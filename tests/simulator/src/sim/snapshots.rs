@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde_bytes::ByteBuf;
 
-use super::access::operator;
 use super::ledger::TestKey;
 use super::requests::encode;
 use super::simulation::Simulation;
+use crate::client::operator;
 use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;

@@ -42,7 +42,6 @@ use ring::{
 use store::MemoryEngine;
 
 pub use contents::StoredEntry;
-pub(crate) use operations::NoCache;
 pub use operations::{command, dots_of, increment, put};
 
 /// The position of all keys on the ring.

@@ -1,62 +1,34 @@
 //! Writes and reads, at the replica of one node or through its server.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
 use super::{StepCluster, TOKEN};
+use crate::client::{NoCache, TestClient, operator};
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
-use protocol::access::Requester;
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, WriteDone, WriteOperation,
 };
 use protocol::keys::KeyPrefix;
 use protocol::messages::{Poll, PollAnswer, ReadRows, Refusal, Replicate, RowsRead, Selection};
 use protocol::replica::{Certainty, Input, Output, WriteError};
-use protocol::server::{Client, ClientRequest, RowCache};
+use protocol::server::ClientRequest;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Sending, Written};
 use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
-use wire::{Durability, Request, Response, Role};
+use wire::{Durability, Request, Response};
 
 /// A test that waits for an answer of a server.
+pub(super) type StepClient = TestClient<Operation>;
+
+/// The test has handed in an operation, and wants its result.
 #[derive(Debug)]
-pub(super) struct StepClient {
-    requester: Arc<Requester>,
-    ticket: u64,
-    /// Whether it has handed in an operation, whose result it wants.
-    wants_result: bool,
-    result: Option<Box<OperationResult>>,
-}
+pub(super) struct Operation;
 
 /// The response to a request, and the result of an operation.
 pub(super) type Answer = (Response, Option<Box<OperationResult>>);
-
-/// The memory engine has no cache.
-pub(crate) struct NoCache;
-
-impl RowCache for NoCache {}
-
-impl Client for StepClient {
-    fn requester(&self) -> &Arc<Requester> {
-        &self.requester
-    }
-
-    fn address(&self) -> SocketAddr {
-        SocketAddr::from(([127, 0, 0, 1], 0))
-    }
-
-    fn connection(&self) -> usize {
-        0
-    }
-
-    fn observe_result(&mut self, result: &OperationResult) {
-        self.result = self.wants_result.then(|| Box::new(result.clone()));
-    }
-}
 
 impl StepCluster {
     /// Writes at the replica of an owner or a stand-in.
@@ -243,7 +215,7 @@ impl StepCluster {
         let now = self.server_time(at);
         let mut tickets = Vec::new();
         for operation in operations {
-            let client = self.new_client(true);
+            let client = self.new_client(Some(Operation));
             tickets.push(client.ticket);
             let server = &mut self.node_mut(at).server;
             server.handle_operation(now, client.ticket, client, operation, &NoCache);
@@ -259,7 +231,7 @@ impl StepCluster {
     pub fn request(&mut self, at: NodeId, request: &Request) -> Response {
         let mut bytes = BytesMut::new();
         wire::encode(request, &mut bytes).expect("the request fits into a message");
-        let (now, client) = (self.server_time(at), self.new_client(false));
+        let (now, client) = (self.server_time(at), self.new_client(None));
         let ticket = client.ticket;
         let request = ClientRequest {
             ticket,
@@ -273,14 +245,8 @@ impl StepCluster {
         self.await_answer(at, ticket).0
     }
 
-    fn new_client(&mut self, wants_result: bool) -> StepClient {
-        let role = Role::Admin(String::new());
-        StepClient {
-            requester: Arc::new(Requester { role, key: None }),
-            ticket: self.next_ticket(),
-            wants_result,
-            result: None,
-        }
+    fn new_client(&mut self, asked: Option<Operation>) -> StepClient {
+        StepClient::new(operator(), self.next_ticket(), asked)
     }
 
     pub(super) fn answer(&mut self, client: StepClient, response: Response) {

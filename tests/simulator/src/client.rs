@@ -1,0 +1,60 @@
+//! The client of a simulated server.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use protocol::access::Requester;
+use protocol::coordinator::OperationResult;
+use protocol::server::{Client, RowCache};
+use wire::Role;
+
+/// Waits for a response, and keeps the result that it was made from.
+#[derive(Debug)]
+pub(crate) struct TestClient<T> {
+    requester: Arc<Requester>,
+    pub(crate) ticket: u64,
+    /// What the checks know of its request. Without that, it keeps no result.
+    pub(crate) asked: Option<T>,
+    pub(crate) result: Option<Box<OperationResult>>,
+}
+
+/// The memory engine has no cache.
+pub(crate) struct NoCache;
+
+impl RowCache for NoCache {}
+
+impl<T> TestClient<T> {
+    pub(crate) fn new(requester: Requester, ticket: u64, asked: Option<T>) -> Self {
+        Self {
+            requester: Arc::new(requester),
+            ticket,
+            asked,
+            result: None,
+        }
+    }
+}
+
+impl<T> Client for TestClient<T> {
+    fn requester(&self) -> &Arc<Requester> {
+        &self.requester
+    }
+
+    fn address(&self) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 0))
+    }
+
+    fn connection(&self) -> usize {
+        0
+    }
+
+    fn observe_result(&mut self, result: &OperationResult) {
+        self.result = self.asked.as_ref().map(|_| Box::new(result.clone()));
+    }
+}
+
+pub(crate) fn operator() -> Requester {
+    Requester {
+        role: Role::Admin("operator".to_owned()),
+        key: None,
+    }
+}
