@@ -37,6 +37,8 @@ mod readiness;
 mod replicas;
 mod report;
 mod statistics;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

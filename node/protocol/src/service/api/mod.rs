@@ -40,7 +40,7 @@ mod session;
 mod status;
 mod strong;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod token;
 mod watch;
 mod watch_cursor;

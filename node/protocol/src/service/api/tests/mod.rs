@@ -35,7 +35,7 @@ use wire::{
 };
 
 /// Returns the state of a cluster with the buckets `values`, `counts`, `sets` and `tickets`.
-fn cluster(nodes: u64) -> ClusterState {
+pub(crate) fn cluster(nodes: u64) -> ClusterState {
     let member = |id| InitMember {
         node: NodeId(id),
         name: MemberName::new(format!("node-{id}")).unwrap(),
@@ -103,14 +103,14 @@ fn api_of_all_kinds() -> ClientApi {
     api_of(&state)
 }
 
-fn now() -> Moment {
+pub(crate) fn now() -> Moment {
     Moment {
         time: Time::at(Duration::from_secs(10)),
         wall_ms: 1_000,
     }
 }
 
-fn read(bucket: &str, kind: Kind) -> ReadRequest {
+pub(crate) fn read(bucket: &str, kind: Kind) -> ReadRequest {
     ReadRequest {
         bucket: bucket.to_owned(),
         key: Key::from("ada"),
@@ -222,7 +222,7 @@ fn put() -> Mutation {
     Mutation::Put(ByteBuf::from(b"v"))
 }
 
-fn encoded(request: &Request) -> Bytes {
+pub(crate) fn encoded(request: &Request) -> Bytes {
     let mut bytes = BytesMut::new();
     wire::encode(request, &mut bytes).unwrap();
     bytes.freeze()

@@ -1,0 +1,218 @@
+//! What a server decides without a control machine, as the shards after the first do. The simulator
+//! tests the first one.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{
+    Caller, Client, ClientRequest, Effect, NodeReply, NodeRequest, PeerCall, RowCache, Server,
+    ServerSetup, SharedAccounts,
+};
+use crate::base::certainty::Certainty;
+use crate::base::messages::{PeerReply, PeerRequest, Refusal};
+use crate::coordinator::CoordinatorConfig;
+use crate::node::batch::{Input, Output};
+use crate::node::shards::Shard;
+use crate::partition::vnode::Limits;
+use crate::service::access::Requester;
+use crate::service::api::ServingState;
+use crate::service::api::tests::{cluster, encoded, now, read};
+use crate::service::cluster::{ClusterState, Hello};
+use crate::service::control::Update;
+use common::time::Time;
+use ring::NodeId;
+use wire::{AccessChange, FailureCode, Kind, Quota, Request, Response, Role};
+
+const HERE: NodeId = NodeId(1);
+const PEER: NodeId = NodeId(2);
+
+#[derive(Debug)]
+struct Shop(Arc<Requester>);
+
+impl Client for Shop {
+    fn requester(&self) -> &Arc<Requester> {
+        &self.0
+    }
+
+    fn address(&self) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], 0))
+    }
+
+    fn connection(&self) -> usize {
+        0
+    }
+}
+
+struct NoCache;
+
+impl RowCache for NoCache {}
+
+struct Case {
+    server: Server<Shop, ()>,
+    ticket: u64,
+}
+
+impl Case {
+    fn new(state: &ClusterState, accounts: Arc<SharedAccounts>) -> Self {
+        let setup = ServerSetup {
+            here: Hello {
+                cluster: state.cluster,
+                node: HERE,
+                instance: 1,
+            },
+            shard: Shard::ONLY,
+            control: None,
+            coordinator: CoordinatorConfig::default(),
+            limits: Limits::default(),
+            accounts,
+            seed: 0,
+        };
+        let mut server = Server::new(now().time, setup);
+        let ring = state.ring.as_ref().unwrap();
+        server.handle_update(&Update::Ring {
+            number: 1,
+            ring: Box::new(ring.ring(state.cluster, ring.newest().id())),
+            coordinates: true,
+        });
+        server.handle_update(&Update::Cluster(Arc::new(state.clone())));
+        server.handle_update(&Update::Serving(ServingState::Serving));
+        Self { server, ticket: 0 }
+    }
+
+    fn effects(&mut self) -> Vec<Effect<Shop, ()>> {
+        std::iter::from_fn(|| self.server.poll_effect(now())).collect()
+    }
+
+    fn ask(&mut self, request: &Request) -> Vec<Effect<Shop, ()>> {
+        self.ticket += 1;
+        let role = Role::Client("shop".to_owned());
+        let request = ClientRequest {
+            ticket: self.ticket,
+            client: Shop(Arc::new(Requester { role, key: None })),
+            arrived: now(),
+            certainty: Certainty::Agreed,
+            bytes: &encoded(request),
+        };
+        self.server
+            .handle_request(now(), request, &NoCache, |_, _| {});
+        self.effects()
+    }
+
+    fn hear(&mut self, instance: u64) -> Vec<Effect<Shop, ()>> {
+        self.ticket += 1;
+        let call = PeerCall {
+            ticket: self.ticket,
+            from: PEER,
+            instance: Some(instance),
+            arrived: now().time,
+            request: NodeRequest::Replica {
+                left: Duration::from_secs(1),
+                request: PeerRequest::Compare(Vec::new()),
+            },
+            bytes: 0,
+            reply_to: (),
+        };
+        self.server.handle_call(now(), call);
+        self.effects()
+    }
+
+    fn call(&mut self) -> Vec<Effect<Shop, ()>> {
+        let call = Output::Call {
+            to: PEER,
+            tag: 7,
+            request: PeerRequest::Compare(Vec::new()),
+            until: Time::NEVER,
+        };
+        self.server.handle_output(now(), call);
+        self.effects()
+    }
+}
+
+fn get() -> Request {
+    Request::Read(read("values", Kind::Value))
+}
+
+#[test]
+fn only_an_admitted_process_is_served() {
+    let mut case = Case::new(&cluster(3), Arc::default());
+    let (peer, instance) = (PEER, 5);
+    case.server
+        .handle_update(&Update::Admitted { peer, instance });
+    assert!(matches!(
+        case.hear(instance + 1)[..],
+        [Effect::Reply {
+            reply: NodeReply::Replica(PeerReply::Refused(Refusal::NotOwner)),
+            ..
+        }]
+    ));
+    assert!(case.server.is_idle());
+    assert!(matches!(case.hear(instance)[..], [Effect::Submit(_)]));
+    assert!(!case.server.is_idle());
+}
+
+#[test]
+fn a_peer_is_greeted_first_and_called_only_while_it_is_connected_and_confirmed() {
+    let fails = |effects: Vec<Effect<Shop, ()>>| {
+        matches!(&effects[..], [Effect::Submit(queued)]
+            if matches!(queued.input, Input::Reply { tag: 7, reply: None, .. }))
+    };
+    let mut case = Case::new(&cluster(3), Arc::default());
+    case.server.handle_connected(now(), PEER, false);
+    let greeting = case.effects();
+    assert!(
+        matches!(&greeting[..], [Effect::Call { calls, .. }] if calls[0].1 == Caller::Greeting)
+    );
+    assert!(fails(case.call()));
+    case.server.handle_update(&Update::Confirmed(PEER, true));
+    assert!(matches!(case.call()[..], [Effect::Call { .. }]));
+    case.server.handle_disconnected(now(), PEER);
+    assert!(fails(case.call()));
+}
+
+#[test]
+fn a_task_goes_to_the_first_shard() {
+    let mut case = Case::new(&cluster(3), Arc::default());
+    assert!(matches!(
+        case.ask(&Request::Status)[..],
+        [Effect::Forward(_)]
+    ));
+    assert!(case.server.is_idle());
+}
+
+#[test]
+fn the_shards_of_a_node_share_a_quota() {
+    let mut state = cluster(1);
+    let limit = AccessChange::Limit {
+        client: "shop".to_owned(),
+        quota: Some(Quota {
+            requests_per_second: 1,
+            bytes_per_second: 0,
+        }),
+    };
+    state.access.apply(&limit, HERE, 0).unwrap();
+    let accounts = Arc::default();
+    let [mut one, mut other] = [(); 2].map(|()| Case::new(&state, Arc::clone(&accounts)));
+    assert!(matches!(one.ask(&get())[..], [Effect::Read(_)]));
+    let refused = other.ask(&get());
+    assert!(
+        matches!(&refused[..], [Effect::Respond { response: Response::Failed(failure), .. }]
+        if failure.code == Some(FailureCode::OVER_QUOTA))
+    );
+}
+
+#[test]
+fn a_read_waits_for_memory_until_another_one_has_ended() {
+    let mut case = Case::new(&cluster(1), Arc::default());
+    let mut begun = Vec::from_iter((0..1_000).map_while(|_| case.ask(&get()).pop()));
+    assert!(begun.len() < 1_000);
+    let Some(Effect::Read(input)) = begun.pop() else {
+        panic!("no read has begun");
+    };
+    case.server
+        .handle_rows(now(), input, Ok(Err(Refusal::Storage)));
+    assert!(matches!(
+        case.effects()[..],
+        [Effect::Respond { .. }, Effect::Read(_)]
+    ));
+}
