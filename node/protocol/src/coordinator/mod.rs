@@ -1,7 +1,7 @@
 //! Layer 4 coordinates the reads and writes of clients: which replicas are asked, which answers
 //! count, and what the client gets.
 //!
-//! The event loop hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs
+//! The server hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs
 //! of this node's [`Replica`](crate::node::replica::Replica) and the replies of peers. Then it
 //! carries out what [`Coordinator::poll_effect`] returns. The operations in flight lie in a table,
 //! so none of them needs a task or a lock.
@@ -418,7 +418,7 @@ impl Coordinator {
             }
             Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
             Output::Archives { vnode, archives } => self.outbox.set_archive(vnode, archives.used()),
-            // Messages between replicas, which the event loop sends itself.
+            // Messages between replicas, which the server sends itself.
             Output::Answer { .. } | Output::Call { .. } | Output::PhaseDone(_) => {}
         }
     }
@@ -494,7 +494,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns what the event loop must do next.
+    /// Returns what the server must do next.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.outbox.poll_effect()
     }

@@ -14,7 +14,7 @@ use crdt::dots::Archive;
 use ring::latency::{LatencyTracker, PeerRank};
 use ring::{NodeId, VnodeId};
 
-/// What the event loop must do for the coordinator.
+/// What the server must do for the coordinator.
 #[derive(Debug)]
 pub enum Effect {
     /// Hand an input to this node's replica.
@@ -31,21 +31,21 @@ pub enum Effect {
     },
     /// Nothing: the next effect is a repair that this read has caused. For traces.
     Repairs {
-        /// The event loop's number of the read, which may have been answered.
+        /// The server's number of the read, which may have been answered.
         ticket: u64,
         /// The owner that lacks a version.
         owner: NodeId,
     },
     /// Answer the client of an operation.
     Finished {
-        /// The event loop's number of the operation.
+        /// The server's number of the operation.
         ticket: u64,
         /// The result.
         result: OperationResult,
     },
 }
 
-/// The effects that wait for the event loop, and the calls that wait for a reply.
+/// The effects that wait for the server, and the calls that wait for a reply.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     node: NodeId,
@@ -211,7 +211,7 @@ impl Outbox {
         self.effects.push_back(Effect::Finished { ticket, result });
     }
 
-    /// Returns the next effect for the event loop.
+    /// Returns the next effect for the server.
     pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }

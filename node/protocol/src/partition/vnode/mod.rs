@@ -16,7 +16,8 @@
 //!
 //! Only this folder sees the fields of a vnode. Every event changes its `State`. A feature with
 //! more to do has a type of its own, which borrows that and what else it needs (`handlers.rs`).
-//! When a vnode talks to whom is decided in `repair`.
+//! Its background work is one table (`housekeeping.rs`). When a vnode talks to whom is decided in
+//! `repair`.
 
 mod absorb;
 mod archives;

@@ -16,7 +16,7 @@ use crdt::Context;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
 use wire::{AccessChange, BucketChange, Response, RingRequest};
 
-/// What the event loop must do with a request.
+/// What the server must do with a request.
 #[derive(Debug)]
 pub enum Accepted {
     /// Hand the operation to the coordinator, and its result with the format to

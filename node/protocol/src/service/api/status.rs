@@ -10,7 +10,7 @@ use common::health::Condition;
 use ring::{Member, NodeId, NodeRole};
 use wire::{HintStatus, KeyId, MemberStatus, MemberView, Response, ScrubStatus, Status};
 
-/// What the event loop has measured.
+/// What the server knows of this node and its peers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StatusInput {
     /// What is wrong with this node. Empty if nothing is.

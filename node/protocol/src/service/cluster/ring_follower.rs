@@ -45,7 +45,7 @@ pub struct RingView<'a> {
     pub are_operations_current: bool,
 }
 
-/// What the event loop must do.
+/// What the control machine must do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RingEffect {
     /// Use this ring from now on.
@@ -129,7 +129,7 @@ impl RingFollower {
         self.is_phase_done |= phase == self.phase;
     }
 
-    /// Returns what the event loop must do next.
+    /// Returns what the control machine must do next.
     pub fn poll(&mut self, view: RingView<'_>) -> Option<RingEffect> {
         if let Some(effect) = self.poll_ring(view) {
             return Some(effect);
