@@ -168,30 +168,23 @@ impl Simulation {
     }
 
     /// Checks that scrubs have restored exactly the `lost` versions, and found no difference that
-    /// they could not decide. A version that was overwritten meanwhile needs no scrub: an owner
-    /// that has lost the rights of another in a bounded counter gives it new ones.
+    /// they could not decide. A version that the other owners no longer show needs no scrub: it
+    /// was overwritten meanwhile, or was a share that a fold has removed.
     pub(crate) fn check_scrubs(&mut self, lost: Option<&LostRow>) {
-        let (lost, standing) = lost.map_or(
-            (0, 0),
-            |LostRow {
-                 node,
-                 key,
-                 versions,
-             }| {
-                let stored = self.nodes[*node]
-                    .engine
-                    .get(Table::Data, key)
-                    .ok()
-                    .flatten();
-                let row = stored.and_then(|stored| decode_row(key, &stored).ok());
-                let is_overwritten = |dot| {
-                    let now = row.as_ref().map(Row::versions);
-                    now.is_some_and(|now| !now.is_empty() && !now.contains_key(dot))
-                };
-                let standing = versions.iter().filter(|dot| !is_overwritten(dot));
-                (versions.len() as u64, standing.count() as u64)
-            },
-        );
+        let stands = |lost: &LostRow, dot| {
+            let others = self.nodes.iter().enumerate();
+            let mut others =
+                others.filter(|&(node, _)| node != lost.node && !self.is_removed(node));
+            others.any(|(_, other)| {
+                let stored = other.engine.get(Table::Data, &lost.key).ok().flatten();
+                let row = stored.and_then(|stored| decode_row(&lost.key, &stored).ok());
+                row.is_some_and(|row| row.versions().contains_key(&dot))
+            })
+        };
+        let (lost, standing) = lost.map_or((0, 0), |lost| {
+            let standing = lost.versions.iter().filter(|&&dot| stands(lost, dot));
+            (lost.versions.len() as u64, standing.count() as u64)
+        });
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let counts = processes.flat_map(|process| process.replica.scrub_counts());
         let counts: Vec<ScrubCounts> = counts.collect();
