@@ -1,5 +1,6 @@
 //! What a watcher is shown never steps back, and whenever it has caught up, its copy equals what
-//! reads show. With the default r it is not reset, unless something was lost, cut or deleted.
+//! reads show. With the default r it is not reset, unless something was lost, cut or deleted,
+//! or a disk had no room to begin a journal.
 
 use super::Observation;
 use crate::sim::Feature;
@@ -37,7 +38,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 fn has_reason_for_reset(ledger: &Ledger) -> bool {
     let has = |feature| ledger.plan.has(feature);
     let is_short = has(Feature::ShortJournals) || has(Feature::ShortLogs);
-    is_short || ledger.has_loss || !ledger.dropped.is_empty()
+    is_short || ledger.had_full_disk || ledger.has_loss || !ledger.dropped.is_empty()
 }
 
 /// Returns whether a read shows this for a key that does not exist.

@@ -17,6 +17,7 @@ impl Simulation {
     /// Something else takes the space of a node's disk for a while.
     pub(crate) fn fill_disk(&mut self, node: usize) {
         self.nodes[node].free_bytes = self.random.u64(RESERVE / 16..RESERVE / 2 + RESERVE / 8);
+        self.ledger.had_full_disk = true;
         let duration = self.up_to(8 * SECOND);
         self.queue.after(duration, SimEvent::SpaceIsFreed { node });
     }
