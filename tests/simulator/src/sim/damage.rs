@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use super::bits;
 use super::simulation::Simulation;
 use crdt::kinds::Leaf;
-use crdt::{Clock, Dot, Row};
+use crdt::{Clock, Dot};
 use protocol::keys::{RowKey, checkpoint_key, damaged_key, data_range, vnode_end, vnode_prefix};
 use protocol::replica::ScrubCounts;
 use protocol::storage::{Source, Table, WriteBatch, decode_row};
