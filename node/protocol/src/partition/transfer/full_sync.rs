@@ -17,6 +17,8 @@
 //! A sync continues after the end of either process, and with another source, at the page that it
 //! had reached (`progress`). If no owner can continue with it, it is given up.
 
+use bytes::Bytes;
+
 use crate::base::keys::{RowKey, full_sync_key};
 use crate::base::messages::Bundle;
 use crate::base::storage::{Source, SourceError, Stage, Table};
@@ -38,24 +40,28 @@ pub(crate) struct FullSync {
     /// Rows may have been stored with contexts that no entry of the event log settles.
     has_contexts: bool,
     settle_pass: SettlePass,
-    /// Rows with a version that the source lacks. The source may have removed an alias of it.
-    unshared: Vec<RowKey>,
+    /// Rows whose aliases can only be judged with the records that a sync brings. Each has the row
+    /// as it was at an owner that lacked one of its versions, with all that this owner had seen.
+    undecided: Vec<(RowKey, Row)>,
 }
 
 /// The most such rows that a sync remembers. The source checks the others when it gets them.
-const MOST_UNSHARED: usize = 4_096;
+const MOST_UNDECIDED: usize = 4_096;
 
 impl FullSync {
-    /// Notes a row with a version that the source lacks.
-    pub(crate) fn note_unshared(&mut self, key: &RowKey) {
-        if self.unshared.len() < MOST_UNSHARED {
-            self.unshared.push(key.clone());
+    /// Notes a row whose aliases are judged when a sync has ended. `other` is the row at an owner
+    /// with the clock `seen`.
+    pub(crate) fn note_undecided(&mut self, key: &RowKey, other: &Row, seen: &Clock) {
+        if self.undecided.len() < MOST_UNDECIDED {
+            let mut other = other.map_bodies(|_| Bytes::new());
+            other.fill(seen);
+            self.undecided.push((key.clone(), other));
         }
     }
 
     /// Returns those rows, and forgets them.
-    pub(crate) fn take_unshared(&mut self) -> Vec<RowKey> {
-        std::mem::take(&mut self.unshared)
+    pub(crate) fn take_undecided(&mut self) -> Vec<(RowKey, Row)> {
+        std::mem::take(&mut self.undecided)
     }
 
     /// Reads how far the sync of a vnode with this clock was when its process ended.

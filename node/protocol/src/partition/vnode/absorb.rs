@@ -109,6 +109,8 @@ impl Absorber<'_> {
         mut rows: BTreeMap<RowKey, Row>,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
+        // An alias may have overwritten a trimmed event, whose record only a full sync brings.
+        let seen_before = (!bundle.trimmed.is_empty()).then(|| self.state.clock.clone());
         // An event whose row did not come along is not reflected here, and stays missing.
         let is_new =
             |event: &&Event| rows.contains_key(&event.row) && !self.state.clock.contains(event.dot);
@@ -155,6 +157,9 @@ impl Absorber<'_> {
         for (key, before) in &before {
             let theirs = sent.get(key).map(|row| filled(row, bundle));
             let of_row = by_row.remove(key).unwrap_or_default();
+            if let Some(seen) = seen_before.as_ref().filter(|_| theirs.is_some()) {
+                self.full_sync.note_undecided(key, before, seen);
+            }
             let has_context = rows.get(key).is_some_and(|row| !row.context().is_empty());
             if has_context && of_row.is_empty() {
                 self.full_sync.note_context();

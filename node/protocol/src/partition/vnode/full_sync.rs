@@ -1,6 +1,6 @@
 //! How a vnode takes in the pages of a full sync ([`crate::partition::transfer`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_bytes::ByteBuf;
 
@@ -196,13 +196,13 @@ impl Absorber<'_> {
         } else {
             self.end_sync(stage);
             // Only now does the vnode have the records, and the clock the removed aliases.
-            for key in &self.full_sync.take_unshared() {
+            for (key, other) in &self.full_sync.take_undecided() {
                 let change = RowChange {
                     key,
                     before: &stage.row(key)?,
                     events: &[],
                     write: None,
-                    theirs: None,
+                    theirs: Some(other),
                 };
                 own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }
@@ -327,7 +327,8 @@ impl Absorber<'_> {
             Some(Cursor::RowsAfter(last)) => successor(last),
             Some(Cursor::Rows | Cursor::Records | Cursor::RecordsAfter(_)) | None => end,
         };
-        let sent: BTreeSet<&RowKey> = page.bundle.rows.iter().map(|keyed| &keyed.key).collect();
+        let sent = page.bundle.rows.iter();
+        let sent: BTreeMap<&RowKey, &Row> = sent.map(|keyed| (&keyed.key, &keyed.row)).collect();
         let absent = Row::default();
         // That also saves a read for each row of the page.
         let step = stage.read_ahead(Table::Data, from..to, ROWS_PER_STEP)?;
@@ -338,9 +339,12 @@ impl Absorber<'_> {
                 .keys()
                 .all(|&dot| page.bundle.bases.contains(dot))
             {
-                self.full_sync.note_unshared(&key);
+                // The source may have removed an alias of a version that it lacks.
+                let theirs = sent.get(&key).copied().unwrap_or(&absent);
+                self.full_sync
+                    .note_undecided(&key, theirs, &page.bundle.bases);
             }
-            if !sent.contains(&key) {
+            if !sent.contains_key(&key) {
                 let mut joined = self.joined(&key, &absent, &page.bundle, trimmed, stage)?;
                 joined.strip(&self.state.clock);
                 if !joined.context().is_empty() {

@@ -7,6 +7,8 @@ use crate::base::keys::RowKey;
 use crate::base::messages::Change;
 use crate::base::storage::Stage;
 use crate::partition::vnode::Action;
+use crate::partition::vnode::tests::cap::cut_for;
+use crate::partition::vnode::tests::full_sync::sync;
 use crate::partition::vnode::tests::{NODES, Owner, changes, key, pull_all, put};
 use crdt::Context;
 use crdt::kinds::rules::Update;
@@ -256,6 +258,25 @@ fn a_first_try_that_overtakes_another_is_pulled_with_it() {
     assert_eq!(must_pull(&third).unwrap(), None);
     assert_eq!(must_pull(&second).unwrap(), Some(key()));
     second.pull(&first);
+    let row = second.row(&key().row(Leaf::Element, b"e"));
+    assert!(row.versions().is_empty(), "{row:?}");
+}
+
+#[test]
+fn a_first_try_over_a_truncated_one_is_removed_when_the_full_sync_has_brought_its_record() {
+    let mut owners = NODES.map(Owner::new);
+    let none = Context::default();
+    for op in [1, 3] {
+        owners[0].write(op, &none, add()).unwrap();
+        owners[1].write(op, &none, add()).unwrap();
+        owners[1].write(op + 1, &none, Action::Clear(None)).unwrap();
+        if op == 1 {
+            cut_for(&mut owners[0], &NODES[1..]);
+        }
+    }
+    let [first, mut second, _] = owners;
+    second.pull(&first);
+    sync(&mut second, &first);
     let row = second.row(&key().row(Leaf::Element, b"e"));
     assert!(row.versions().is_empty(), "{row:?}");
 }

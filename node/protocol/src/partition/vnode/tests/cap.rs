@@ -9,13 +9,19 @@ use crate::partition::vnode::tests::{ID, NODES, Owner, exchange_clocks, pull_all
 use common::time::Time;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Context, Dot};
+use ring::NodeId;
 
 /// Cuts all that the third owner lacks.
 fn cut(owner: &mut Owner) {
+    cut_for(owner, &NODES[2..]);
+}
+
+/// Cuts all that these owners lack.
+pub(super) fn cut_for(owner: &mut Owner, lagging: &[NodeId]) {
     owner
         .vnode
         .log_cutter()
-        .begin_cut(Time::default(), |node| node == NODES[2]);
+        .begin_cut(Time::default(), |node| lagging.contains(&node));
     while owner.commit(|vnode, stage, limits| vnode.log_cutter().cut_log(limits, stage).unwrap())
         > 0
     {}
