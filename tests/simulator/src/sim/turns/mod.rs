@@ -298,7 +298,9 @@ impl Simulation {
         if self.ledger.has_unknown_loss || has_too_few_copies {
             return;
         }
-        if self.has_truncated_attempt(index) && !self.turns.is_finishing {
+        // Short logs leave no space for ids, so a short retry window loses the record for good.
+        let may_have_record = !self.plan.has(Feature::ShortRetryWindow);
+        if self.has_truncated_attempt(index) && !(self.turns.is_finishing && may_have_record) {
             if current.wish.is_read() {
                 return;
             }
