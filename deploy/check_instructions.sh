@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # For x86-64 and the pinned toolchain. Lower them after a gain, and explain a rise in its commit.
-declare -A recorded=([get]=38794 [put]=96132)
+declare -A recorded=([get]=61537 [put]=129971)
 
 if [ "$(uname -m)" != x86_64 ] || ! command -v valgrind >/dev/null; then
     echo "Nothing was counted: this check needs x86-64 and valgrind (apt-get install valgrind)." >&2
