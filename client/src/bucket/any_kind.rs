@@ -3,12 +3,30 @@
 use super::handle::Bucket;
 use crate::answers::{Found, ReadAnswer};
 use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Write};
-use wire::{Key, Kind, Mutation, State};
+use wire::{Key, Kind, Mutation, Part, Pick, State};
 
 impl Bucket {
     /// Reads a key of a bucket of any kind.
     pub fn state(&self, key: impl Into<Key>, kind: Kind) -> Query<Found<State>> {
         Query::whole(&self.target(key), kind, ReadAnswer::any)
+    }
+
+    /// Reads some parts of a map, at a cost that does not grow with its size.
+    ///
+    /// The result is `None` in the rare case that only a read of the whole key can tell what else
+    /// the map holds. Its context serves only for its [fingerprint](crate::Context::fingerprint),
+    /// which covers the key's time to live too. A write checks it with
+    /// [`excerpt`](Write::excerpt).
+    pub fn excerpt(&self, key: impl Into<Key>, picks: Vec<Pick>) -> Query<Option<Found<State>>> {
+        Query::new(
+            self.target(key),
+            Kind::Map,
+            Part::Excerpt(picks),
+            |answer| {
+                let is_certain = !answer.response.context.is_empty();
+                is_certain.then(|| answer.any()).transpose()
+            },
+        )
     }
 
     /// Reads several keys of a bucket of any kind, like [`multi_get`](Bucket::multi_get).

@@ -131,7 +131,7 @@ pub(super) fn measured_access(request: &Request) -> Option<Access> {
         _ => return as_write(request).map(|_| Access::Write),
     };
     match read.part {
-        Part::Whole | Part::Element(_) => (!read.local).then_some(Access::Read),
+        Part::Whole | Part::Element(_) | Part::Excerpt(_) => (!read.local).then_some(Access::Read),
         Part::Page(_) | Part::Count(_) | Part::Estimate => None,
     }
 }
@@ -249,6 +249,8 @@ mod tests {
                 context: ByteBuf::new(),
                 only_if_current: false,
                 fingerprint: None,
+                excerpt: Vec::new(),
+                requirements: Vec::new(),
             }],
             operation: OperationId {
                 client: (1, 1),

@@ -144,6 +144,7 @@ impl<T: 'static> IntoFuture for Query<T> {
             wire::check_path(&target.path)?;
             match &part {
                 Part::Whole | Part::Estimate => {}
+                Part::Excerpt(picks) => wire::check_picks(picks)?,
                 Part::Element(element) => wire::check_element(element)?,
                 Part::Page(page) | Part::Count(page) => page.check()?,
             }

@@ -16,7 +16,7 @@ use crate::retry::Access;
 use ring::NodeId;
 use wire::{
     Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationEnding, OperationId,
-    Outcome, Request, Response, WriteItem, WriteRequest,
+    Outcome, Pick, Request, Requirement, Response, WriteItem, WriteRequest,
 };
 
 /// The changes of one key, before they are sent.
@@ -25,6 +25,8 @@ pub(crate) struct Draft {
     pub(crate) edits: Vec<Edit>,
     pub(crate) context: Option<Context>,
     pub(crate) condition: Condition,
+    pub(crate) excerpt: Vec<Pick>,
+    pub(crate) requirements: Vec<Requirement>,
     /// Whether the program has said that the changes are blind.
     pub(crate) is_blind: bool,
     /// Whether removals of the key apply to any kind. The kind is set before sending.
@@ -70,6 +72,8 @@ impl Draft {
             edits,
             context: None,
             condition: Condition::None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
             is_blind: false,
             is_of_any_kind: false,
             error: None,
@@ -137,6 +141,8 @@ impl Draft {
             context: context.unwrap_or_default(),
             only_if_current: self.condition != Condition::None,
             fingerprint,
+            excerpt: self.excerpt,
+            requirements: self.requirements,
         })
     }
 }

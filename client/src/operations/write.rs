@@ -13,7 +13,7 @@ use crate::answers::Written;
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::{IntoBytes, KeyTarget, OperationFuture};
-use wire::{Edit, Kind, Mutation, Outcome};
+use wire::{Edit, Kind, Mutation, Outcome, Pick, Requirement};
 
 /// A write. Await it to send it. It has an operation id, so automatic retries count once. Several
 /// changes in one write are one atomic batch: a reader sees either all of them or none.
@@ -115,6 +115,20 @@ impl<M> Write<M> {
     /// [fingerprint](Context::fingerprint) of its read.
     pub fn only_if_fingerprint(mut self, fingerprint: u64) -> Self {
         self.draft.condition = Condition::Fingerprint(fingerprint);
+        self
+    }
+
+    /// Narrows the [fingerprint](Self::only_if_fingerprint) and the
+    /// [returned state](Self::return_value) to an [excerpt](crate::Bucket::excerpt) of a map.
+    pub fn excerpt(mut self, picks: Vec<Pick>) -> Self {
+        self.draft.excerpt = picks;
+        self
+    }
+
+    /// Writes a map only if it meets these requirements at the coordinator. They need no read
+    /// before, and otherwise work like [`only_if_unchanged`](Self::only_if_unchanged).
+    pub fn only_if_all(mut self, requirements: Vec<Requirement>) -> Self {
+        self.draft.requirements = requirements;
         self
     }
 

@@ -23,15 +23,17 @@ use wire::{Kind, NO_TTL, WriteRequest};
 /// Returns whether a write stays with its first owner for as long as that answers.
 pub(crate) fn has_write_affinity(write: &WriteRequest) -> bool {
     let mut edits = write.items.iter().flat_map(|item| &item.edits);
-    write.return_value
-        || write.ttl_ms.is_some_and(|ttl_ms| ttl_ms != NO_TTL)
+    write.ttl_ms.is_some_and(|ttl_ms| ttl_ms != NO_TTL)
+        || needs_one_coordinator(write)
         || write.items.iter().any(|item| item.only_if_current)
         || edits.any(|edit| edit.expiry().is_some() || depends_on_coordinator(edit.kind))
 }
 
 /// Returns whether a write leaves its first owner only if that seems to have failed.
 pub(crate) fn needs_one_coordinator(write: &WriteRequest) -> bool {
-    write.return_value || write.items.iter().any(|item| item.fingerprint.is_some())
+    let mut items = write.items.iter();
+    write.return_value
+        || items.any(|item| item.fingerprint.is_some() || !item.requirements.is_empty())
 }
 
 fn depends_on_coordinator(kind: Kind) -> bool {
@@ -65,6 +67,8 @@ mod tests {
                 context: Vec::new().into(),
                 only_if_current: false,
                 fingerprint: None,
+                excerpt: Vec::new(),
+                requirements: Vec::new(),
             }],
             operation: OperationId {
                 client: (0, 0),

@@ -26,6 +26,7 @@ mod codec;
 mod contents;
 mod decoders;
 mod duration;
+mod excerpt;
 mod expiry;
 mod failure;
 mod fingerprint;
@@ -67,6 +68,7 @@ pub use codec::{
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, parse_duration};
+pub use excerpt::{Pick, Requirement};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
 pub use fingerprint::{FINGERPRINTED, NOTHING_SHOWN, fingerprint_in};
@@ -78,7 +80,7 @@ pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
     MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_TTL_MS, MAX_VALUE,
-    check_context, check_element, check_path, validate_bucket_name,
+    check_context, check_element, check_path, check_picks, validate_bucket_name,
 };
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
 pub use node_status::{Formats, LimitedBucket, NodeStatus, Overdue, Reason, Vitals};

@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use thiserror::Error;
 
 use super::backup::LoadRequest;
-use super::{Edit, FailureKind, Key, Mutation, Page, WriteRequest};
+use super::{Edit, FailureKind, Key, Mutation, Page, Pick, Requirement, WriteRequest};
 
 /// The largest key in bytes, partition key and sort key together: 4 KiB.
 pub const MAX_KEY: usize = 4 * 1024;
@@ -21,6 +21,12 @@ pub const MAX_ELEMENTS: usize = 1_000;
 pub const MAX_ITEMS: usize = 1_000;
 /// The maximum number of changes to one key in one write: 1,000.
 pub const MAX_EDITS: usize = 1_000;
+/// The same for a write with a fingerprint, which its program cannot split.
+const MAX_CONDITIONAL_EDITS: usize = 20_000;
+/// The maximum number of picks in an excerpt, and of requirements of a write.
+const MAX_PICKS: usize = 1_000;
+/// The bytes of all names and elements in an excerpt.
+const MAX_PICKED_BYTES: usize = 256 * 1024;
 /// The longest path to a field of a map: 8 names.
 pub const MAX_DEPTH: usize = 8;
 /// The longest name of a field in bytes: 255.
@@ -178,12 +184,52 @@ impl WriteRequest {
             if !sorts.insert(&item.sort) {
                 return Err(LimitError::RepeatedKey);
             }
-            at_most("a key has too many changes", item.edits.len(), MAX_EDITS)?;
+            let most = match item.fingerprint {
+                Some(_) => MAX_CONDITIONAL_EDITS,
+                None => MAX_EDITS,
+            };
+            at_most("a key has too many changes", item.edits.len(), most)?;
             item.edits.iter().try_for_each(Edit::check)?;
+            check_picks(&item.excerpt)?;
+            check_requirements(&item.requirements)?;
             check_context(&item.context)?;
         }
         Ok(())
     }
+}
+
+/// Checks the number and the sizes of the picks of an excerpt.
+///
+/// # Errors
+/// If they are too many or too large, or one has no field.
+pub fn check_picks(picks: &[Pick]) -> Result<(), LimitError> {
+    at_most("the excerpt has too many picks", picks.len(), MAX_PICKS)?;
+    let mut bytes = 0_usize;
+    for pick in picks {
+        check_field(pick.path())?;
+        let element = match pick {
+            Pick::Element(_, element) => check_element(element).map(|()| element.len())?,
+            Pick::Field(_) | Pick::AnyOther(_) => 0,
+        };
+        let names = pick.path().iter().map(|name| name.len());
+        bytes = names.chain([element]).fold(bytes, usize::saturating_add);
+    }
+    at_most("the excerpt names too many bytes", bytes, MAX_PICKED_BYTES)
+}
+
+fn check_requirements(all: &[Requirement]) -> Result<(), LimitError> {
+    at_most("a key has too many requirements", all.len(), MAX_PICKS)?;
+    all.iter().try_for_each(|requirement| match requirement {
+        Requirement::Missing(path)
+        | Requirement::NotAlone(path)
+        | Requirement::SmallNumber(path) => check_field(path),
+        Requirement::AtMost { .. } => Ok(()),
+    })
+}
+
+fn check_field(path: &[ByteBuf]) -> Result<(), LimitError> {
+    path.first().ok_or(LimitError::EmptyName)?;
+    check_path(path)
 }
 
 impl LoadRequest {
@@ -306,18 +352,18 @@ mod tests {
             context: ByteBuf::new(),
             only_if_current: false,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         }
     }
 
     fn write(items: Vec<WriteItem>) -> WriteRequest {
+        let (client, sequence) = ((0, 0), 0);
         WriteRequest {
             bucket: "b".to_owned(),
             partition: ByteBuf::from(b"p"),
             items,
-            operation: OperationId {
-                client: (0, 0),
-                sequence: 0,
-            },
+            operation: OperationId { client, sequence },
             age_ms: 0,
             ttl_ms: None,
             w: None,

@@ -8,6 +8,7 @@ use super::access::AccessRequest;
 use super::backup::{BackupRequest, LoadRequest};
 use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
+use super::excerpt::{Pick, Requirement};
 use super::expiry::KeyExpiry;
 use super::kinds::{Edit, Kind};
 use super::restore::RestoreRequest;
@@ -248,6 +249,9 @@ pub enum Part {
     Count(Page),
     /// The estimated number of elements in a set, items in a list or field names in a map.
     Estimate,
+    /// Some parts of a whole map. The context of the answer holds only their fingerprint. It is
+    /// empty if the owners could not tell cheaply what else the map has. Older nodes refuse it.
+    Excerpt(Vec<Pick>),
 }
 
 /// A page of something ordered.
@@ -374,7 +378,7 @@ impl Serialize for WriteRequest {
 }
 
 /// The changes of one key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct WriteItem {
     /// The sort key.
     pub sort: ByteBuf,
@@ -386,8 +390,39 @@ pub struct WriteItem {
     pub only_if_current: bool,
     /// With `only_if_current`: the condition is instead that the key still has this
     /// [fingerprint](super::fingerprint_in). Older nodes refuse it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub fingerprint: Option<u64>,
+    /// Unless it is empty, the fingerprint and the returned state are those of this
+    /// [excerpt](Part::Excerpt). Older nodes refuse it.
+    #[serde(default)]
+    pub excerpt: Vec<Pick>,
+    /// Further conditions. Older nodes refuse them.
+    #[serde(default)]
+    pub requirements: Vec<Requirement>,
+}
+
+/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+impl Serialize for WriteItem {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.fingerprint {
+            _ if !(self.excerpt.is_empty() && self.requirements.is_empty()) => 7,
+            Some(_) => 5,
+            None => 4,
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.sort)?;
+        fields.serialize_element(&self.edits)?;
+        fields.serialize_element(&self.context)?;
+        fields.serialize_element(&self.only_if_current)?;
+        if length > 4 {
+            fields.serialize_element(&self.fingerprint)?;
+        }
+        if length > 5 {
+            fields.serialize_element(&self.excerpt)?;
+            fields.serialize_element(&self.requirements)?;
+        }
+        fields.end()
+    }
 }
 
 /// Creates a bucket, or confirms one with the same properties.

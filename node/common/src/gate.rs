@@ -60,6 +60,8 @@ pub enum Feature {
     /// Strong keys that keep their time to live, or have more than a day. Windows that note when
     /// they were opened. What nodes tell each other in order to sweep them, and to fold counters.
     LastingExpiry,
+    /// Excerpts of maps, and requirements of writes.
+    Excerpts,
 }
 
 impl Gate {
@@ -96,7 +98,10 @@ impl Gate {
             | Feature::KeyExpiry
             | Feature::SizeLimits
             | Feature::FinishedOperations => 4,
-            Feature::IncrementResults | Feature::SiblingsInCursors | Feature::LastingExpiry => 5,
+            Feature::IncrementResults
+            | Feature::SiblingsInCursors
+            | Feature::LastingExpiry
+            | Feature::Excerpts => 5,
         };
         self.format >= since
     }

@@ -250,6 +250,8 @@ pub fn write_as(bucket: &str, kind: Kind, key: &str, mutation: Mutation) -> Requ
         context: Vec::new().into(),
         only_if_current: false,
         fingerprint: None,
+        excerpt: Vec::new(),
+        requirements: Vec::new(),
     };
     Request::Write(WriteRequest {
         bucket: bucket.to_owned(),

@@ -472,6 +472,8 @@ fn writes(admin: &Client) -> [Request; 5] {
         context: Default::default(),
         only_if_current,
         fingerprint: None,
+        excerpt: Vec::new(),
+        requirements: Vec::new(),
     };
     let write = |items, return_value| WriteRequest {
         bucket: "carts".to_owned(),

@@ -59,7 +59,7 @@ fn requests() -> Vec<Row> {
         (
             "changes of one key in one write",
             count(wire::MAX_EDITS),
-            "",
+            "A write with `only_if_unchanged` may have 20,000.",
         ),
         ("keys in one batch", count(wire::MAX_ITEMS), ""),
         ("path to a field of a map", path, ""),

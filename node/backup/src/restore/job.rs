@@ -190,6 +190,8 @@ impl Job<'_> {
             context: context.unwrap_or_default(),
             only_if_current: step.only_if_missing,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         };
         self.restore
             .load(self.index, &self.key, item, Vec::new(), step.expires_ms)

@@ -82,6 +82,8 @@ impl Load<'_> {
             context: ByteBuf::new(),
             only_if_current: true,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         };
         let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
         let _turn = restore.load_turns.acquire().await;

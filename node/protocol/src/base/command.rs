@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::base::keys::{KeyPrefix, RowKey};
-use crate::base::messages::{Change, RowsRead, Selection};
+use crate::base::messages::{Change, Excerpt, RowsRead, Selection};
 use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -82,6 +82,8 @@ pub struct Target {
     pub only_if_current: bool,
     /// With `only_if_current`: the key must instead show exactly what a read has shown.
     pub fingerprint: Option<Fingerprint>,
+    /// Further conditions, with or without `only_if_current`.
+    pub requirements: Vec<Requirement>,
     /// What becomes of the key's time to live. `None` unless keys of its bucket expire as a whole.
     pub expiry: Option<TargetExpiry>,
     /// What becomes of values that were written concurrently.
@@ -91,12 +93,32 @@ pub struct Target {
 }
 
 /// What a read has shown of a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The hash of the versions.
     pub hash: u64,
     /// The leaf of their rows. `None` for a map.
     pub leaf: Option<Leaf>,
+    /// `None` if the whole key was read.
+    pub excerpt: Option<Box<Excerpt>>,
+}
+
+/// A [`wire::Requirement`] whose path is checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Requirement {
+    /// The field shows nothing.
+    Missing(Path),
+    /// The field shows nothing, or the key shows something else too.
+    NotAlone(Path),
+    /// The field shows nothing but numbers that are far from overflowing.
+    SmallNumber(Path),
+    /// The key has no more than this in the store.
+    AtMost {
+        /// Its rows.
+        rows: usize,
+        /// Their bytes.
+        bytes: usize,
+    },
 }
 
 /// The time to live that a write gives a key. [`Expiry::Default`] stands for no change.
@@ -158,6 +180,7 @@ impl Command {
             edits: vec![edit],
             expiry: None,
             fingerprint: None,
+            requirements: Vec::new(),
         };
         Self {
             targets: vec![target],
@@ -199,7 +222,7 @@ impl Command {
                 Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => false,
             };
             target.expiry.is_some()
-                || target.only_if_current
+                || target.has_condition()
                 || target.edits.iter().any(|edit| of_action(&edit.action))
         };
         self.read_back.is_some() || self.targets.iter().any(of_target)
@@ -226,7 +249,7 @@ impl Command {
             return false;
         };
         let is_delete = matches!(&target.edits[..], [edit] if edit.action.is_of_range());
-        is_delete && target.is_blind() && !target.only_if_current
+        is_delete && target.is_blind() && !target.has_condition()
     }
 
     /// Does it increment a field of a map that expires as a whole?
@@ -295,6 +318,11 @@ impl Target {
     pub fn size(&self) -> usize {
         let payloads = self.edits.iter().map(|edit| edit.action.size());
         self.prefix.as_bytes().len() + payloads.sum::<usize>()
+    }
+
+    /// Is it written only if its key shows something particular?
+    pub(crate) fn has_condition(&self) -> bool {
+        self.only_if_current || !self.requirements.is_empty()
     }
 
     /// Does it write versions?
@@ -470,6 +498,8 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
+    /// The key is larger than the write requires.
+    KeyTooLarge,
     /// This vnode lacks events of other owners that the write depends on.
     OwnersDiffer,
     /// The kind has no such change.

@@ -15,6 +15,7 @@ pub(crate) mod certainty;
 pub(crate) mod command;
 pub mod disk_space;
 pub mod event;
+pub(crate) mod excerpts;
 pub(crate) mod fingerprint;
 pub mod keys;
 pub(crate) mod log_entry;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::excerpts::Unread;
 use crate::base::keys::RowKey;
 use crate::base::marks::samples;
 use crate::base::messages::{RowsRead, Selection};
@@ -23,7 +24,9 @@ pub(crate) fn answer(
     let (reverse, is_listing, map_depth) = match &operation.selection {
         Selection::Range(range) => (range.reverse, false, None),
         Selection::Keys { .. } => (false, true, None),
-        Selection::Key(_) | Selection::Row(_) | Selection::Sample(_) => (false, false, None),
+        Selection::Key(_) | Selection::Row(_) | Selection::Sample(_) | Selection::Excerpt(_) => {
+            (false, false, None)
+        }
         Selection::Names { depth, .. } => (false, false, Some(usize::from(*depth))),
     };
     let session = operation.session.take();
@@ -32,6 +35,13 @@ pub(crate) fn answer(
     let until = if reverse { until.max() } else { until.min() };
     let sampled = replies.values().filter_map(|reply| reply.sampled).min();
     share_names(&mut replies, map_depth);
+    let excerpt = operation.selection.excerpt();
+    let mut unread = Unread::default();
+    if let Some(excerpt) = excerpt {
+        replies
+            .values()
+            .for_each(|reply| unread.add_reply(excerpt, reply));
+    }
     let replies = replies.into_values();
     let JoinedRows {
         mut rows,
@@ -56,6 +66,9 @@ pub(crate) fn answer(
             }
         }
         others.into_iter().for_each(|reply| joined.add(reply));
+        if excerpt.is_some() {
+            unread.add_windows(joined.rows());
+        }
         joined.finish()
     };
     if let Some(until) = &until {
@@ -68,10 +81,14 @@ pub(crate) fn answer(
     if let Some(bound) = sampled {
         rows.retain(|key, _| samples::hash_in(key, map_depth) < bound);
     }
+    if let Some(excerpt) = excerpt {
+        rows.retain(|key, _| !unread.contains(excerpt, key));
+    }
     ReadDone {
         rows,
         until,
         sampled,
+        unread,
         bases,
         context,
         answered,

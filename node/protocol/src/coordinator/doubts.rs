@@ -144,7 +144,7 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
     let mut doubtful = Doubtful::new();
     mutant!(DoubtfulVersionShown => return doubtful);
     let reverse = match &operation.selection {
-        Selection::Key(_) | Selection::Row(_) => false,
+        Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => false,
         Selection::Range(range) => range.reverse,
         // Each owner chooses other rows.
         Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => return doubtful,

@@ -63,6 +63,7 @@ use ring::{NodeId, Ring};
 use session::MissingEvents;
 use strong::StrongOperations;
 
+pub use crate::base::excerpts::Unread;
 pub use common::quorum::{LiveOwners, majority};
 pub use config::CoordinatorConfig;
 pub use join::context_of_reader;

@@ -126,6 +126,10 @@ impl Confirmation {
         let rows_shown = rows.rows.iter();
         let rows_shown = rows_shown
             .filter(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.window().is_none());
+        let excerpt = self.operation.selection.excerpt().zip(self.done.as_ref());
+        let rows_shown = rows_shown.filter(|keyed| {
+            !excerpt.is_some_and(|(excerpt, done)| done.unread.contains(excerpt, &keyed.key))
+        });
         let mut versions = rows_shown.flat_map(|keyed| keyed.row.versions());
         rows.clock.dots().covers(&self.seen)
             && versions.all(|(&dot, version)| {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_bytes::ByteBuf;
 
+use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{
     Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
@@ -263,6 +264,8 @@ pub struct ReadDone {
     pub until: Option<ByteBuf>,
     /// The upper bound of the hashes of a sample. `None` if the rows are no sample.
     pub sampled: Option<u64>,
+    /// What the samples of an excerpt leave open.
+    pub unread: Unread,
     /// The context of a client that has read none of the rows.
     pub bases: Context,
     /// The context of a client that has read all of the rows.

@@ -157,6 +157,7 @@ impl Outbox {
             Selection::Range(_)
             | Selection::Keys { .. }
             | Selection::Sample(_)
+            | Selection::Excerpt(_)
             | Selection::Names { .. } => None,
         };
         let archive = self.archives.get(&read.vnode).cloned();

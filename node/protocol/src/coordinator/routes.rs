@@ -1,5 +1,6 @@
 //! The nodes that a write can go to, and what decides which of them count.
 
+use crate::base::command::Target;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::{OperationError, Tally, WriteOperation};
 use crate::partition::vnode::{Action, Sending};
@@ -38,7 +39,7 @@ pub(crate) fn dots_of(sending: &Sending) -> DotSet {
 /// window, or removes rows that it does not name. A stand-in has almost nothing.
 pub(crate) fn needs_owner(operation: &WriteOperation) -> bool {
     let command = &operation.command;
-    command.targets.iter().any(|target| target.only_if_current)
+    command.targets.iter().any(Target::has_condition)
         || command.has_windows()
         || command.targets_of_ranges().next().is_some()
 }

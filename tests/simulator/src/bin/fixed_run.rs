@@ -64,6 +64,8 @@ fn put(number: u64) -> Request {
             context: Vec::new().into(),
             only_if_current: false,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         }],
         operation: OperationId {
             client: (0, 1),

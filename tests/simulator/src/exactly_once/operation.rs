@@ -36,6 +36,7 @@ impl RetriedOperation {
             edits,
             expiry: None,
             fingerprint: None,
+            requirements: Vec::new(),
         };
         let operation = OpId {
             client: 1,

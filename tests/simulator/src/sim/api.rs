@@ -96,6 +96,8 @@ impl Simulation {
             context: change.token.clone().into(),
             only_if_current: false,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         }
     }
 

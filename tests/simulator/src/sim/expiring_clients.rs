@@ -148,6 +148,8 @@ impl Simulation {
                 context: Vec::new().into(),
                 only_if_current: false,
                 fingerprint: None,
+                excerpt: Vec::new(),
+                requirements: Vec::new(),
             }],
             operation: OperationId {
                 client: (4, 4),

@@ -223,6 +223,8 @@ pub(super) fn write(
             context: Vec::new().into(),
             only_if_current: false,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         }],
         operation,
         age_ms: 0,

@@ -115,6 +115,8 @@ impl Job {
                 context: context.unwrap_or_default(),
                 only_if_current: write.only_if_missing,
                 fingerprint: None,
+                excerpt: Vec::new(),
+                requirements: Vec::new(),
             }],
             operation: self.operation(),
             age_ms: (now - began).div_ceil(MS),

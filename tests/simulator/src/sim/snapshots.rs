@@ -13,6 +13,7 @@ use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use protocol::api::Accepted;
+use protocol::coordinator::Unread;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
 use protocol::messages::{PollAnswer, ReadRows, Selection};
 use protocol::storage::Stage;
@@ -152,6 +153,7 @@ impl Simulation {
             rows,
             until: None,
             sampled: None,
+            unread: Unread::default(),
             bases: Context::default(),
             context: Context::default(),
             answered: 1,

@@ -54,6 +54,8 @@ pub(super) fn write_request() -> Request {
             context: ByteBuf::from(b"\x01\xff"),
             only_if_current: true,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         }],
         operation: OperationId {
             client: (1, 2),

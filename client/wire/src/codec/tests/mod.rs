@@ -211,6 +211,8 @@ fn item() -> impl Strategy<Value = WriteItem> {
             context,
             only_if_current,
             fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
         },
     )
 }

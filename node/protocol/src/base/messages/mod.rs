@@ -22,6 +22,7 @@
 pub mod codec;
 mod comparison;
 mod encoded;
+mod excerpt;
 mod reading;
 mod shortened;
 mod strong;
@@ -40,6 +41,7 @@ use ring::{NodeId, VnodeId};
 use wire::{Durability, Finished};
 
 pub use comparison::{Difference, Differences, Fingerprint, Holdings, Outlook};
+pub use excerpt::Excerpt;
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{

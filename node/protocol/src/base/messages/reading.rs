@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use crate::base::keys::{KeyPrefix, RowKey, bucket_of, token_of};
-use crate::base::messages::{KeyedRow, encoded};
+use crate::base::messages::{Excerpt, KeyedRow, encoded};
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{BucketId, Token, VnodeId};
@@ -40,6 +40,8 @@ pub enum Selection {
         /// The length of the path to the map.
         depth: u8,
     },
+    /// Some rows of a map. Only sent behind the gate.
+    Excerpt(Box<Excerpt>),
 }
 
 impl Selection {
@@ -64,12 +66,21 @@ impl Selection {
         matches!(self, Self::Range(range) if range.from == range.to)
     }
 
+    /// Returns the excerpt that it selects, if it is one.
+    pub(crate) fn excerpt(&self) -> Option<&Excerpt> {
+        let Self::Excerpt(excerpt) = self else {
+            return None;
+        };
+        Some(excerpt)
+    }
+
     /// Returns the key of the rows. `None` if they may belong to several.
     #[must_use]
     pub fn key(&self) -> Option<KeyPrefix> {
         match self {
             Self::Key(prefix) => Some(prefix.clone()),
             Self::Row(key) => Some(key.prefix()),
+            Self::Excerpt(excerpt) => Some(excerpt.key.clone()),
             Self::Keys { .. } => None,
             Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
                 KeyPrefix::at_start_of(&range.from).filter(|key| range.to[..] <= key.end()[..])
@@ -83,6 +94,7 @@ impl Selection {
         match self {
             Self::Key(prefix) => bucket_of(prefix.as_bytes()),
             Self::Row(key) => key.bucket(),
+            Self::Excerpt(excerpt) => bucket_of(excerpt.key.as_bytes()),
             Self::Keys { bucket, .. } => Some(*bucket),
             Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
                 let place = |key: &[u8]| token_of(key).zip(bucket_of(key));

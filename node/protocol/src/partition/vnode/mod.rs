@@ -35,6 +35,7 @@ mod full_sync;
 mod handlers;
 mod housekeeping;
 mod journals;
+mod key_sizes;
 mod limits;
 mod operations;
 mod outlasting;
@@ -56,7 +57,7 @@ pub(crate) mod wrong;
 pub use crate::base::command::{
     Action, Command, FieldEdit, Heard, PartUpdate, Rejected, Sending, Target, Written,
 };
-pub use crate::base::command::{Fingerprint, TargetExpiry};
+pub use crate::base::command::{Fingerprint, Requirement, TargetExpiry};
 use crate::base::messages::{Page, Pull, PullKey, Pulled, Sync};
 use crate::base::proposals::Voting;
 use crate::base::storage::{SourceError, Stage};

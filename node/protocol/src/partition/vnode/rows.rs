@@ -13,6 +13,7 @@ use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::expiry::ExpirySweep;
 use crate::partition::vnode::folds::Folds;
+use crate::partition::vnode::key_sizes::KeySizes;
 use crate::partition::vnode::outlasting::Contested;
 use crate::partition::vnode::windows::WindowQueue;
 use crdt::kinds::Leaf;
@@ -33,6 +34,7 @@ pub(crate) struct Rows {
     pub(super) windows: WindowQueue,
     pub(super) contested: Contested,
     pub(super) folds: Folds,
+    pub(super) sizes: KeySizes,
 }
 
 impl Rows {
@@ -47,6 +49,7 @@ impl Rows {
             windows: WindowQueue::default(),
             contested: Contested::default(),
             folds: Folds::default(),
+            sizes: KeySizes::default(),
         }
     }
 
@@ -88,23 +91,30 @@ impl Rows {
         windows: &Windows,
         now_ms: u64,
         stage: &Stage<'_>,
+        visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
+    ) -> Result<(), SourceError> {
+        self.visit_shown_in((key.as_bytes(), &key.end()), windows, now_ms, stage, visit)
+    }
+
+    /// Does the same for a range within a key.
+    pub(super) fn visit_shown_in(
+        &self,
+        (from, to): (&[u8], &[u8]),
+        windows: &Windows,
+        now_ms: u64,
+        stage: &Stage<'_>,
         mut visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
     ) -> Result<(), SourceError> {
-        stage.try_scan(
-            Table::Data,
-            key.as_bytes(),
-            &key.end(),
-            &mut |key, stored| {
-                let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
-                if key.leaf() == Leaf::Cleared || key.window().is_some() {
-                    return Ok(ControlFlow::Continue(()));
-                }
-                self.clears.hide(&key, &mut row);
-                windows.apply(&mut row);
-                row.hide_expired(now_ms);
-                Ok(visit(&key, &row))
-            },
-        )
+        stage.try_scan(Table::Data, from, to, &mut |key, stored| {
+            let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
+            if key.leaf() == Leaf::Cleared || key.window().is_some() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            self.clears.hide(&key, &mut row);
+            windows.apply(&mut row);
+            row.hide_expired(now_ms);
+            Ok(visit(&key, &row))
+        })
     }
 
     /// Returns the window of a version that a key shows at `now_ms`; `None` if it shows none.
@@ -144,6 +154,7 @@ impl Rows {
         }
         self.expiry.observe(row);
         self.contested.observe(key, row);
+        self.sizes.observe(key, row);
         stage.put_row(key, row);
     }
 }

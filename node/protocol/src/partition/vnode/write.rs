@@ -172,6 +172,11 @@ impl Writer<'_> {
                 limit: limits.records,
             }));
         }
+        for target in &command.targets {
+            if !self.state.rows.sizes.allow(target, stage)? {
+                return Ok(Err(Rejected::KeyTooLarge));
+            }
+        }
         let planner = Planner::new(self.state, limits, conditions, stage);
         let Planned { plans, is_step } = match planner.plan(hlc.milliseconds(), command)? {
             Ok(planned) => planned,

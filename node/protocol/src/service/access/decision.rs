@@ -269,7 +269,9 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
 
 fn need_of_write(write: &WriteRequest) -> Need<'_> {
     // The result of a conditional write tells whether the key exists.
-    let reads = write.return_value || write.items.iter().any(|item| item.only_if_current);
+    let mut items = write.items.iter();
+    let reads = write.return_value
+        || items.any(|item| item.only_if_current || !item.requirements.is_empty());
     let rights: &[Right] = if reads {
         &[Right::Read, Right::Write]
     } else {

@@ -9,6 +9,7 @@ use super::kinds::StateQuery;
 use super::token::Subject;
 use crate::base::certainty::Certainty;
 use crate::base::keys::StrongRow;
+use crate::base::messages::Excerpt;
 use crate::coordinator::ClientOperation;
 use crate::service::cluster::{BucketProperties, BucketRecord};
 use common::time::Moment;
@@ -110,6 +111,8 @@ pub(super) enum Answer {
     },
     /// A page of a map's fields.
     Fields(Box<FieldPage>),
+    /// Some parts of a map.
+    Excerpt(StateQuery, Box<Excerpt>),
     /// The keys of one partition key.
     Scan(ScanPage),
     /// The keys of a bucket.

@@ -3,6 +3,7 @@
 use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat};
 use super::client_api::ClientApi;
 use super::contents::contents;
+use super::excerpt::excerpt_response;
 use super::expiry::check_time;
 use super::keys::keys;
 use super::restore::notes_written;
@@ -123,6 +124,9 @@ impl ClientApi {
                 OperationResult::Read(done),
             ) => self.read_response(*query, *subject, *is_whole, done),
             (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
+            (Answer::Excerpt(query, excerpt), OperationResult::Read(done)) => {
+                excerpt_response(*query, excerpt, done)
+            }
             (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
             (Answer::Keys(listing), OperationResult::Read(done)) => self
                 .cluster()

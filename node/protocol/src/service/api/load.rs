@@ -54,6 +54,8 @@ impl ClientApi {
                 context: ByteBuf::new(),
                 only_if_current: false,
                 fingerprint: None,
+                excerpt: Vec::new(),
+                requirements: Vec::new(),
             };
             command.targets.push(Target {
                 edits: edits(&location, item, id)?,
@@ -63,6 +65,7 @@ impl ClientApi {
                 follows_removal: false,
                 only_if_current,
                 fingerprint: None,
+                requirements: Vec::new(),
                 expiry: lifetimes.of_key,
                 siblings: location.bucket.siblings,
             });

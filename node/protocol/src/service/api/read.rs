@@ -6,6 +6,7 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::ClientApi;
+use super::excerpt::excerpt_of;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::fields::FieldPage;
@@ -29,11 +30,16 @@ impl ClientApi {
             path: &path,
             kind: read.kind,
         };
-        let selection = field.selection(&location.prefix, &read.part)?;
+        let selection = match &read.part {
+            Part::Excerpt(picks) if read.path.is_empty() => {
+                Selection::Excerpt(excerpt_of(&location, &location.prefix, picks)?)
+            }
+            part => field.selection(&location.prefix, part)?,
+        };
         let query = StateQuery {
             depth: path.names().len(),
             detail: match read.part {
-                Part::Whole | Part::Element(_) | Part::Page(_) => Detail::Values,
+                Part::Whole | Part::Element(_) | Part::Page(_) | Part::Excerpt(_) => Detail::Values,
                 Part::Count(_) => Detail::Count,
                 Part::Estimate => Detail::Estimate,
             },
@@ -49,13 +55,14 @@ impl ClientApi {
                 let page = FieldPage::new(key, path, range, page.limit, query);
                 Answer::Fields(Box::new(page))
             }
+            (_, Selection::Excerpt(excerpt)) => Answer::Excerpt(query, excerpt.clone()),
             (part, _) => {
                 let subject = match part {
                     Part::Element(element) => {
                         Some(location.subject(&read.key, &path, Some(element)))
                     }
                     Part::Whole => Some(location.subject(&read.key, &path, None)),
-                    Part::Page(_) | Part::Count(_) | Part::Estimate => None,
+                    Part::Page(_) | Part::Count(_) | Part::Estimate | Part::Excerpt(_) => None,
                 };
                 let is_whole = *part == Part::Whole && read.path.is_empty();
                 Answer::Read {

@@ -190,6 +190,7 @@ fn write_notes(
         edits: edits.map(edit).collect(),
         expiry: None,
         fingerprint: None,
+        requirements: Vec::new(),
     };
     let tokens = &location.cluster.tokens;
     let generation = location.bucket.storage_id();

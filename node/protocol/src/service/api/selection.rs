@@ -45,6 +45,7 @@ impl Field<'_> {
             (Part::Estimate, RowLayout::Elements(_) | RowLayout::Items(_)) => {
                 Ok(Selection::Sample(sample(key.leaf_range(self.path, leaf))))
             }
+            (Part::Excerpt(_), _) => Err(failure::bad_request(&NO_EXCERPT)),
             (Part::Element(_), RowLayout::One | RowLayout::Parts | RowLayout::Items(_)) => {
                 Err(failure::bad_request(&NO_ELEMENTS))
             }
@@ -69,6 +70,7 @@ impl Field<'_> {
                 range: sample(key.field_range(self.path)),
                 depth: u8::try_from(self.path.names().len()).unwrap_or(u8::MAX),
             }),
+            Part::Excerpt(_) => Err(failure::bad_request(&NO_EXCERPT)),
             Part::Element(_) => Err(failure::bad_request(&NO_ELEMENTS)),
         }
     }
@@ -195,6 +197,7 @@ fn sample(range: (Vec<u8>, Vec<u8>)) -> Range {
 }
 
 const NO_ELEMENTS: &str = "only a set has elements; nothing was read";
+const NO_EXCERPT: &str = "only a whole key has excerpts; nothing was read";
 const BAD_CURSOR: &str = "the cursor does not belong to a page of fields; nothing was read: start \
                           again with the first page";
 

@@ -11,13 +11,14 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::{ClientApi, ClusterView};
+use super::excerpt::{excerpt_of, requirements};
 use super::expiry::{Lifetimes, reported_ttl};
 use super::failure::{self, Work};
 use super::kinds::{KindEntry, StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
 use super::token::{SealedDots, Subject};
-use crate::base::messages::Selection;
+use crate::base::messages::{Excerpt, Selection};
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
 use crate::partition::vnode::{Action, Command, FieldEdit, Fingerprint, Target};
 use crate::service::cluster::Feature;
@@ -63,6 +64,7 @@ impl ClientApi {
         let mut targets = Vec::with_capacity(write.items.len());
         let mut subjects = Vec::with_capacity(write.items.len());
         let mut ttls_ms = BTreeSet::new();
+        let mut read_back = None;
         for mut item in write.items {
             let lifetimes =
                 Lifetimes::take(location.bucket, write.ttl_ms, &mut item.edits, now.wall_ms)?;
@@ -70,13 +72,24 @@ impl ClientApi {
             let (dots, subject) = open_context(&location, &write.partition, &item)?;
             let context = self.context_of(&location, dots, &item)?;
             subjects.push(subject);
+            let prefix = location.prefix_of(&write.partition, &item.sort);
+            let picks = Some(&item.excerpt).filter(|picks| !picks.is_empty());
+            let excerpt = picks.map(|picks| excerpt_of(&location, &prefix, picks));
+            let excerpt = excerpt.transpose()?;
+            if returns_value {
+                read_back = Some(Box::new(match excerpt.clone() {
+                    Some(excerpt) => Selection::Excerpt(excerpt),
+                    None => whole_key(&location)?,
+                }));
+            }
             targets.push(Target {
-                prefix: location.prefix_of(&write.partition, &item.sort),
+                prefix,
                 context,
                 has_context: !item.context.is_empty(),
                 follows_removal: false,
                 only_if_current: item.only_if_current,
-                fingerprint: fingerprint(&location, &item)?,
+                fingerprint: fingerprint(&location, &item, excerpt)?,
+                requirements: requirements(&location, &item.requirements)?,
                 expiry: lifetimes.of_key,
                 siblings: location.bucket.siblings,
                 edits: edits(&location, item, operation)?,
@@ -91,7 +104,6 @@ impl ClientApi {
         let reports_ttl = report_expiry(&mut targets, returns_value);
         let kind = location.bucket.kind;
         let defaults = location.bucket.life.defaults;
-        let read_back = returns_value.then(|| whole_key(&location));
         let operation = WriteOperation {
             vnode: location.vnode,
             w: location.quorum("w", write.w.or(defaults.w))?,
@@ -108,7 +120,7 @@ impl ClientApi {
                 digest,
                 age_ms: write.age_ms,
                 ttl_ms: ttls_ms.pop_first().flatten(),
-                read_back: read_back.transpose()?.map(Box::new),
+                read_back,
                 keeps_results: returns_value
                     && location.cluster.gate.has(Feature::IncrementResults),
                 can_hear: false,
@@ -216,6 +228,7 @@ fn report_expiry(targets: &mut [Target], returns_value: bool) -> bool {
 fn fingerprint(
     location: &KeyLocation<'_>,
     item: &WriteItem,
+    excerpt: Option<Box<Excerpt>>,
 ) -> Result<Option<Fingerprint>, Failure> {
     if item.fingerprint.is_some() && !item.only_if_current {
         return Err(failure::bad_request(
@@ -223,9 +236,11 @@ fn fingerprint(
         ));
     }
     let leaf = || kind_entry(location.bucket.kind).leaf;
-    Ok(item
-        .fingerprint
-        .map(|hash| Fingerprint { hash, leaf: leaf() }))
+    Ok(item.fingerprint.map(|hash| Fingerprint {
+        hash,
+        leaf: leaf(),
+        excerpt,
+    }))
 }
 
 /// Selects all rows of a key.

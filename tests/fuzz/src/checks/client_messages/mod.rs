@@ -134,6 +134,8 @@ pub(super) fn write(kind: Kind, sequence: u64) -> WriteRequest {
         context: Default::default(),
         only_if_current: false,
         fingerprint: None,
+        excerpt: Vec::new(),
+        requirements: Vec::new(),
     };
     WriteRequest {
         bucket: kind.name().to_owned(),

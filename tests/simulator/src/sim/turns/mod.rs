@@ -229,6 +229,8 @@ impl Simulation {
                 context: Vec::new().into(),
                 only_if_current: false,
                 fingerprint: None,
+                excerpt: Vec::new(),
+                requirements: Vec::new(),
             }],
             operation: current.operation,
             age_ms: if current.may_be_applied {

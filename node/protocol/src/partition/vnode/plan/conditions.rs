@@ -1,46 +1,122 @@
-//! Checks the condition of a write against what its key shows here.
+//! Checks the conditions of a write against what its key shows here.
 
 use std::ops::ControlFlow;
 
-use crate::base::command::Target;
-use crate::base::fingerprint;
+use crate::base::command::{Requirement, Target};
+use crate::base::excerpts::Shown;
+use crate::base::fingerprint::{shows_something, with_row};
+use crate::base::keys::{Bounds, RowKey};
+use crate::base::messages::Excerpt;
 use crate::base::storage::SourceError;
 use crate::partition::vnode::plan::Planner;
+use crdt::Row;
+use crdt::kinds::counter::Share;
+use crdt::kinds::map::Path;
+use crdt::kinds::{Leaf, value};
 use wire::NOTHING_SHOWN;
 
 impl Planner<'_> {
+    pub(super) fn meets_conditions(&self, target: &Target) -> Result<bool, SourceError> {
+        for requirement in &target.requirements {
+            if !self.meets(target, requirement)? {
+                return Ok(false);
+            }
+        }
+        Ok(!target.only_if_current || self.is_current(target)?)
+    }
+
     /// Does the key have the fingerprint of the target? Without one: does the client's context
     /// cover all versions that the key shows?
-    pub(super) fn is_current(&self, target: &Target) -> Result<bool, SourceError> {
-        let mut is_covered = true;
+    fn is_current(&self, target: &Target) -> Result<bool, SourceError> {
+        let whole = || target.prefix.field_range(&Path::root());
+        let Some(read) = &target.fingerprint else {
+            let is_new = |dot: &_| !target.context.contains(*dot);
+            return Ok(!self.find(&whole(), |_, row| row.versions().keys().any(is_new))?);
+        };
+        if let Some(excerpt) = &read.excerpt {
+            return Ok(self.fingerprint_of(excerpt)? == read.hash);
+        }
         let mut hash = NOTHING_SHOWN;
-        let windows = &self.windows.before;
-        let rows = &self.vnode.rows;
-        rows.visit_shown(
-            &target.prefix,
-            windows,
-            self.now_ms,
-            self.stage,
-            |key, row| {
-                match target.fingerprint {
-                    Some(read) if read.leaf.is_some_and(|leaf| leaf != key.leaf()) => {}
-                    Some(_) => hash = fingerprint::with_row(hash, key, row),
-                    None => {
-                        is_covered = row
-                            .versions()
-                            .keys()
-                            .all(|&dot| target.context.contains(dot));
+        self.find(&whole(), |key, row| {
+            if read.leaf.is_none_or(|leaf| leaf == key.leaf()) {
+                hash = with_row(hash, key, row);
+            }
+            false
+        })?;
+        Ok(hash == read.hash)
+    }
+
+    fn fingerprint_of(&self, excerpt: &Excerpt) -> Result<u64, SourceError> {
+        let mut shown = Shown::new(excerpt);
+        for range in excerpt.named() {
+            self.find(&range, |key, row| {
+                shown.add(key, row);
+                false
+            })?;
+        }
+        for range in excerpt.samples() {
+            self.find(&range, |key, row| {
+                !excerpt.names(key) && shown.add(key, row)
+            })?;
+        }
+        Ok(shown.fingerprint())
+    }
+
+    fn meets(&self, target: &Target, requirement: &Requirement) -> Result<bool, SourceError> {
+        let field = |path| target.prefix.field_range(path);
+        match requirement {
+            Requirement::Missing(path) => Ok(!self.find(&field(path), shows_something)?),
+            Requirement::NotAlone(path) => {
+                let (from, to) = field(path);
+                let is_other = |key: &RowKey, row: &Row| {
+                    !(&from[..]..&to[..]).contains(&key.as_bytes()) && shows_something(key, row)
+                };
+                Ok(!self.find(&field(path), shows_something)?
+                    || self.find(&target.prefix.field_range(&Path::root()), is_other)?)
+            }
+            Requirement::SmallNumber(path) => {
+                let mut counter = 0_i128;
+                let has_other = self.find(&field(path), |key, row| {
+                    if key.leaf() == Leaf::Share {
+                        let add = |share: Share| counter = counter.saturating_add(share.value());
+                        Share::of(row).map(add).is_err()
+                    } else if key.leaf() == Leaf::Register {
+                        value::latest(row).is_some_and(|latest| !is_small_number(&latest.value))
+                    } else {
+                        shows_something(key, row)
                     }
-                }
-                if is_covered {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
-            },
-        )?;
-        Ok(target
-            .fingerprint
-            .map_or(is_covered, |read| read.hash == hash))
+                })?;
+                Ok(!has_other && counter.unsigned_abs() < SMALL.into())
+            }
+            // The vnode has checked it before it began to plan.
+            Requirement::AtMost { .. } => Ok(true),
+        }
+    }
+
+    /// Visits what a range of the key shows, until a row is the one that is sought.
+    fn find(
+        &self,
+        (from, to): &Bounds,
+        mut is_sought: impl FnMut(&RowKey, &Row) -> bool,
+    ) -> Result<bool, SourceError> {
+        let mut is_found = false;
+        let visit = |key: &RowKey, row: &Row| {
+            is_found = is_sought(key, row);
+            match is_found {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        };
+        let windows = &self.windows.before;
+        (self.vnode.rows).visit_shown_in((from, to), windows, self.now_ms, self.stage, visit)?;
+        Ok(is_found)
     }
 }
+
+fn is_small_number(bytes: &[u8]) -> bool {
+    let number = str::from_utf8(bytes).ok();
+    let number = number.and_then(|text| text.parse::<i64>().ok());
+    number.is_some_and(|it| it.unsigned_abs() < SMALL && it.to_string().as_bytes() == bytes)
+}
+
+const SMALL: u64 = 1 << 60;

@@ -223,7 +223,7 @@ impl<'a> Planner<'a> {
                     return Ok(Err(rejected));
                 }
             }
-            if target.only_if_current && !self.is_current(target)? {
+            if !self.meets_conditions(target)? {
                 return Ok(Err(Rejected::NotCurrent));
             }
             for edit in &target.edits {

@@ -24,7 +24,7 @@ impl Planner<'_> {
                     || (target.grows() && (is_timed(expiry.if_new) || may_have_ended))
                     || (expiry.is_asked && may_have_ended);
             }
-            if target.only_if_current && !needs_time {
+            if target.has_condition() && !needs_time {
                 (self.vnode.rows).visit_shown(
                     &target.prefix,
                     &windows,

@@ -1,5 +1,6 @@
 //! Reading rows together with the clock that belongs to them.
 
+mod excerpt;
 mod keys;
 mod map_fields;
 mod samples;
@@ -202,6 +203,7 @@ pub fn read_rows(
         Selection::Keys { bucket, range } => {
             keys::read(source, *bucket, range, clears, limits).map(Ok)
         }
+        Selection::Excerpt(picked) => excerpt::read(source, picked, clears, limits),
         Selection::Sample(range) => samples::read(source, range, clears, limits),
         Selection::Names { range, depth } => {
             let depth = usize::from(*depth);

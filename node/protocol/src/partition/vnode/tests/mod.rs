@@ -337,6 +337,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         edits,
         expiry: None,
         fingerprint: None,
+        requirements: Vec::new(),
     });
     Command {
         targets: targets.collect(),

@@ -191,6 +191,11 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             "the operation touches more than {limit} bytes of values that its context does not \
              cover; nothing was written: read the key again, or change it in smaller steps"
         )),
+        Rejected::KeyTooLarge => too_large(
+            "the key is larger than the write requires; nothing was written: remove something \
+             from it"
+                .to_owned(),
+        ),
         Rejected::TooLate { window_ms } => too_late(window_ms),
         Rejected::OperationReused => refused(
             FailureKind::BadOperation,

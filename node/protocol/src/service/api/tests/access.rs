@@ -4,6 +4,7 @@
 use serde_bytes::ByteBuf;
 
 use super::{api_of, cluster, command_of, encoded, now, put, read, write};
+use crate::base::excerpts::Unread;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, OperationResult, ReadDone};
 use crate::partition::vnode::{Command, Rejected};
@@ -62,6 +63,7 @@ fn cursor_at(api: &ClientApi, row: &[u8]) -> ByteBuf {
         rows: [].into(),
         until: Some(ByteBuf::from(row)),
         sampled: None,
+        unread: Unread::default(),
         bases: Context::default(),
         context: Context::default(),
         answered: 2,

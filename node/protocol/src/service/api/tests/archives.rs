@@ -9,6 +9,7 @@ use super::{
     accept, accepted, api, api_of, cluster, context_of, over, put, read, refused, row, write,
 };
 use crate::base::archives::{Archives, new_row};
+use crate::base::excerpts::Unread;
 use crate::base::keys::KeyPrefix;
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone};
 use crate::mutants::{Mutant, assert_catches};
@@ -56,6 +57,7 @@ fn read_after_restarts(api: &mut ClientApi) -> (VnodeId, DotSet, [ByteBuf; 2]) {
         rows: BTreeMap::from([(key, row(old(7), "v"))]),
         until: None,
         sampled: None,
+        unread: Unread::default(),
         bases: Context::of(clock.clone()),
         context: Context::of(clock.clone()),
         answered: 2,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use super::{accepted, api_of_all_kinds, dot, row};
+use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone};
@@ -53,6 +54,7 @@ fn contents(
         rows,
         until: until.map(|key| ByteBuf::from(key.as_bytes())),
         sampled: None,
+        unread: Unread::default(),
         bases: Context::default(),
         context: Context::default(),
         answered: 2,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use super::{accepted, api, api_of, cluster, context_of, dot, over, put, read, refused, write};
+use crate::base::excerpts::Unread;
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone, WriteDone};
 use crate::service::api::ClientApi;
 use crate::service::cluster::{ClusterState, Secret};
@@ -30,6 +31,7 @@ fn token_with(api: &ClientApi, read: ReadRequest, context: Context) -> ByteBuf {
         rows: BTreeMap::new(),
         until: None,
         sampled: None,
+        unread: Unread::default(),
         bases: Context::default(),
         context,
         answered: 2,

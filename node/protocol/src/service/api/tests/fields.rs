@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::{accepted, api_of_all_kinds, dot, read, refused, row};
+use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::marks::samples;
 use crate::base::messages::Selection;
@@ -101,6 +102,7 @@ fn answer(rows: &Rows, part: Part, at_once: usize) -> Response {
             .filter(|(_, row)| !row.versions().is_empty())
             .collect(),
         sampled: None,
+        unread: Unread::default(),
         bases: Context::default(),
         context: Context::default(),
         answered: 2,
@@ -315,6 +317,7 @@ fn an_estimate_counts_the_names_of_a_sample() {
             until: None,
             rows: rows(),
             sampled,
+            unread: Unread::default(),
             bases: Context::default(),
             context: Context::default(),
             answered: 2,

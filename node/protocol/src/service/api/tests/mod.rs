@@ -147,6 +147,8 @@ fn write_edits(bucket: &str, edits: Vec<Edit>) -> WriteRequest {
         context: ByteBuf::new(),
         only_if_current: false,
         fingerprint: None,
+        excerpt: Vec::new(),
+        requirements: Vec::new(),
     };
     WriteRequest {
         bucket: bucket.to_owned(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use super::{accepted, api, dot, read, refused, row, write};
+use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::Refusal;
 use crate::coordinator::{
@@ -68,6 +69,7 @@ fn answer_to(read: ReadRequest, rows: impl IntoIterator<Item = (RowKey, Row)>) -
         rows,
         until: None,
         sampled: None,
+        unread: Unread::default(),
         bases: Context::default(),
         context: Context::default(),
         answered: 2,
@@ -85,6 +87,7 @@ fn a_read_succeeds_after_thousands_of_restarts() {
         rows: [(key(Leaf::Value, b""), row(dot(9, 1), "v"))].into(),
         until: None,
         sampled: None,
+        unread: Unread::default(),
         bases: context.clone(),
         context,
         answered: 2,

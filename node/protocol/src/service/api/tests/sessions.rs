@@ -8,6 +8,7 @@ use super::{
     ClientApi, Dot, accepted, api, api_of, cluster, dot, now, put, read, refused, row, write,
 };
 use crate::base::certainty::Certainty;
+use crate::base::excerpts::Unread;
 use crate::base::keys::KeyPrefix;
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone, WriteDone};
 use crate::service::access::Requester;
@@ -63,6 +64,7 @@ fn result(seen: DotSet, expires_ms: Option<u64>) -> OperationResult {
         rows: BTreeMap::from([(prefix.row(Leaf::Value, b""), shown)]),
         until: None,
         sampled: None,
+        unread: Unread::default(),
         bases: Context::default(),
         context: Context::default(),
         answered: 2,

@@ -1,0 +1,99 @@
+//! Excerpts of maps ([`crate::base::excerpts`]), and the requirements of writes.
+
+use serde_bytes::ByteBuf;
+
+use super::expiry::ttl_of;
+use super::failure::{self, Work};
+use super::kinds::{StateQuery, kind_entry, visible_rows};
+use super::location::{KeyLocation, path};
+use crate::base::excerpts::Shown;
+use crate::base::keys::{KeyPrefix, successor};
+use crate::base::messages::Excerpt;
+use crate::coordinator::{OperationError, ReadDone};
+use crate::partition::vnode::Requirement;
+use crate::service::cluster::Feature;
+use crdt::kinds::Leaf;
+use wire::{FINGERPRINTED, Failure, Kind, Pick, ReadResponse, Response, State};
+
+/// Returns the rows that picks select of a key.
+pub(super) fn excerpt_of(
+    location: &KeyLocation<'_>,
+    key: &KeyPrefix,
+    picks: &[Pick],
+) -> Result<Box<Excerpt>, Failure> {
+    check_bucket(location)?;
+    wire::check_picks(picks).map_err(|error| failure::of_limit(&error))?;
+    let (mut named, mut sampled) = (Vec::new(), Vec::new());
+    for pick in picks {
+        let path = path(pick.path())?;
+        match pick {
+            Pick::Field(_) => named.push(key.field_range(&path)),
+            Pick::AnyOther(_) => sampled.push(key.field_range(&path)),
+            Pick::Element(_, element) => {
+                let row = key.row_at(&path, Leaf::Element, element);
+                named.push((row.as_bytes().to_vec(), successor(row.as_bytes())));
+            }
+        }
+    }
+    let excerpt = Excerpt::new(key.clone(), named, sampled).map(Box::new);
+    excerpt.ok_or_else(|| {
+        failure::bad_request(
+            &"one pick lies within another of its sort; nothing was done: leave out one of them",
+        )
+    })
+}
+
+pub(super) fn requirements(
+    location: &KeyLocation<'_>,
+    all: &[wire::Requirement],
+) -> Result<Vec<Requirement>, Failure> {
+    let checked = all.iter().map(|requirement| {
+        check_bucket(location)?;
+        Ok(match requirement {
+            wire::Requirement::Missing(field) => Requirement::Missing(path(field)?),
+            wire::Requirement::NotAlone(field) => Requirement::NotAlone(path(field)?),
+            wire::Requirement::SmallNumber(field) => Requirement::SmallNumber(path(field)?),
+            wire::Requirement::AtMost { rows, bytes } => Requirement::AtMost {
+                rows: *rows as usize,
+                bytes: *bytes as usize,
+            },
+        })
+    });
+    checked.collect()
+}
+
+fn check_bucket(location: &KeyLocation<'_>) -> Result<(), Failure> {
+    if !location.cluster.gate.has(Feature::Excerpts) {
+        return Err(failure::gate_closed(
+            "has no excerpts of maps, and no requirements of writes",
+        ));
+    }
+    location.check_kind(&[], Kind::Map)
+}
+
+pub(super) fn excerpt_response(
+    query: StateQuery,
+    excerpt: &Excerpt,
+    done: Result<ReadDone, OperationError>,
+) -> Result<Response, Failure> {
+    let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
+    let mut visible = visible_rows(query.now_ms, done.rows.iter());
+    let ttl_ms = ttl_of(&visible, query.now_ms);
+    let mut shown = Shown::new(excerpt);
+    visible.retain(|(key, row)| shown.add(key, row));
+    let mut response = ReadResponse {
+        state: State::Map(Vec::new()),
+        context: ByteBuf::new(),
+        answered: done.answered,
+        next: None,
+        ttl_ms: None,
+    };
+    if shown.is_certain(&done.unread) {
+        response.state = (kind_entry(Kind::Map).show)(query, &visible)?;
+        // No write may take it for a context: that would cover rows which were not shown.
+        response.context.push(FINGERPRINTED);
+        response.context.extend(shown.fingerprint().to_be_bytes());
+        response.ttl_ms = ttl_ms;
+    }
+    Ok(Response::Read(response))
+}
