@@ -295,21 +295,24 @@ pub(super) fn edits(
             ));
         }
         let action = action(edit, operation, index, &location.bucket.name)?;
-        let is_clear = |action: &Action| matches!(action, Action::Clear(_));
-        let overlaps = |other: &FieldEdit| {
-            let a = path.names();
-            let b = other.path.names();
-            (is_clear(&action) && b.starts_with(a)) || (is_clear(&other.action) && a.starts_with(b))
-        };
-        if edits.iter().any(overlaps) {
-            return Err(failure::bad_request(
-                &"a write deletes a field and changes it too; nothing was written: do one after \
-                  the other",
-            ));
-        }
         edits.push(FieldEdit { path, action });
     }
+    if edits.len() > 1 && changes_deleted_field(&edits) {
+        return Err(failure::bad_request(
+            &"a write deletes a field and changes it too; nothing was written: do one after the \
+              other",
+        ));
+    }
     Ok(edits)
+}
+
+fn changes_deleted_field(edits: &[FieldEdit]) -> bool {
+    let is_kept = |edit: &FieldEdit| !matches!(edit.action, Action::Clear(_));
+    let mut sorted = Vec::from_iter(edits.iter().map(|edit| (edit.path.names(), is_kept(edit))));
+    // Whatever lies in a deleted field then follows the delete.
+    sorted.sort_unstable();
+    let mut pairs = sorted.iter().zip(sorted.iter().skip(1));
+    pairs.any(|(&(path, is_kept), (next, _))| !is_kept && next.starts_with(path))
 }
 
 /// Returns the action of a mutation in a field of this kind.
