@@ -13,6 +13,9 @@
 //!
 //! Other reads take too long to be repeated, or to hold up the committer. A reader thread takes a
 //! snapshot of the store for them, and the number has to stay the same only until it has that.
+//!
+//! A monotonic read may show only what the log has. So batches are counted, and a view says after
+//! which batch it was published. If no barrier has followed that one, the committer answers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -31,12 +34,16 @@ use protocol::storage::Source;
 use protocol::vnode::clears::Clears;
 use protocol::vnode::{Limits, Selected, Vnode, select};
 use ring::VnodeId;
-use store::Engine;
+use store::{Engine, StoreError};
+use wire::Durability;
 
 /// The views of all vnodes of a node. The committer updates them.
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     vnodes: RwLock<FxHashMap<VnodeId, Arc<VnodeView>>>,
+    /// The batches that all shards have written, and how many of them the log certainly has.
+    written: AtomicU64,
+    logged: AtomicU64,
 }
 
 /// The view of one vnode.
@@ -50,8 +57,10 @@ struct VnodeView {
 #[derive(Clone, Debug, Default)]
 struct Shown {
     bases: Clock,
-    /// The clock has events beyond its bases.
-    has_gaps: bool,
+    /// The whole clock, if it has events beyond its bases.
+    with_gaps: Option<Arc<Clock>>,
+    /// How many batches had been written.
+    written: u64,
     clears: Arc<Clears>,
     catching_up: bool,
     has_duplicate_rights: bool,
@@ -89,7 +98,9 @@ impl Shown {
         {
             return None;
         }
-        let answer = |selected: Selected| selected.answer(read, self.bases, self.catching_up);
+        let whole = self.with_gaps.filter(|_| read.whole_clock);
+        let clock = whole.map_or(self.bases, Arc::unwrap_or_clone);
+        let answer = |selected: Selected| selected.answer(read, clock, self.catching_up);
         Some(rows.map(|rows| rows.map(answer)))
     }
 }
@@ -110,13 +121,29 @@ impl Views {
         views.values().for_each(|view| view.begin());
     }
 
+    /// Counts a batch that the store has taken, before its vnodes are published.
+    pub(crate) fn count_batch(&self) {
+        self.written.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Makes all batches so far durable, and notes whether the log has them now.
+    pub(crate) fn barrier(&self, engine: &dyn Engine, level: Durability) -> Result<(), StoreError> {
+        let written = self.written.load(Ordering::SeqCst);
+        engine.barrier(level)?;
+        if level >= Durability::Wal {
+            self.logged.fetch_max(written, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
     /// The batch is written: publishes the new state of a vnode.
     pub(crate) fn publish(&self, vnode: &Vnode) {
         let bases = Clock::of(vnode.clock().dots().bases());
         self.show(
             vnode.id(),
             Shown {
-                has_gaps: !bases.covers(vnode.clock()),
+                with_gaps: (!bases.covers(vnode.clock())).then(|| Arc::new(vnode.clock().clone())),
+                written: self.written.load(Ordering::SeqCst),
                 bases,
                 clears: Arc::clone(vnode.clears()),
                 catching_up: vnode.is_catching_up(),
@@ -150,27 +177,20 @@ impl Views {
     }
 
     /// Reads rows and the clock that belongs to them. Returns `None` if a write came between, the
-    /// vnode has no view, or the request wants more of the clock than that has, or a durable
-    /// answer.
+    /// vnode has no view, or the answer would be less durable than the request wants.
     pub(crate) fn read(
         &self,
         read: &ReadRows,
         limits: &Limits,
         source: &dyn Source,
     ) -> Option<RowsWithClock> {
-        if read.whole_clock && read.durable.is_none() && read.selection.is_empty() {
-            // Without rows, nothing has to belong to the clock. But a commit may be adding to it.
-            let (_, shown) = self
-                .view_of(read.vnode)?
-                .look()
-                .filter(|(_, shown)| !shown.has_gaps)?;
-            return shown.read(read, limits, source);
-        }
-        let view = self.view_for(read)?;
+        let view = self.view_of(read.vnode)?;
         for (number, shown) in (0..ATTEMPTS).filter_map(|_| view.look()) {
+            let written = shown.written;
             let rows = shown.read(read, limits, source);
-            if view.is_at(number) {
-                return rows;
+            // Without rows, nothing has to belong to the clock.
+            if view.is_at(number) || read.selection.is_empty() {
+                return rows.filter(|_| self.is_durable(written, read));
             }
             if may_be_long(read, source) {
                 break;
@@ -193,13 +213,17 @@ impl Views {
         {
             return Some(rows);
         }
-        let view = self.view_for(read)?;
+        let view = self.view_of(read.vnode)?;
         for _ in 0..LOOKS {
             let mut rows = None;
             if let Some((number, shown)) = view.look() {
                 engine.read_snapshot(&mut |snapshot| {
                     let is_same = view.is_at(number);
-                    rows = is_same.then(|| shown.clone().read(read, limits, snapshot));
+                    rows = is_same.then(|| {
+                        // If the committer has to answer, it finds the rows in memory now.
+                        let rows = shown.clone().read(read, limits, snapshot);
+                        rows.filter(|_| self.is_durable(shown.written, read))
+                    });
                 });
             }
             if let Some(rows) = rows {
@@ -213,15 +237,16 @@ impl Views {
     /// Whether a read that [`Views::read`] has given up is one for [`Views::read_waiting`] rather
     /// than for the committer.
     pub(crate) fn is_worth_waiting(&self, read: &ReadRows, source: &dyn Source) -> bool {
-        may_be_long(read, source) && self.view_for(read).is_some()
+        may_be_long(read, source) && self.view_of(read.vnode).is_some()
     }
 
-    /// Returns the view from which a read can be answered.
-    fn view_for(&self, read: &ReadRows) -> Option<Arc<VnodeView>> {
-        if read.whole_clock || read.durable.is_some() {
-            return None;
+    /// Are so many batches as durable as a read wants its answer?
+    fn is_durable(&self, batches: u64, read: &ReadRows) -> bool {
+        match read.durable {
+            None | Some(Durability::Memory) => true,
+            Some(Durability::Wal) => batches <= self.logged.load(Ordering::SeqCst),
+            Some(Durability::Synced) => false,
         }
-        self.view_of(read.vnode)
     }
 
     fn view_of(&self, id: VnodeId) -> Option<Arc<VnodeView>> {
@@ -255,7 +280,7 @@ fn may_be_long(read: &ReadRows, source: &dyn Source) -> bool {
         Selection::Row(key) => source
             .outline(key.as_bytes())
             .is_some_and(|row| row.length > SMALL_ROW),
-        _ => true,
+        selection => !selection.is_empty(),
     }
 }
 

@@ -16,7 +16,8 @@ use crdt::{Context, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{Range, ReadRows, Selection};
 use protocol::replica::{Input, Output};
-use protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
+use protocol::server::RowsWithClock;
+use protocol::storage::{KeyRange, Source, SourceError, Stage, Table, Visit, WriteBatch};
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Limits};
 use ring::{BucketId, PartitionId, ReplicaCount, Token, VnodeId};
@@ -73,6 +74,63 @@ fn pairs_of_row_and_clock_are_never_torn() {
     stop.store(true, Ordering::Relaxed);
     let seen = reader.join().expect("no pair was torn");
     assert!(seen > 0 && seen <= WRITES, "{seen}");
+    committer.stop().expect("an orderly end");
+}
+
+#[test]
+fn a_monotonic_read_does_without_the_committer_only_if_the_log_has_what_it_shows() {
+    let engine = Arc::new(MemoryEngine::new());
+    let (sender, outputs) = mpsc::channel();
+    let (committer, views) = committer(Arc::clone(&engine), sender);
+    committer.submit(vec![Queued::small(one_node_ring())]);
+    let prefix = KeyPrefix::new(3, Token(0), BucketId(1), b"k", b"");
+    let read = ReadRows {
+        vnode: VNODE,
+        selection: Selection::Key(prefix.clone()),
+        whole_clock: true,
+        durable: Some(Durability::Wal),
+        bodies_up_to: None,
+        archive: None,
+        with_windows: false,
+    };
+    let write = |sequence, durability| {
+        let action = Action::Put(Bytes::from_static(b"value"));
+        let operation = OpId {
+            client: 1,
+            sequence,
+        };
+        committer.submit(vec![Queued::small(Input::Write {
+            ticket: sequence,
+            vnode: VNODE,
+            command: Command::single(prefix.clone(), action, Context::default(), operation),
+            durability,
+            stands_in: false,
+            until: Time::NEVER,
+        })]);
+        written(&outputs);
+    };
+    let limits = Limits::default();
+    let versions = |rows: Option<RowsWithClock>| {
+        let rows = rows?
+            .expect("a store that reads")
+            .expect("a small key")
+            .rows;
+        Some(rows.iter().map(|keyed| keyed.row.versions().len()).sum())
+    };
+    let mut sequence = 0;
+    // Housekeeping may have written another batch since.
+    eventually("a view answers", || {
+        sequence += 1;
+        write(sequence, Durability::Wal);
+        versions(views.read(&read, &limits, &*engine)).is_some()
+    });
+    write(sequence + 1, Durability::Memory);
+    let at_once = versions(views.read(&read, &limits, &*engine));
+    let shown = at_once.max(versions(views.read_waiting(&read, &limits, &*engine)));
+    engine.crash_process();
+    let row = prefix.row(Leaf::Value, b"");
+    let kept = Stage::new(&*engine).row(&row).expect("a row");
+    assert!(shown.unwrap_or(0) <= kept.versions().len(), "{shown:?}");
     committer.stop().expect("an orderly end");
 }
 

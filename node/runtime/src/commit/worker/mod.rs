@@ -284,12 +284,13 @@ impl Worker {
             }
             views.begin(&commit.touched);
             engine.write(&commit.changes)?;
+            views.count_batch();
         }
         for vnode in commit.touched.iter().filter_map(|&id| replica.vnode(id)) {
             views.publish(vnode);
             self.catching_up |= vnode.is_catching_up();
         }
-        engine.barrier(commit.barrier)
+        views.barrier(engine, commit.barrier)
     }
 
     /// Updates the views of vnodes that are catching up. They can finish without a write.
