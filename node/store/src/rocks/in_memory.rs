@@ -55,8 +55,11 @@ impl Source for InMemory<'_> {
     ) -> Result<(), SourceError> {
         let family = self.engine.database.family(table)?;
         self.engine
-            .scan(family, options(), range, visit)
-            .map_err(|error| self.failed(&error))
+            .rows
+            .scan_from(table, range, visit, &|range, visit| {
+                let scanned = self.engine.scan(family, options(), range, visit);
+                scanned.map_err(|error| self.failed(&error))
+            })
     }
 }
 

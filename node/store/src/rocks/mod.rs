@@ -168,13 +168,12 @@ impl Source for RocksEngine {
             self.garbage.handle_read(table, key, value.len());
             visit(key, value)
         };
-        self.scan(
-            self.database.family(table)?,
-            ReadOptions::default(),
-            range,
-            &mut visit,
-        )
-        .map_err(|error| self.unreadable(&error))
+        let family = self.database.family(table)?;
+        self.rows
+            .scan_from(table, range, &mut visit, &|range, visit| {
+                let scanned = self.scan(family, ReadOptions::default(), range, visit);
+                scanned.map_err(|error| self.unreadable(&error))
+            })
     }
 }
 

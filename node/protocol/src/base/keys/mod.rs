@@ -88,10 +88,7 @@ impl KeyPrefix {
     /// The prefix with which a row key, or a bound of a range, begins.
     #[must_use]
     pub fn at_start_of(bytes: &[u8]) -> Option<Self> {
-        let mut decoder = Decoder::new(bytes);
-        skip_prefix(&mut decoder).ok()?;
-        let prefix = bytes.get(..bytes.len() - decoder.rest().len())?;
-        Some(Self(prefix.to_vec()))
+        prefix_of(bytes).map(|prefix| Self(prefix.to_vec()))
     }
 
     /// The key of the row of a window ([`crate::windows`]).
@@ -446,6 +443,14 @@ pub(crate) fn archive_range(vnode: VnodeId, bits: QBits) -> Bounds {
 pub(crate) fn term_prefix(vnode: VnodeId, bits: QBits) -> KeyPrefix {
     let (_, last) = vnode.partition.range(bits);
     KeyPrefix::new(vnode.n.into(), last, RESERVED_BUCKET, b"term", &[])
+}
+
+/// Returns the bytes of the [`KeyPrefix`] with which a row key, or a bound of a range, begins.
+#[must_use]
+pub fn prefix_of(key: &[u8]) -> Option<&[u8]> {
+    let mut decoder = Decoder::new(key);
+    skip_prefix(&mut decoder).ok()?;
+    key.get(..key.len() - decoder.rest().len())
 }
 
 /// Returns the token of a row key, or of the beginning of one.

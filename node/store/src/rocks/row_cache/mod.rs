@@ -9,8 +9,9 @@
 //! A write of a large row leaves only its outline here, which is all that the next write needs,
 //! and a read whose value another owner sends. A read caches the whole row and its outline.
 
+mod small_keys;
+
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use quick_cache::{DefaultHashBuilder, Weighter};
 use smallvec::SmallVec;
 
 use super::options::LARGE_ROW;
+use protocol::keys::successor;
 use protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch, decode_row};
 
 /// Rows in their stored form, by their keys.
@@ -29,6 +31,8 @@ pub(super) struct RowCache {
     outlines: Cache<Key, Cached, Size>,
     /// A large row was read or written. Until then, nobody has to look for outlines.
     has_outlines: AtomicBool,
+    /// The same for whole keys, once one was scanned.
+    has_keys: AtomicBool,
     removals: Removals,
 }
 
@@ -99,14 +103,19 @@ impl Removals {
 
     /// Was the row removed after it had come into the cache?
     fn hide(&self, key: &[u8], cached: &Cached) -> bool {
+        self.hide_some(key, || successor(key), cached)
+    }
+
+    /// Was any row of a range removed after its entry had come into the cache?
+    fn hide_some(&self, from: &[u8], to: impl FnOnce() -> Vec<u8>, cached: &Cached) -> bool {
         if cached.removals == self.last() {
             return false;
         }
         let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
-        let up_to_key = (Bound::Unbounded, Bound::Included(key));
-        let removal = ranges.range::<[u8], _>(up_to_key).next_back();
-        removal
-            .is_some_and(|(_, removal)| key < &removal.end[..] && cached.removals < removal.number)
+        let before_end = ranges.range(..to()).rev().map(|(_, removal)| removal);
+        before_end
+            .take_while(|removal| from < &removal.end[..])
+            .any(|removal| cached.removals < removal.number)
     }
 }
 
@@ -130,6 +139,7 @@ impl RowCache {
             rows: Cache::with_weighter(bytes / TYPICAL_ROW, capacity - for_outlines, Size),
             outlines: Cache::with_weighter(bytes / 4 / TYPICAL_ROW, for_outlines, Size),
             has_outlines: AtomicBool::new(false),
+            has_keys: AtomicBool::new(false),
             removals: Removals::default(),
         }
     }
@@ -170,6 +180,7 @@ impl RowCache {
         removed.for_each(|(_, keys)| self.removals.add(keys.clone()));
         let rows = batch.changes_of(Table::Data);
         rows.for_each(|(key, row)| self.replace(key, row));
+        self.update_small_keys(batch);
     }
 
     /// Returns a row from the cache, or reads it and keeps it there.
@@ -180,11 +191,12 @@ impl RowCache {
     ) -> Result<Option<Vec<u8>>, SourceError> {
         // This comes before the lookup. So a write that overtakes this read sees the flag, too.
         let has_outlines = self.has_outlines.load(Ordering::Relaxed);
-        let place = match self.look_up(&self.rows, key) {
+        let is_removed = |cached: &Cached| self.removals.hide(key, cached);
+        let place = match Self::look_up(&self.rows, key, is_removed) {
             Lookup::Found(cached) => return Ok(cached.row.map(Vec::from)),
             Lookup::Missing(place) => place,
         };
-        let outline = has_outlines.then(|| self.look_up(&self.outlines, key));
+        let outline = has_outlines.then(|| Self::look_up(&self.outlines, key, is_removed));
         let removals = self.removals.last();
         let row = read()?;
         // It fails if the row was written meanwhile.
@@ -206,12 +218,14 @@ impl RowCache {
     }
 
     /// Finds an entry, or reserves its place.
-    fn look_up<'a>(&self, cache: &'a Cache<Key, Cached, Size>, key: &[u8]) -> Lookup<'a> {
+    fn look_up<'a>(
+        cache: &'a Cache<Key, Cached, Size>,
+        key: &[u8],
+        is_removed: impl Fn(&Cached) -> bool,
+    ) -> Lookup<'a> {
         // While another thread reads the same row, this one does not wait for it.
         match cache.get_value_or_guard(&Key::from_slice(key), Some(Duration::ZERO)) {
-            GuardResult::Value(cached) if !self.removals.hide(key, &cached) => {
-                Lookup::Found(cached)
-            }
+            GuardResult::Value(cached) if !is_removed(&cached) => Lookup::Found(cached),
             GuardResult::Value(_) => {
                 cache.remove(key);
                 Lookup::Missing(None)

@@ -1,8 +1,14 @@
 //! The cache never shows a row or an outline that a write has replaced.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
 use super::{LARGEST_ROW, RowCache, SourceError, Table, WriteBatch};
 use crdt::{Actor, Context, Dot, Hlc, Row, Version};
-use protocol::storage::encode_row;
+use protocol::keys::KeyPrefix;
+use protocol::storage::{KeyRange, encode_row};
+use ring::{BucketId, Token};
 
 fn unread() -> Result<Option<Vec<u8>>, SourceError> {
     panic!("the row is in the cache")
@@ -142,5 +148,127 @@ fn a_read_that_a_write_has_overtaken_leaves_no_outline() {
             let outline = cache.outline(b"key");
             assert_eq!(outline.map(|outline| outline.shortest_body), body);
         }
+    }
+}
+
+/// A cache over a database that counts its scans.
+struct Cached {
+    cache: RowCache,
+    rows: RefCell<Entries>,
+    scans: Cell<usize>,
+}
+
+type Entry = (Vec<u8>, Vec<u8>);
+type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
+
+impl Cached {
+    fn new() -> Self {
+        Self {
+            cache: RowCache::new(1 << 22),
+            rows: RefCell::default(),
+            scans: Cell::new(0),
+        }
+    }
+
+    fn write(&self, batch: &WriteBatch) {
+        let mut rows = self.rows.borrow_mut();
+        for (_, keys) in batch.removed() {
+            rows.retain(|key, _| !keys.contains(key));
+        }
+        for (key, row) in batch.changes_of(Table::Data) {
+            match row {
+                Some(row) => rows.insert(key.to_vec(), row.to_vec()),
+                None => rows.remove(key),
+            };
+        }
+        self.cache.handle_write(batch);
+    }
+
+    fn stored(&self, range: KeyRange<'_>) -> Vec<Entry> {
+        let mut rows = Vec::from_iter(self.rows.borrow().clone());
+        rows.retain(|(key, _)| (range.from..range.to).contains(&&key[..]));
+        rows.sort_by(|a, b| if range.reverse { b.cmp(a) } else { a.cmp(b) });
+        rows
+    }
+
+    /// Checks a scan. `meanwhile` is written after the database was read.
+    fn check(&self, range: KeyRange<'_>, meanwhile: &WriteBatch) {
+        let (expected, mut found) = (self.stored(range), Vec::new());
+        let mut visit = |key: &[u8], row: &[u8]| {
+            found.push((key.to_vec(), row.to_vec()));
+            ControlFlow::Continue(())
+        };
+        let scanned = self
+            .cache
+            .scan_from(Table::Data, range, &mut visit, &|range, visit| {
+                self.scans.set(self.scans.get() + 1);
+                let _flow = self
+                    .stored(range)
+                    .iter()
+                    .try_for_each(|(key, row)| visit(key, row));
+                self.write(meanwhile);
+                Ok(())
+            });
+        assert_eq!((scanned, found), (Ok(()), expected));
+    }
+}
+
+fn row_of(key: u8, row: u8) -> Vec<u8> {
+    let prefix = KeyPrefix::new(3, Token(1), BucketId(1), &[key], b"");
+    [prefix.as_bytes(), &[row]].concat()
+}
+
+#[test]
+fn a_small_key_is_scanned_once_unless_a_write_overtakes_that() {
+    let store = Cached::new();
+    let range = KeyRange {
+        from: &row_of(1, 0),
+        to: &row_of(1, 9),
+        reverse: false,
+    };
+    for row in 0..5 {
+        let mut batch = WriteBatch::default();
+        batch.put(Table::Data, row_of(1, row), [row]);
+        store.check(
+            range,
+            &if row == 0 {
+                batch.clone()
+            } else {
+                WriteBatch::default()
+            },
+        );
+        if row > 0 {
+            store.write(&batch);
+        }
+    }
+    assert_eq!(store.scans.get(), 2);
+}
+
+#[test]
+fn scans_show_what_the_database_has_while_keys_grow_and_shrink() {
+    let mut random = fastrand::Rng::with_seed(1);
+    let store = Cached::new();
+    for _ in 0..2_000 {
+        let mut any = || row_of(random.u8(..3), random.u8(..60));
+        let [from, to, removed_from, removed_to] = [(); 4].map(|()| any());
+        let rows = [(); 4].map(|()| any());
+        let mut batch = WriteBatch::default();
+        if random.u8(..16) == 0 && removed_from < removed_to {
+            batch.delete_range(Table::Data, removed_from..removed_to);
+        }
+        for row in rows {
+            match random.u16(..200) {
+                0 => batch.put(Table::Data, row, vec![7; 20_000]),
+                1..70 => batch.delete(Table::Data, row),
+                value => batch.put(Table::Data, row, value.to_be_bytes()),
+            }
+        }
+        store.write(&batch);
+        let range = KeyRange {
+            from: &from,
+            to: &to,
+            reverse: random.bool(),
+        };
+        store.check(range, &WriteBatch::default());
     }
 }
