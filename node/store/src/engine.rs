@@ -25,7 +25,8 @@ pub trait Engine: Source + Debug + Send + Sync + 'static {
     /// Calls `read` with a source that shows the store as it is now, whatever is written meanwhile.
     fn read_snapshot(&self, read: &mut Reader<'_>);
 
-    /// Is the row with this key in memory? A quick look, which may miss that it is.
+    /// Is the row with this key in memory, or the key with this prefix? A quick look, which may
+    /// miss that it is.
     fn has_in_memory(&self, row: &[u8]) -> bool;
 
     /// Makes all changes of `batch`, or none. They are visible at once, and durable only after the

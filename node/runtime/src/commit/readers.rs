@@ -21,7 +21,6 @@ use crate::clock::Clock;
 use protocol::replica::{Output, ReadAhead};
 use protocol::server::RowsWithClock;
 use protocol::shards::Shard;
-use protocol::storage::Table;
 use protocol::vnode::Limits;
 
 /// An input for which rows are read.
@@ -128,7 +127,12 @@ impl Readers {
     /// Preloads a range for background work, unless the disk is so slow that several are waiting.
     pub(super) fn read_ahead(&self, range: ReadAhead) {
         let mut jobs = self.pool.lock();
-        if jobs.ranges.len() < MAX_WAITING_RANGES {
+        let most = if range.is_short() {
+            MAX_WAITING
+        } else {
+            MAX_WAITING_RANGES
+        };
+        if jobs.ranges.len() < most {
             jobs.ranges.push_back(range);
             drop(jobs);
             self.pool.changed.notify_one();
@@ -199,9 +203,7 @@ impl ReaderParts {
         let Some(read) = queued.input.as_read() else {
             // The committer will run into the same error, and handle it.
             let source = &*store;
-            queued
-                .input
-                .visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
+            queued.input.read_ahead(source);
             range.iter().for_each(|range| drop(range.run(source)));
             return None;
         };

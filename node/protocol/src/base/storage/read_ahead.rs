@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::base::keys::KeyPrefix;
 use crate::base::storage::Source;
 use crate::base::storage::budget::Budget;
 use crate::base::storage::error::SourceError;
@@ -19,6 +20,21 @@ pub struct ReadAhead {
 }
 
 impl ReadAhead {
+    /// Returns the first rows of a key, with its windows.
+    pub(crate) fn of_key(key: &KeyPrefix) -> Self {
+        Self {
+            table: Table::Data,
+            keys: key.as_bytes().to_vec()..key.end(),
+            entries: ROWS_OF_KEY,
+        }
+    }
+
+    /// Is it about as quick as the read of one row?
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        self.entries <= ROWS_OF_KEY
+    }
+
     /// Reads the entries, which brings them into memory.
     ///
     /// # Errors
@@ -32,3 +48,5 @@ impl ReadAhead {
             .map(drop)
     }
 }
+
+const ROWS_OF_KEY: usize = 8;

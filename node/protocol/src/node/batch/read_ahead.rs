@@ -1,8 +1,9 @@
 //! What an input will make the replica read, so that its driver can read it ahead.
 
-use crate::base::keys::{data_range, successor};
+use crate::base::command::{Action, Target};
+use crate::base::keys::{KeyPrefix, data_range, successor};
 use crate::base::messages::{Cursor, PeerRequest, StrongCall, Sync};
-use crate::base::storage::{Keys, Overwrites, ReadAhead, Table};
+use crate::base::storage::{Keys, Overwrites, ReadAhead, Source, Table};
 use crate::node::batch::Input;
 use crdt::kinds::Leaf;
 use ring::QBits;
@@ -41,6 +42,26 @@ impl Input {
                 StrongCall::Vote(_) | StrongCall::Survey(_) => {}
             }
         }
+    }
+
+    /// Calls `visit` with the keys whose first rows a write scans.
+    pub fn visit_scanned_keys(&self, visit: impl FnMut(&KeyPrefix)) {
+        let Self::Write { command, .. } = self else {
+            return;
+        };
+        let is_scanned = |target: &&Target| {
+            let mut actions = target.edits.iter().map(|edit| &edit.action);
+            target.expiry.is_some() || target.has_condition() || actions.any(Action::is_of_range)
+        };
+        let targets = command.targets.iter().filter(is_scanned);
+        targets.map(|target| &target.prefix).for_each(visit);
+    }
+
+    /// Reads what the two methods above name. The replica will meet any error itself.
+    pub fn read_ahead(&self, source: &dyn Source) {
+        // A small key brings its rows along.
+        self.visit_scanned_keys(|key| drop(ReadAhead::of_key(key).run(source)));
+        self.visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
     }
 
     /// Returns the range of rows that another owner copies or compares.

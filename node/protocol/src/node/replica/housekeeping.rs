@@ -44,6 +44,8 @@ pub(super) struct Housekeeping {
     searched_in: Option<VnodeId>,
     /// That search has removed some, so the next one does not wait for the next sweep.
     is_expiring: bool,
+    /// The keys whose windows end before this time were read ahead.
+    read_until_ms: u64,
     allowance: Allowance,
 }
 
@@ -127,6 +129,7 @@ impl Replica {
             self.vnodes.verify(config.verify_rows, batch)?;
             let next = self.vnodes.next_to_verify(config.verify_rows);
             batch.read_ahead.extend(next);
+            self.read_ending_keys_ahead(batch);
         }
         if now < self.housekeeping.next {
             return Ok(());
@@ -232,6 +235,8 @@ impl Replica {
         if let Some(&id) = next.first() {
             self.housekeeping.expired_in = Some(id);
             rows += self.remove_expired_in(id, limits, batch)?;
+            let following = self.vnodes.get(next.get(1).unwrap_or(&id));
+            (batch.read_ahead).extend(following.map(|vnode| vnode.next_to_sweep(limits)));
         }
         for id in self.in_turn(Vnode::may_expire_unnoticed, self.housekeeping.searched_in) {
             if rows >= 2 * limits.rows_at_once {
@@ -243,6 +248,17 @@ impl Replica {
                 .max(ROWS_PER_SEEK);
         }
         Ok(())
+    }
+
+    /// Has the keys read whose windows are closed soon. Each is read once.
+    fn read_ending_keys_ahead(&mut self, batch: &mut Batch<'_>) {
+        let until_ms = self.hlc.passed_ms().saturating_add(READ_AHEAD_MS);
+        let from_ms = std::mem::replace(&mut self.housekeeping.read_until_ms, until_ms);
+        for vnode in self.vnodes.values() {
+            batch
+                .read_ahead
+                .extend(vnode.ending_keys(from_ms..until_ms));
+        }
     }
 
     /// Returns some vnodes, beginning behind the one that had the last turn.
@@ -285,6 +301,8 @@ const BUSY_ROUND: Duration = Duration::from_millis(20);
 const NEXT_STEP: Duration = Duration::from_millis(2);
 /// Entries after which a step ends, with the current vnode: about half a millisecond.
 const STEP_ENTRIES: usize = 64;
+/// How long before its end the key of a window is read.
+const READ_AHEAD_MS: u64 = 2_000;
 /// To begin the sweep of a vnode takes about as long as to read so many rows.
 const ROWS_PER_SEEK: usize = 16;
 

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_window};
 use crate::base::messages::{Change, KeyedRow};
-use crate::base::storage::{SourceError, Stage, Table, decode_row};
+use crate::base::storage::{ReadAhead, SourceError, Stage, Table, decode_row};
 use crate::base::windows::is_in_window;
 use crate::mutants::mutant;
 use crate::partition::journal::Journals;
@@ -196,6 +196,16 @@ impl Vnode {
             .iter()
             .any(|journal| journal.bucket() != ALL_BUCKETS);
         self.may_expire() && self.state.rows.expiry.sweeps_wanted > 0 && is_watched
+    }
+
+    /// Returns the rows that the next step of the sweep reads.
+    pub(crate) fn next_to_sweep(&self, limits: &Limits) -> ReadAhead {
+        let (start, end) = self.state.rows.range();
+        ReadAhead {
+            table: Table::Data,
+            keys: self.state.rows.expiry.next.clone().max(start)..end,
+            entries: limits.rows_at_once,
+        }
     }
 
     /// Returns how many rows the last step of the sweep has read.

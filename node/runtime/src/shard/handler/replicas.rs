@@ -14,7 +14,6 @@ use crate::commit::{FinishedRead, PendingRead, Queued};
 use protocol::messages::Selection;
 use protocol::replica::{Input, Output, ReadAhead};
 use protocol::server::{RowCache, RowsWithClock};
-use protocol::storage::Table;
 use protocol::time::{Moment, Time};
 
 /// Whether it pays to look for uncached rows in the blocks that the store has in memory. A search
@@ -137,7 +136,7 @@ impl RequestHandler {
         });
     }
 
-    /// Returns whether the rows that an input changes are in memory.
+    /// Returns whether the rows that an input changes or scans are in memory.
     fn is_in_memory(&self, input: &Input) -> bool {
         // While the store is being reopened, committers wait for it.
         let Some(engine) = self.store.try_borrow() else {
@@ -147,10 +146,8 @@ impl RequestHandler {
         input.visit_written_rows(|row, overwrites| {
             is_cached &= engine.has_in_memory(row) || engine.overwritten(row, overwrites).is_some();
         });
-        is_cached
-            || engine.read_memory(&mut |source| {
-                input.visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
-            })
+        input.visit_scanned_keys(|key| is_cached &= engine.has_in_memory(key.as_bytes()));
+        is_cached || engine.read_memory(&mut |source| input.read_ahead(source))
     }
 
     fn read_from_disk(&mut self, queued: Queued, range: Option<ReadAhead>) {

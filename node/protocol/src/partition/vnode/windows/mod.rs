@@ -22,10 +22,11 @@
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use crate::base::command::{Command, Target};
 use crate::base::keys::RowKey;
-use crate::base::storage::{SourceError, Stage};
+use crate::base::storage::{ReadAhead, SourceError, Stage};
 use crate::base::windows::{Windows, last_end};
 use crate::mutants::mutant;
 use crate::partition::vnode::{State, Vnode};
@@ -195,6 +196,14 @@ impl Vnode {
     /// Notes a time that has passed by every wall clock.
     pub(crate) fn set_passed_ms(&mut self, passed_ms: u64) {
         self.state.rows.windows.passed_ms = passed_ms;
+    }
+
+    /// Returns the keys of the windows whose turn comes in this time.
+    pub(crate) fn ending_keys(&self, times_ms: Range<u64>) -> impl Iterator<Item = ReadAhead> {
+        let due = self.state.rows.windows.due.iter();
+        let due = due.take_while(move |(at_ms, _)| *at_ms < times_ms.end);
+        let due = due.filter(move |(at_ms, _)| *at_ms >= times_ms.start);
+        due.map(|(_, window)| ReadAhead::of_key(&window.prefix()))
     }
 
     /// Notes which owners do not answer.
