@@ -152,8 +152,15 @@ impl ClientCore {
     ) -> FirstWait {
         let grace = retry.grace();
         let mut since = first.begun;
+        // The grace is for the node. What earlier calls have waited of it counts for this one.
+        let mut grace_since = self.ranking().unanswered_since(first.node, since);
+        let ends = |since, grace_since| {
+            let ranking = self.ranking();
+            let silent_at = |since| ranking.silent_at(first.node, since);
+            silent_at(since).max(silent_at(grace_since) + grace)
+        };
         loop {
-            let silent_at = self.ranking().silent_at(first.node, since) + grace;
+            let silent_at = ends(since, grace_since);
             let left = silent_at.saturating_sub(self.clock.now());
             if let Ok(result) = tokio::time::timeout(left, &mut first.result).await {
                 return ControlFlow::Break(result);
@@ -162,8 +169,9 @@ impl ClientCore {
             if now > silent_at.saturating_add(TIMER_DELAY) {
                 // This process was stopped itself. Answers may have arrived that it has not read.
                 since = now;
+                grace_since = grace_since.saturating_add(now.saturating_sub(silent_at));
             }
-            if self.ranking().silent_at(first.node, since) + grace <= now {
+            if ends(since, grace_since) <= now {
                 break;
             }
         }

@@ -13,7 +13,7 @@ use crate::admission::CallPermit;
 use crate::clock;
 use crate::error::{Error, ErrorKind};
 use crate::operation_id::is_of_idempotency_key;
-use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
+use crate::retry::{Access, Cause, Decision, GRACE_OF_COORDINATOR, RetryState, StopReason};
 use crate::routing::{ClusterMap, Ranking, has_write_affinity, needs_one_coordinator};
 use ring::{NodeId, NodeRole, PreferenceList, Ring};
 use wire::{FailureCode, FailureKind, OperationId, Request, Response};
@@ -278,7 +278,10 @@ impl ClientCore {
                 ranking.order_for_write(now, true, &mut nodes);
             }
             (_, Some(write)) if needs_one_coordinator(write) => {
-                nodes.sort_by_key(|&node| ranking.is_avoided(node));
+                nodes.sort_by_key(|&node| {
+                    ranking.is_avoided(node)
+                        || ranking.has_been_silent(now, node, GRACE_OF_COORDINATOR)
+                });
             }
             (_, Some(write)) => {
                 let has_affinity =

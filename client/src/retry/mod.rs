@@ -380,7 +380,7 @@ fn worse(one: Outcome, other: Outcome) -> Outcome {
 /// itself was late.
 const NOTICED_LATE: Duration = Duration::from_millis(100);
 /// How much longer a write that needs one coordinator waits for a node.
-const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
+pub(crate) const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
 /// An attempt gets at least this long, if the call's deadline allows it.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
 /// An attempt with less time than this is not started.

@@ -32,6 +32,8 @@ pub(crate) struct Ranking {
 struct NodeHealth {
     /// When the node last answered any request.
     heard: Duration,
+    /// When it was sent the first request since then.
+    unanswered: Option<Duration>,
     /// When it was last found silent, unless it has answered since.
     silent: Option<Duration>,
     /// The failed calls and probes since the last successful call.
@@ -86,8 +88,31 @@ impl Ranking {
     /// at `since`.
     pub(crate) fn silent_at(&self, node: NodeId, since: Duration) -> Duration {
         let heard = self.nodes.get(&node).map_or(since, |node| node.heard);
-        let patience = self.writes.stall_timeout().max(SHORTEST_SILENCE);
-        heard.max(since).saturating_add(patience)
+        heard.max(since).saturating_add(self.patience())
+    }
+
+    /// Returns since when a node has answered nothing although it was asked, at the latest `asked`.
+    pub(crate) fn unanswered_since(&self, node: NodeId, asked: Duration) -> Duration {
+        let unanswered = self.nodes.get(&node).and_then(|node| node.unanswered);
+        unanswered.map_or(asked, |since| since.min(asked))
+    }
+
+    /// Returns whether a call has found a node silent, and it has been so for this much longer.
+    pub(crate) fn has_been_silent(&self, now: Duration, node: NodeId, grace: Duration) -> bool {
+        let since = self.unanswered_since(node, now);
+        self.nodes
+            .get(&node)
+            .is_some_and(|node| node.silent.is_some())
+            && self.is_overdue(now, node)
+            && self.silent_at(node, since).saturating_add(grace) <= now
+    }
+
+    fn patience(&self) -> Duration {
+        self.writes.stall_timeout().max(SHORTEST_SILENCE)
+    }
+
+    fn is_overdue(&self, now: Duration, node: NodeId) -> bool {
+        self.reads.is_stalled(now, node) || self.writes.is_stalled(now, node)
     }
 
     /// Returns the latencies of reads or of writes.
@@ -105,6 +130,10 @@ impl Ranking {
         node: NodeId,
         access: Access,
     ) -> SentRequest {
+        let since = self.unanswered_since(node, now);
+        // A request that its caller has dropped is no sign of silence.
+        let is_dropped = now.saturating_sub(since) > LONGEST_STALL && !self.is_overdue(now, node);
+        self.nodes.entry(node).or_default().unanswered = Some(if is_dropped { now } else { since });
         self.last_request += 1;
         let request = (now, self.last_request);
         self.latencies(access).handle_sent(node, request);
@@ -115,6 +144,7 @@ impl Ranking {
     pub(crate) fn handle_heard(&mut self, now: Duration, node: NodeId) {
         let node = self.nodes.entry(node).or_default();
         node.heard = now;
+        node.unanswered = None;
         node.silent = None;
     }
 
@@ -145,15 +175,18 @@ impl Ranking {
     pub(crate) fn handle_probe(&mut self, node: NodeId, succeeded: bool) -> Option<Duration> {
         let node = self.nodes.get_mut(&node)?;
         node.is_avoided &= !succeeded;
+        node.unanswered.take_if(|_| succeeded);
         node.is_avoided.then(|| node.count_failure())
     }
 
     /// Returns whether a node is avoided, and whether an answer of it is overdue.
     fn trouble(&self, now: Duration, node: NodeId) -> (bool, bool) {
-        let is_overdue = self.reads.is_stalled(now, node) || self.writes.is_stalled(now, node);
         let silent = self.nodes.get(&node).and_then(|node| node.silent);
         let is_silent = silent.is_some_and(|at| now.saturating_sub(at) < SILENCE_COUNTS);
-        (self.is_avoided(node), is_overdue || is_silent)
+        (
+            self.is_avoided(node),
+            self.is_overdue(now, node) || is_silent,
+        )
     }
 }
 
@@ -171,6 +204,9 @@ const LONGEST_PROBE: Duration = Duration::from_secs(5);
 /// The longest that a read waits before it is hedged, and the assumed usual latency while there are
 /// too few measurements.
 const LONGEST: Duration = Duration::from_millis(250);
+
+/// An open request is overdue after this time at the latest.
+const LONGEST_STALL: Duration = LONGEST.saturating_mul(3);
 
 /// A node is not silent any earlier: a busy machine may not run a process for this long.
 const SHORTEST_SILENCE: Duration = Duration::from_millis(50);

@@ -160,3 +160,31 @@ fn a_silent_node_is_asked_last_before_its_answer_is_overdue() {
     ranking.handle_heard(at(70), A);
     assert_eq!(ordered(&ranking, 80, Access::Write), [1, 2, 3]);
 }
+
+#[test]
+fn silence_is_counted_from_the_first_request_that_a_node_has_left_open() {
+    let mut ranking = Ranking::new();
+    let (node, grace) = (NodeId(1), at(1_000));
+    let first = ranking.handle_sent(at(100), node, Access::Write);
+    let second = ranking.handle_sent(at(900), node, Access::Write);
+    assert_eq!(ranking.unanswered_since(node, at(900)), at(100));
+    let end = ranking.silent_at(node, at(100)) + grace;
+    assert!(
+        !ranking.has_been_silent(end, node, grace),
+        "no call has seen it"
+    );
+    ranking.handle_silent(at(900), node);
+    assert!(!ranking.has_been_silent(at(1_000), node, grace));
+    assert!(ranking.has_been_silent(end, node, grace));
+
+    for dropped in [first, second] {
+        ranking
+            .latencies(Access::Write)
+            .handle_failure(node, dropped);
+    }
+    assert!(!ranking.has_been_silent(end, node, grace));
+    ranking.handle_sent(end, node, Access::Write);
+    assert_eq!(ranking.unanswered_since(node, end + grace), end);
+    ranking.handle_heard(end, node);
+    assert_eq!(ranking.unanswered_since(node, end + grace), end + grace);
+}
