@@ -132,6 +132,17 @@ impl ClientCore {
         true
     }
 
+    /// Asks a node once which members it cannot reach. As a call, this would use up the retry
+    /// budget while the node is down.
+    pub(crate) async fn unreachable_from(&self, node: NodeId) -> Option<Vec<NodeId>> {
+        let map = self.map();
+        let connection = self.connections.connection(&map, node, ANSWER_TIMEOUT);
+        match fetch(&connection.await.ok()?, &Request::Unreachable).await {
+            Ok(Response::Unreachable(nodes)) => Some(nodes.into_iter().map(NodeId).collect()),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
     async fn fetch_map_of(&self, node: NodeId) -> Result<ClusterMap, Miss> {
         let map = self.map();
         let connection = self

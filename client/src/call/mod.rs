@@ -193,6 +193,11 @@ impl ClientCore {
             .then(|| self.own_operations.finished())
     }
 
+    /// Returns whether it turns to other regions when its own one fails.
+    pub(crate) fn fails_over(&self) -> bool {
+        self.place.fails_over
+    }
+
     pub(crate) fn profile(&self) -> &Profile {
         &self.profile
     }

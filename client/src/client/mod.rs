@@ -5,6 +5,7 @@ mod admin;
 mod backup;
 mod buckets;
 mod builder;
+mod quorums;
 mod url;
 
 use std::fmt;
