@@ -92,6 +92,7 @@ const FAMILY: &[&str] = &[
     "backup",
     "views",
     "client_commands",
+    "listener",
     "gateway",
     "redis_front",
     "authority",

@@ -213,12 +213,17 @@ const CRATES: &[(&str, Names, Names)] = &[
         ],
         &["rocksdb", "axum"],
     ),
+    ("node/listener", &[], &["rocksdb", "axum"]),
     (
         "node/gateway",
-        &["ring", "starling", "common", "views"],
+        &["ring", "starling", "common", "views", "listener"],
         &["rocksdb"],
     ),
-    ("node/redis", &["starling", "views"], &["rocksdb"]),
+    (
+        "node/redis",
+        &["starling", "views", "listener"],
+        &["rocksdb"],
+    ),
     (
         "node/authority",
         &["ring", "transport", "atomic_file"],
@@ -283,6 +288,7 @@ const FAMILY: &[&str] = &[
     "backup",
     "views",
     "client_commands",
+    "listener",
     "gateway",
     "redis_front",
     "authority",
