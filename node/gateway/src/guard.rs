@@ -3,22 +3,26 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures_util::TryStreamExt;
 use percent_encoding::percent_decode_str;
 
 use crate::dashboard;
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use crate::trace::run_in_trace;
+use listener::{Account, Held};
 
 pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) -> Response {
     let is_change = is_change(request.method(), request.uri().path());
-    let mut response = match admit(&gateway, request).await {
+    let account = request.extensions().get::<Account>().cloned();
+    let mut held = account.map(|account| account.hold(0));
+    let mut response = match admit(&gateway, request, held.as_mut()).await {
         Ok(request) => Problem::of_rejection(run_in_trace(request, next).await).await,
         Err(refusal) => *refusal,
     };
@@ -31,11 +35,39 @@ pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) 
             .headers_mut()
             .insert(name, HeaderValue::from_static(value));
     }
-    response
+    match held {
+        Some(held) => hold_until_sent(response, held).await,
+        None => response,
+    }
+}
+
+/// Counts an answer for its connection until it is sent. A stream is made only as it is read.
+async fn hold_until_sent(response: Response, mut held: Held) -> Response {
+    struct Counted {
+        bytes: Bytes,
+        _held: Held,
+    }
+    impl AsRef<[u8]> for Counted {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    if response.body().size_hint().exact().is_none() {
+        return response;
+    }
+    let (head, body) = response.into_parts();
+    let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
+    held.resize(bytes.len());
+    let counted = Bytes::from_owner(Counted { bytes, _held: held });
+    Response::from_parts(head, Body::from(counted))
 }
 
 /// Returns the request with its whole body, or the answer that refuses it.
-async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Response>> {
+async fn admit(
+    gateway: &Gateway,
+    request: Request,
+    mut held: Option<&mut Held>,
+) -> Result<Request, Box<Response>> {
     let refuse =
         |status, kind, detail: &str| Box::new(Problem::new(status, kind, detail).into_response());
     let (head, body) = request.into_parts();
@@ -79,9 +111,17 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
     let limit = if is_api { MAX_BODY } else { 8 << 10 };
     // Before the body is read, which answers `Expect: 100-continue`.
     check_body_headers(headers, limit).map_err(|problem| Box::new(problem.into_response()))?;
-    match tokio::time::timeout(PATIENCE, to_bytes(body, limit)).await {
-        Ok(Ok(bytes)) => Ok(Request::from_parts(head, Body::from(bytes))),
-        Ok(Err(_)) => Err(refuse(
+    let read = async {
+        let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
+        while let Some(chunk) = chunks.try_next().await.ok()? {
+            (bytes.len() + chunk.len() <= limit).then(|| bytes.extend_from_slice(&chunk))?;
+            held.iter_mut().for_each(|held| held.resize(bytes.len()));
+        }
+        Some(bytes)
+    };
+    match tokio::time::timeout(PATIENCE, read).await {
+        Ok(Some(bytes)) => Ok(Request::from_parts(head, Body::from(bytes))),
+        Ok(None) => Err(refuse(
             StatusCode::PAYLOAD_TOO_LARGE,
             "too_large",
             TOO_LARGE,

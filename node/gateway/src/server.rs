@@ -1,40 +1,37 @@
 //! Accepts connections, and bounds how many there are and how long they may do nothing.
 
 use std::net::SocketAddr;
-use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::{DefaultBodyLimit, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Redirect;
 use axum::routing::get;
 use axum::{Router, middleware};
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
 use tokio_io_timeout::TimeoutStream;
-use tokio_rustls::TlsAcceptor;
 
 use crate::monitor::Monitor;
 use crate::secrets::Secrets;
 use crate::state::{Gateway, Settings, Shared};
 use crate::{api, dashboard, guard};
+use listener::{Connection, DEFAULT_MEMORY, Limits, Listener, Readiness, linger};
 use starling::Client;
 
 /// A gateway that listens.
 #[derive(Debug)]
 pub struct Server {
-    listener: TcpListener,
-    address: SocketAddr,
-    tls: Option<Arc<ServerConfig>>,
+    listener: Listener,
     gateway: Arc<Gateway>,
 }
 
@@ -47,35 +44,40 @@ impl Server {
         token: &str,
         settings: Settings,
     ) -> anyhow::Result<Self> {
-        let listener = TcpListener::bind(address).await;
+        let limits = Limits {
+            connections: MAX_CONNECTIONS,
+            refusal: TOO_MANY_CLIENTS,
+            memory: settings.client_memory.unwrap_or(DEFAULT_MEMORY),
+        };
+        let uses_tls = tls.is_some();
+        let listener = Listener::bind(address, tls, limits);
         let listener =
             listener.with_context(|| format!("the gateway cannot listen on {address}"))?;
-        let address = listener.local_addr()?;
+        let readiness = Readiness::new(client.has_quorums(|_| true).await);
         let gateway = Arc::new(Gateway {
             client,
             settings,
-            uses_tls: tls.is_some(),
+            uses_tls,
             secrets: Secrets::new(token),
             monitor: Monitor::default(),
             watches: Arc::new(Semaphore::new(MAX_CONNECTIONS / 2)),
             waiters: Semaphore::new(MAX_CONNECTIONS / 4),
             write_only: Mutex::default(),
-            reaches_cluster: AtomicBool::new(true),
+            readiness,
             is_stopping: watch::Sender::new(false),
         });
-        Ok(Self {
-            listener,
-            address,
-            tls: tls.map(Arc::new),
-            gateway,
-        })
+        Ok(Self { listener, gateway })
     }
 
     /// Returns its address.
     #[must_use]
     pub fn url(&self) -> String {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        format!("{scheme}://{}", self.address)
+        let scheme = if self.gateway.uses_tls {
+            "https"
+        } else {
+            "http"
+        };
+        format!("{scheme}://{}", self.listener.address())
     }
 
     /// Returns a link that opens the dashboard once.
@@ -89,35 +91,18 @@ impl Server {
 
     /// Serves until `stop` completes, and then lets the requests in flight finish.
     pub async fn serve(self, stop: impl Future<Output = ()>) {
-        let Self {
-            listener,
-            tls,
-            gateway,
-            ..
-        } = self;
-        let router = router(&gateway);
-        let mut connections = JoinSet::new();
-        let mut stop = pin!(stop);
-        let mut background =
-            pin!(async { tokio::join!(gateway.monitor.run(&gateway.client), probe(&gateway)) });
-        loop {
+        let Self { listener, gateway } = self;
+        let (router, shared) = (router(&gateway), Arc::clone(&gateway));
+        let serve = move |connection| answer(connection, router, shared.stopping());
+        let stop = async {
             tokio::select! {
-                () = &mut stop => break,
-                _ = &mut background => {}
-                Some(_) = connections.join_next() => {}
-                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
-                    if let Ok((stream, _)) = accepted {
-                        let tls = tls.clone();
-                        let router = router.clone();
-                        connections.spawn(connect(stream, tls, router, gateway.stopping()));
-                    } else {
-                        // The process may be out of file descriptors.
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                    }
-                }
+                () = stop => {}
+                () = gateway.monitor.run(&gateway.client) => {}
+                () = probe(&gateway) => {}
             }
-        }
-        drop(listener);
+        };
+        let ((), connections) = listener.serve(stop, serve).await;
+        gateway.readiness.stop();
         gateway.is_stopping.send_replace(true);
         tokio::time::timeout(LONGEST_STOP, connections.join_all())
             .await
@@ -148,77 +133,74 @@ fn router(gateway: &Arc<Gateway>) -> Router {
         .fallback_service(router)
 }
 
-async fn readiness(State(gateway): Shared) -> (StatusCode, &'static str) {
-    if *gateway.is_stopping.borrow() {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "not ready: the gateway is stopping\n",
-        )
-    } else if gateway.reaches_cluster.load(Ordering::Relaxed) {
-        (StatusCode::OK, "ready\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, NO_CLUSTER)
+async fn readiness(
+    State(gateway): Shared,
+    RawQuery(query): RawQuery,
+) -> (StatusCode, &'static str) {
+    match gateway.readiness.check(query.as_deref()) {
+        Ok(()) => (StatusCode::OK, "ready\n"),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
     }
 }
 
-/// Never returns. `/readyz` needs no token, so it must not cause requests itself.
-async fn probe(gateway: &Gateway) {
+/// Never returns.
+async fn probe(
+    Gateway {
+        client, readiness, ..
+    }: &Gateway,
+) {
     loop {
         tokio::time::sleep(PROBE_EVERY).await;
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, gateway.client.refresh()).await;
-        gateway
-            .reaches_cluster
-            .store(matches!(answer, Ok(Ok(()))), Ordering::Relaxed);
-    }
-}
-
-async fn connect(
-    stream: TcpStream,
-    tls: Option<Arc<ServerConfig>>,
-    router: Router,
-    stopped: impl Future<Output = ()>,
-) {
-    stream.set_nodelay(true).ok();
-    let mut stream = Box::pin(TimeoutStream::new(stream));
-    stream
-        .as_mut()
-        .set_write_timeout_pinned(Some(guard::PATIENCE));
-    let Some(tls) = tls else {
-        return answer(stream, router, stopped).await;
-    };
-    let handshake = TlsAcceptor::from(tls).accept(stream);
-    if let Ok(Ok(stream)) = tokio::time::timeout(guard::PATIENCE, handshake).await {
-        answer(stream, router, stopped).await;
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, client.refresh());
+        let (answer, has_quorums) = tokio::join!(answer, client.has_quorums(|_| true));
+        readiness.update(matches!(answer, Ok(Ok(()))), has_quorums);
     }
 }
 
 /// Answers the requests of a connection. Its failure concerns only its client, which knows of it.
-async fn answer(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    router: Router,
-    stopped: impl Future<Output = ()>,
-) {
+async fn answer(connection: Connection, router: Router, stopped: impl Future<Output = ()>) {
+    let Connection { stream, account } = connection;
+    let mut stream = pin!(TimeoutStream::new(stream));
+    Pin::as_mut(&mut stream).set_write_timeout_pinned(Some(guard::PATIENCE));
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        request.extensions_mut().insert(account.clone());
+        router.call(request)
+    });
     let mut builder = http1::Builder::new();
-    // The wait for a header includes the idle time before it.
+    // The wait for a header includes the idle time before it. With vectored writes, an answer is
+    // not copied, and so counts until it is sent.
     builder
         .timer(TokioTimer::new())
         .header_read_timeout(guard::PATIENCE)
+        .writev(true)
         .max_buf_size(MAX_HEAD);
-    let mut connection =
-        pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)));
-    tokio::select! {
-        _ = &mut connection => return,
-        () = stopped => connection.as_mut().graceful_shutdown(),
+    let serve = async {
+        let mut connection = pin!(builder.serve_connection(TokioIo::new(&mut stream), service));
+        tokio::select! {
+            served = &mut connection => return served.is_ok(),
+            () = stopped => connection.as_mut().graceful_shutdown(),
+        }
+        connection.await.is_ok()
+    };
+    let has_ended_well = tokio::select! {
+        has_ended_well = serve => has_ended_well,
+        () = account.evicted() => false,
+    };
+    if has_ended_well {
+        linger(&mut stream).await;
     }
-    connection.await.ok();
 }
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for the body of a request, and then for its answer.
 const LONGEST_STOP: Duration = guard::PATIENCE.saturating_add(Duration::from_secs(15));
-const NO_CLUSTER: &str = "not ready: no node answers the gateway. Next: check the nodes, and \
-                          whether its certificate has expired or was revoked\n";
+const TOO_MANY_CLIENTS: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\
+    retry-after: 1\r\ncontent-type: application/problem+json\r\n\r\n\
+    {\"type\":\"urn:starling:overloaded\",\"title\":\"overloaded\",\"status\":503,\"detail\":\
+    \"the gateway has too many connections; nothing was done: close some, or start \
+    another gateway\"}";
 const MAX_CONNECTIONS: usize = 512;
 /// A context may have 64 KiB, and a header holds it in hexadecimal digits.
 const MAX_HEAD: usize = 256 << 10;

@@ -8,6 +8,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::monitor::Monitor;
 use crate::secrets::Secrets;
+use listener::Readiness;
 use starling::{BucketProperties, Client};
 use views::bucket::BucketView;
 use views::clock::Stopwatch;
@@ -21,6 +22,8 @@ pub struct Settings {
     pub hosts: Vec<String>,
     /// A path such as `/starling`, below which it serves everything too.
     pub base_path: Option<String>,
+    /// The bytes of requests and answers that all connections may hold, if not the default.
+    pub client_memory: Option<usize>,
     /// The controls of a demo.
     pub demo: Option<Demo>,
 }
@@ -60,8 +63,7 @@ pub(crate) struct Gateway {
     pub(crate) waiters: Semaphore,
     /// The buckets whose keys it may write and not read, and when a node last said so.
     pub(crate) write_only: Mutex<BTreeMap<String, Stopwatch>>,
-    /// Whether a node has answered the last probe.
-    pub(crate) reaches_cluster: AtomicBool,
+    pub(crate) readiness: Readiness,
     pub(crate) is_stopping: watch::Sender<bool>,
 }
 

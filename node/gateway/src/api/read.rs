@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -18,6 +18,7 @@ use super::{BucketPath, CONTEXT, KeyPath, TTL};
 use crate::forms::{Contents, Encoding, Scope, decode};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
+use listener::Account;
 use starling::{BucketProperties, Context, Key, State as Held};
 use views::bytes::JsonBytes;
 use views::text::milliseconds;
@@ -239,6 +240,7 @@ pub(super) async fn read_keys(
     session: InSession,
     Path(path): Path<BucketPath>,
     Query(quorum): Query<Quorum>,
+    account: Option<Extension<Account>>,
     Valid(wanted): Valid<WantedKeys>,
 ) -> Result<Json<Entries>, Problem> {
     let keys = wanted.keys.iter().map(|wanted| {
@@ -253,9 +255,11 @@ pub(super) async fn read_keys(
     let mut reads = reads.buffered(READS_AT_ONCE);
     let mut entries = Vec::new();
     let mut bytes = 0;
+    let mut held = account.map(|account| account.hold(0));
     while let Some(found) = reads.try_next().await? {
         let entry = found.into_entry();
         bytes += serde_json::to_vec(&entry).map_or(0, |json| json.len());
+        held.iter_mut().for_each(|held| held.resize(bytes));
         if bytes > MAX_ANSWER {
             let detail = "these keys hold more than 16 MiB: read fewer at a time";
             return Err(Problem::new(

@@ -10,11 +10,16 @@ use anyhow::bail;
 use clap::Args;
 use rustls::ServerConfig;
 use tokio::signal::unix::{SignalKind, signal};
+use tracing::Level;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::UsageError;
 use client_commands::output::Output;
 use gateway::{TlsFiles, new_secret, read_token};
+use runtime::config::Size;
 use starling::transport::{ChainPart, Role};
 use starling::{Client, ClientBuilder};
 
@@ -34,6 +39,17 @@ pub(super) struct ExposureOptions {
     /// Use the certificate of an admin or a node, although the token then opens all buckets.
     #[arg(long)]
     allow_admin: bool,
+    /// The memory for the requests and replies of all connections; 256MiB by default, and at least
+    /// 4MiB. Above it, the connection that holds the most is closed.
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
+    pub(super) client_memory: Option<usize>,
+}
+
+fn parse_memory(text: &str) -> Result<usize, String> {
+    let bytes = Size::try_from(text.to_owned())?.bytes();
+    (bytes >= 4 << 20)
+        .then_some(bytes)
+        .ok_or_else(|| "give at least 4MiB, so that the largest value fits".to_owned())
 }
 
 /// What has passed the checks.
@@ -104,6 +120,16 @@ impl Exposure {
             never = keep_renewing(client, self.tls.clone(), output) => match never {},
         }
     }
+}
+
+/// Logs what the server does to its clients, on standard error.
+pub(super) fn start_log() -> anyhow::Result<()> {
+    let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
+    tracing_subscriber::registry()
+        .with(lines.with_ansi(false).with_target(false))
+        .with(Targets::new().with_target("starling_listener", Level::INFO))
+        .try_init()?;
+    Ok(())
 }
 
 /// Returns a future that completes at SIGINT or SIGTERM. Both are caught from now on.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use clap::Args;
 use serde_json::json;
 
-use super::exposure::{ExposureOptions, stop_signal};
+use super::exposure::{ExposureOptions, start_log, stop_signal};
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::Exit;
 use gateway::{Propagation, Server, Settings};
@@ -42,11 +42,13 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
     let plain = ("--allow-plain-http", options.allow_plain_http);
     let (builder, exposure) = options.exposure.check(global, options.listen, plain)?;
     let stop = stop_signal()?;
+    start_log()?;
     let client = builder.observer(Propagation).connect().await?;
     let settings = Settings {
         is_read_only: options.read_only,
         hosts: options.hosts,
         base_path: options.base_path,
+        client_memory: options.exposure.client_memory,
         demo: None,
     };
     let config = exposure.tls_config()?;

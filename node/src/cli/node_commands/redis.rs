@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use super::exposure::{ExposureOptions, stop_signal};
+use super::exposure::{ExposureOptions, start_log, stop_signal};
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::Exit;
 use redis_front::{Server, Settings};
@@ -53,6 +53,7 @@ pub(crate) async fn run(options: RedisOptions, global: &GlobalOptions) -> anyhow
     let plain = ("--allow-plain", options.allow_plain);
     let (builder, exposure) = options.exposure.check(global, options.listen, plain)?;
     let stop = stop_signal()?;
+    start_log()?;
     let client = builder.connect().await?;
     let locks = match &options.strong_prefixes[..] {
         [] => "no key".to_owned(),
