@@ -1,13 +1,14 @@
 //! `starling redis`: a front that speaks Redis's protocol, for sessions, limits, caches and locks.
 //!
 //! It is an ordinary client of the cluster, and keeps no data. A command, a `MULTI` and a script
-//! all run alike: the front reads the key, runs them on that copy, and writes the difference on the
-//! condition that the key is unchanged. Otherwise it starts again. A plain `SET` needs no read.
+//! all run alike: the front reads what they need of the key, runs them on that copy, and writes the
+//! difference if that is unchanged. Otherwise it starts again. `SET` and `INCR` need no read.
 //!
 //! ```text
 //!   server ──> connection ──> commands     which keys, and a pure function for each
-//!                    └──────> store        a queue for each key; read, run, write
-//!                               └──> entry the copy of a key, and its form in a bucket
+//!                    └──────> store        a queue for each key, and the requests to nodes
+//!                               └──> commit   decides what to read and write, without I/O
+//!                                      └──> entry   the copy of a key, and its form in a bucket
 //! ```
 
 #![deny(clippy::expect_used)]
@@ -17,6 +18,7 @@
 )]
 
 mod commands;
+mod commit;
 mod connection;
 mod entry;
 mod metrics;

@@ -22,18 +22,38 @@ pub(crate) type Outcome = Result<Reply, Reply>;
 /// Takes the words behind the key, as many as the command's arity demands.
 pub(crate) type Function = fn(&mut Entry, &[Bytes]) -> Outcome;
 
-/// What a command needs of its key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Access {
-    Read,
+/// What a command reads of its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reads {
+    Nothing,
+    /// Whether it exists, its type and its time to live.
+    Type,
+    /// That, and the fields that its words name.
+    Fields,
+    /// The same, but each name has a value behind it.
+    Pairs,
+    /// That, and the members that its words name.
+    Members,
+    Everything,
+}
+
+/// How a command writes its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writes {
+    Never,
     /// Its change is right whatever number the key holds.
     Increment,
     /// Neither its reply nor its result depends on what the key holds.
     Overwrite,
-    Write,
+    /// It removes the key, and says whether there was one.
+    Delete,
+    Change,
     /// It writes depending on the value, or returns that.
     Conditional,
 }
+
+/// What a command needs of its key.
+pub(crate) type Access = (Reads, Writes);
 
 /// A command, split by its keys.
 #[derive(Debug)]
@@ -46,7 +66,8 @@ pub(crate) struct Plan {
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
     pub(crate) key: Bytes,
-    pub(crate) access: Access,
+    pub(crate) reads: Reads,
+    pub(crate) writes: Writes,
     work: Work,
     words: Vec<Bytes>,
 }
@@ -100,9 +121,10 @@ impl Command {
 
     /// Returns `None` if it has no keys of its own.
     pub(crate) fn plan(&self, words: &[Bytes]) -> Option<Result<Plan, Reply>> {
-        let call = |access, function, words: &[Bytes]| Call {
+        let call = |(reads, writes), function, words: &[Bytes]| Call {
             key: words[0].clone(),
-            access,
+            reads,
+            writes,
             work: Work::Function(function),
             words: words[1..].to_vec(),
         };
@@ -138,7 +160,8 @@ impl Plan {
     pub(crate) fn of_script(script: Script, key: Bytes, words: Vec<Bytes>) -> Self {
         let call = Call {
             key,
-            access: Access::Conditional,
+            reads: Reads::Everything,
+            writes: Writes::Conditional,
             work: Work::Script(script),
             words,
         };
@@ -155,6 +178,21 @@ impl Call {
             Work::Function(function) => function(entry, &self.words).unwrap_or_else(|error| error),
             Work::Script(script) => script.run(Some(&self.key), &self.words, entry),
         }
+    }
+
+    /// Returns the fields or members that it names, if it [reads](Reads) some.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Bytes> {
+        let step = if self.reads == Reads::Pairs { 2 } else { 1 };
+        self.words.iter().step_by(step)
+    }
+
+    /// Returns about how much memory it takes until it is answered.
+    pub(crate) fn size(&self) -> usize {
+        let words = self.words.iter().chain([&self.key]);
+        CALL_OVERHEAD
+            + words
+                .map(|word| word.len() + size_of::<Bytes>())
+                .sum::<usize>()
     }
 
     /// Returns whether it may compute for long.
@@ -220,6 +258,7 @@ pub(crate) fn upper_case(word: &[u8]) -> String {
     excerpt(word, LONGEST_NAME)
 }
 
+const CALL_OVERHEAD: usize = 256;
 const LONGEST_NAME: usize = 32;
 /// The beginning of every error after which a write may count.
 pub(crate) const MAY_BE_APPLIED: &str = "ERR the command may have been applied:";

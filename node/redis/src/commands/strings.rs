@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use bytes::Bytes;
 
 use super::expiry::TimeUnit;
-use super::{Access, Outcome, upper_case};
+use super::{Access, Outcome, Reads, Writes, upper_case};
 use crate::entry::{Entry, integer};
 use crate::resp::Reply;
 
@@ -72,11 +72,11 @@ pub(super) fn set(entry: &mut Entry, words: &[Bytes]) -> Outcome {
 pub(super) fn access_of_set(options: &[Bytes]) -> Access {
     let options = Options::parse(options).unwrap_or_default();
     if options.condition.is_some() || options.returns_old {
-        Access::Conditional
+        (Reads::Everything, Writes::Conditional)
     } else if options.ttl == Some(Ttl::Keep) {
-        Access::Write
+        (Reads::Everything, Writes::Change)
     } else {
-        Access::Overwrite
+        (Reads::Nothing, Writes::Overwrite)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The closed list of commands, and why the others are refused.
 
-use super::Access::{Conditional, Increment, Overwrite, Read, Write};
+use super::Reads::{Everything, Fields, Members, Nothing, Pairs, Type};
+use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite};
 use super::expiry::{TimeUnit, expire, persist, ttl};
 use super::{Access, Combine, Function, collections, strings};
 use crate::resp::Reply;
@@ -60,62 +61,74 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
     (
         "strings",
         &[
-            key("GET", 2, Read, strings::get),
-            key("SET", -3, Overwrite, strings::set),
-            key("SETNX", 3, Conditional, strings::setnx),
-            key("SETEX", 4, Overwrite, strings::setex),
-            key("PSETEX", 4, Overwrite, strings::psetex),
-            key("GETSET", 3, Conditional, strings::getset),
-            key("GETDEL", 2, Conditional, strings::getdel),
-            key("GETEX", -2, Conditional, strings::getex),
-            keys("MGET", -2, Read, strings::get_or_nil, Combine::Array),
-            keys("MSET", -3, Overwrite, strings::set, Combine::Pairs),
-            key("STRLEN", 2, Read, strings::strlen),
+            key("GET", 2, (Everything, Never), strings::get),
+            key("SET", -3, (Nothing, Overwrite), strings::set),
+            key("SETNX", 3, (Everything, Conditional), strings::setnx),
+            key("SETEX", 4, (Nothing, Overwrite), strings::setex),
+            key("PSETEX", 4, (Nothing, Overwrite), strings::psetex),
+            key("GETSET", 3, (Everything, Conditional), strings::getset),
+            key("GETDEL", 2, (Everything, Conditional), strings::getdel),
+            key("GETEX", -2, (Everything, Conditional), strings::getex),
+            keys(
+                "MGET",
+                -2,
+                (Everything, Never),
+                strings::get_or_nil,
+                Combine::Array,
+            ),
+            keys(
+                "MSET",
+                -3,
+                (Nothing, Overwrite),
+                strings::set,
+                Combine::Pairs,
+            ),
+            key("STRLEN", 2, (Everything, Never), strings::strlen),
         ],
     ),
     (
         "numbers",
         &[
-            key("INCR", 2, Increment, strings::incr),
-            key("INCRBY", 3, Increment, strings::incr),
-            key("DECR", 2, Increment, strings::decr),
-            key("DECRBY", 3, Increment, strings::decr),
+            key("INCR", 2, (Everything, Increment), strings::incr),
+            key("INCRBY", 3, (Everything, Increment), strings::incr),
+            key("DECR", 2, (Everything, Increment), strings::decr),
+            key("DECRBY", 3, (Everything, Increment), strings::decr),
         ],
     ),
     (
         "hashes",
         &[
-            key("HGET", 3, Read, collections::hget),
-            key("HSET", -4, Write, collections::hset),
-            key("HSETNX", 4, Conditional, collections::hsetnx),
-            key("HMSET", -4, Write, |entry, words| {
+            key("HGET", 3, (Fields, Never), collections::hget),
+            key("HSET", -4, (Pairs, Change), collections::hset),
+            key("HSETNX", 4, (Pairs, Conditional), collections::hsetnx),
+            key("HMSET", -4, (Pairs, Change), |entry, words| {
                 collections::hset(entry, words).and(Ok(Reply::OK))
             }),
-            key("HMGET", -3, Read, collections::hmget),
-            key("HGETALL", 2, Read, collections::hgetall),
-            key("HDEL", -3, Write, collections::hdel),
-            key("HEXISTS", 3, Read, |entry, words| {
+            key("HMGET", -3, (Fields, Never), collections::hmget),
+            key("HGETALL", 2, (Everything, Never), collections::hgetall),
+            key("HDEL", -3, (Fields, Change), collections::hdel),
+            key("HEXISTS", 3, (Fields, Never), |entry, words| {
                 Ok(entry.hash()?.contains_key(&words[0]).into())
             }),
-            key("HLEN", 2, Read, |entry, _| {
+            key("HLEN", 2, (Everything, Never), |entry, _| {
                 Ok(Reply::count(entry.hash()?.len()))
             }),
-            key("HKEYS", 2, Read, collections::hkeys),
-            key("HVALS", 2, Read, collections::hvals),
-            key("HINCRBY", 4, Increment, collections::hincrby),
+            key("HKEYS", 2, (Everything, Never), collections::hkeys),
+            key("HVALS", 2, (Everything, Never), collections::hvals),
+            key("HINCRBY", 4, (Pairs, Increment), collections::hincrby),
         ],
     ),
     (
         "sets",
         &[
-            key("SADD", -3, Write, collections::sadd),
-            key("SREM", -3, Write, collections::srem),
-            key("SISMEMBER", 3, Read, |entry, words| {
+            key("SADD", -3, (Members, Change), collections::sadd),
+            key("SREM", -3, (Members, Change), collections::srem),
+            key("SISMEMBER", 3, (Members, Never), |entry, words| {
                 Ok(entry.members()?.contains_key(&words[0]).into())
             }),
-            key("SMISMEMBER", -3, Read, collections::smismember),
-            key("SMEMBERS", 2, Read, collections::smembers),
-            key("SCARD", 2, Read, |entry, _| {
+            key("SMISMEMBER", -3, (Members, Never), collections::smismember),
+            key("SMEMBERS", 2, (Everything, Never), collections::smembers),
+            key("SCARD", 2, (Everything, Never), |entry, _| {
                 Ok(Reply::count(entry.members()?.len()))
             }),
         ],
@@ -126,25 +139,25 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             keys(
                 "DEL",
                 -2,
-                Write,
+                (Everything, Delete),
                 |entry, _| Ok(entry.delete().into()),
                 Combine::Sum,
             ),
             keys(
                 "UNLINK",
                 -2,
-                Write,
+                (Everything, Delete),
                 |entry, _| Ok(entry.delete().into()),
                 Combine::Sum,
             ),
             keys(
                 "EXISTS",
                 -2,
-                Read,
+                (Type, Never),
                 |entry, _| Ok(entry.exists().into()),
                 Combine::Sum,
             ),
-            key("TYPE", 2, Read, |entry, _| {
+            key("TYPE", 2, (Type, Never), |entry, _| {
                 Ok(Reply::Status(entry.type_name().into()))
             }),
             other("SCAN", -2, Action::Database),
@@ -155,23 +168,25 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
     (
         "expiry",
         &[
-            key("EXPIRE", -3, Write, |entry, words| {
+            key("EXPIRE", -3, (Type, Change), |entry, words| {
                 expire(entry, words, TimeUnit::SECONDS)
             }),
-            key("PEXPIRE", -3, Write, |entry, words| {
+            key("PEXPIRE", -3, (Type, Change), |entry, words| {
                 expire(entry, words, TimeUnit::MILLISECONDS)
             }),
-            key("EXPIREAT", -3, Write, |entry, words| {
+            key("EXPIREAT", -3, (Type, Change), |entry, words| {
                 expire(entry, words, TimeUnit::UNIX_SECONDS)
             }),
-            key("PEXPIREAT", -3, Write, |entry, words| {
+            key("PEXPIREAT", -3, (Type, Change), |entry, words| {
                 expire(entry, words, TimeUnit::UNIX_MILLISECONDS)
             }),
-            key("TTL", 2, Read, |entry, _| Ok(ttl(entry, TimeUnit::SECONDS))),
-            key("PTTL", 2, Read, |entry, _| {
+            key("TTL", 2, (Type, Never), |entry, _| {
+                Ok(ttl(entry, TimeUnit::SECONDS))
+            }),
+            key("PTTL", 2, (Type, Never), |entry, _| {
                 Ok(ttl(entry, TimeUnit::MILLISECONDS))
             }),
-            key("PERSIST", 2, Write, |entry, _| Ok(persist(entry))),
+            key("PERSIST", 2, (Type, Change), |entry, _| Ok(persist(entry))),
         ],
     ),
     (

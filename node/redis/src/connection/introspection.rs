@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::commands::{Access, Action, Combine, Command, upper_case};
+use crate::commands::{Action, Combine, Command, Writes, upper_case};
 use crate::metrics::Metrics;
 use crate::resp::{Protocol, Reply};
 
@@ -86,7 +86,7 @@ fn describe(command: &Command) -> Reply {
     };
     let flag = access.map(|access| {
         Reply::Status(
-            if access == Access::Read {
+            if access.1 == Writes::Never {
                 "readonly"
             } else {
                 "write"

@@ -322,12 +322,12 @@ fn owned(buffer: ByteBuf) -> Bytes {
     buffer.into_vec().into()
 }
 
-const STRING: &[u8] = b"s";
-const COUNTER: &[u8] = b"n";
-const HASH: &[u8] = b"h";
-const HASH_COUNTERS: &[u8] = b"c";
+pub(super) const STRING: &[u8] = b"s";
+pub(super) const COUNTER: &[u8] = b"n";
+pub(super) const HASH: &[u8] = b"h";
+pub(super) const HASH_COUNTERS: &[u8] = b"c";
 pub(crate) const MEMBERS: &[u8] = b"e";
-const TOUCHED: &[u8] = b"t";
+pub(super) const TOUCHED: &[u8] = b"t";
 /// Beyond these, a counter could overflow although its sum with the base does not.
 const LARGEST_INCREMENT: i128 = 1 << 48;
 const LARGEST_COUNTER: u64 = 1 << 60;

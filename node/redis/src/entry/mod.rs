@@ -1,6 +1,7 @@
 //! The copy of a key on which commands run. It remembers how it was changed, because an increment
 //! and an assignment of the same result merge differently with concurrent writes.
 
+mod excerpt;
 mod fields;
 mod whole;
 
@@ -9,6 +10,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::resp::Reply;
+pub(crate) use excerpt::{
+    pick_of_member, picks_of_field, picks_of_increments, picks_of_type, requirements_of_increments,
+};
 pub(crate) use fields::{Fields, MEMBERS};
 
 /// A key. Time stands still while commands run on it.
@@ -88,6 +92,11 @@ impl Entry {
     /// Has a command set or removed its time to live?
     pub(crate) fn is_ttl_set(&self) -> bool {
         self.is_ttl_set
+    }
+
+    /// Has a command deleted it, whatever came later?
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.is_deleted
     }
 
     /// A time that is not in the future deletes the key.

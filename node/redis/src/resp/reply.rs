@@ -27,6 +27,8 @@ pub(crate) enum Reply {
 }
 
 impl Reply {
+    /// The most bytes of the reply to one request.
+    pub(crate) const MAX_SIZE: usize = 64 << 20;
     pub(crate) const OK: Self = Self::Status(Cow::Borrowed("OK"));
 
     pub(crate) fn error(message: impl Display) -> Self {

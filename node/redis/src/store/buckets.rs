@@ -7,6 +7,7 @@
 //! | `NAME-settings` | those prefixes, so that all fronts look for a key in the same bucket |
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail};
 
@@ -51,6 +52,7 @@ impl Store {
     /// # Errors
     /// If the stored prefixes have changed.
     pub(crate) async fn probe(&self) -> anyhow::Result<bool> {
+        self.has_excerpts.store(true, Ordering::Relaxed);
         let known = Vec::from_iter(lock(&self.databases).keys().copied());
         for number in known {
             // A command reports the error, and the old defaults serve until then.
@@ -60,6 +62,19 @@ impl Store {
             Err(error) if error.is::<Error>() => Ok(self.client.refresh().await.is_ok()),
             checked => checked.map(|_| true),
         }
+    }
+
+    /// Returns whether most keys of the databases in use can be read and written.
+    pub(crate) async fn has_quorums(&self) -> bool {
+        let known = Vec::from_iter(lock(&self.databases).keys().copied());
+        let names = known
+            .into_iter()
+            .map(|it| format!("{}-{it}", self.settings.name));
+        let names = Vec::from_iter(names);
+        (self
+            .client
+            .has_quorums(|bucket| names.iter().any(|name| name == bucket)))
+        .await
     }
 
     pub(crate) async fn flush(&self, number: u8) -> Outcome {

@@ -5,23 +5,27 @@
 
 mod buckets;
 mod commit;
+mod failure;
 mod glob;
 mod scan;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::commands::{Access, Call, MAY_BE_APPLIED, Plan};
+use crate::commands::{Call, MAY_BE_APPLIED};
+use crate::commit::{Refusal, batch_length};
 use crate::metrics::Metrics;
 use crate::resp::Reply;
 use crate::settings::Settings;
 use buckets::Database;
+use failure::{refusal_of, reply_of};
 pub(crate) use scan::Filter;
-use starling::{Client, Error, ErrorKind, FailureCode, Outcome};
+use starling::{Client, Error};
 use views::clock::Stopwatch;
 
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub(crate) struct Store {
     opening: tokio::sync::Mutex<()>,
     /// A key is here while a task works on it.
     queues: Mutex<HashMap<KeyName, VecDeque<Job>>>,
+    /// False from a refusal until the next probe: the upgrade of the cluster is not finished.
+    has_excerpts: AtomicBool,
     commits: Semaphore,
     script_threads: Semaphore,
 }
@@ -42,13 +48,14 @@ pub(crate) struct Store {
 /// A database and a key.
 type KeyName = (u8, Bytes);
 
+/// A reply for each call of a job, or the error of a cluster that would fail other jobs too.
+pub(crate) type Answer = Result<Vec<Reply>, Reply>;
+
 /// The calls of one request on one key. They are atomic.
 #[derive(Debug)]
 struct Job {
     calls: Vec<Call>,
-    replies: oneshot::Sender<Vec<Reply>>,
-    /// The bytes of the replies for all keys of its request.
-    reply_bytes: Arc<AtomicUsize>,
+    answer: oneshot::Sender<Answer>,
     age: Stopwatch,
 }
 
@@ -61,64 +68,35 @@ impl Store {
             databases: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             queues: Mutex::default(),
+            has_excerpts: AtomicBool::new(true),
             commits: Semaphore::new(COMMITS_AT_ONCE),
             script_threads: Semaphore::new(SCRIPT_THREADS),
         }
     }
 
-    /// Queues commands at once, so that those of a connection keep their order for each key. The
-    /// future has a reply for each.
-    pub(crate) fn execute(
+    /// Queues the calls of one request on one key at once, so that those of a connection keep their
+    /// order.
+    pub(crate) fn submit(
         self: &Arc<Self>,
         database: u8,
-        plans: Vec<Plan>,
-    ) -> impl Future<Output = Vec<Reply>> + use<> {
-        let mut by_key = BTreeMap::<Bytes, (Vec<usize>, Vec<Call>)>::new();
-        let mut shapes = Vec::with_capacity(plans.len());
-        let mut count = 0;
-        for plan in plans {
-            shapes.push((plan.calls.len(), plan.combine));
-            for call in plan.calls {
-                let (places, calls) = by_key.entry(call.key.clone()).or_default();
-                places.push(count);
-                calls.push(call);
-                count += 1;
+        key: Bytes,
+        calls: Vec<Call>,
+    ) -> impl Future<Output = Answer> + use<> {
+        let (answer, receiver) = oneshot::channel();
+        let job = Job {
+            calls,
+            answer,
+            age: Stopwatch::start(),
+        };
+        match lock(&self.queues).entry((database, key)) {
+            hash_map::Entry::Occupied(mut queue) => queue.get_mut().push_back(job),
+            hash_map::Entry::Vacant(place) => {
+                tokio::spawn(Arc::clone(self).work_on(place.key().clone()));
+                place.insert(VecDeque::from([job]));
             }
         }
-        let reply_bytes = Arc::<AtomicUsize>::default();
-        let jobs = by_key.into_iter().map(|(key, (places, calls))| {
-            let (replies, receiver) = oneshot::channel();
-            let reply_bytes = Arc::clone(&reply_bytes);
-            self.queue(
-                database,
-                key,
-                Job {
-                    calls,
-                    replies,
-                    reply_bytes,
-                    age: Stopwatch::start(),
-                },
-            );
-            (places, receiver)
-        });
-        let jobs = Vec::from_iter(jobs);
-        async move {
-            let mut all = vec![Reply::Nil; count];
-            for (places, receiver) in jobs {
-                let replies = receiver.await.unwrap_or_else(|_| {
-                    vec![Reply::Error(format!("{MAY_BE_APPLIED} it was interrupted")); places.len()]
-                });
-                places
-                    .into_iter()
-                    .zip(replies)
-                    .for_each(|(place, reply)| all[place] = reply);
-            }
-            let mut all = all.into_iter();
-            shapes
-                .into_iter()
-                .map(|(count, combine)| combine.apply(all.by_ref().take(count).collect()))
-                .collect()
-        }
+        let interrupted = |_| Err(Reply::Error(format!("{MAY_BE_APPLIED} it was interrupted")));
+        receiver.unwrap_or_else(interrupted)
     }
 
     /// Runs work that may compute for long, away from the thread of the connections.
@@ -132,14 +110,13 @@ impl Store {
             .map_err(|_panic| Reply::error("the script has failed; nothing was written"))
     }
 
-    fn queue(self: &Arc<Self>, database: u8, key: Bytes, job: Job) {
-        match lock(&self.queues).entry((database, key)) {
-            hash_map::Entry::Occupied(mut queue) => queue.get_mut().push_back(job),
-            hash_map::Entry::Vacant(place) => {
-                tokio::spawn(Arc::clone(self).work_on(place.key().clone()));
-                place.insert(VecDeque::from([job]));
-            }
+    /// Returns why a request was refused, and does without excerpts if the cluster has none.
+    fn note_refusal(&self, error: &Error) -> Option<Refusal> {
+        let refusal = refusal_of(error);
+        if refusal == Some(Refusal::Unsupported) {
+            self.has_excerpts.store(false, Ordering::Relaxed);
         }
+        refusal
     }
 
     async fn work_on(self: Arc<Self>, name: KeyName) {
@@ -160,9 +137,11 @@ impl Store {
     /// Takes the next jobs of a key, or removes its empty queue.
     fn take_jobs(&self, name: &KeyName) -> Vec<Job> {
         let mut queues = lock(&self.queues);
-        let jobs = queues
-            .get_mut(name)
-            .map(|queue| Vec::from_iter(queue.drain(..batch_length(queue))));
+        let jobs = queues.get_mut(name).map(|queue| {
+            let waiting = queue.iter().take(JOBS_AT_ONCE);
+            let length = batch_length(waiting.map(|job| &job.calls[..]));
+            Vec::from_iter(queue.drain(..length))
+        });
         let jobs = jobs.unwrap_or_default();
         if jobs.is_empty() {
             queues.remove(name);
@@ -172,61 +151,10 @@ impl Store {
 }
 
 impl Job {
-    fn answer(self, mut replies: Vec<Reply>) {
-        let bytes = replies.iter().map(Reply::size).sum();
-        let is_read = self.calls.iter().all(|call| call.access == Access::Read);
-        if is_read && self.reply_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_REPLY {
-            replies.fill(Reply::error(
-                "the reply has more than 64 MiB: read less at a time",
-            ));
-        }
+    fn answer(self, answer: Answer) {
         // The client may have hung up.
-        self.replies.send(replies).ok();
+        self.answer.send(answer).ok();
     }
-
-    fn fail(self, error: &Reply) {
-        let replies = vec![error.clone(); self.calls.len()];
-        self.answer(replies);
-    }
-}
-
-/// Increments need no condition unless they are committed together with reads. So those two are
-/// kept apart, unless a write needs the condition anyway.
-fn batch_length(queue: &VecDeque<Job>) -> usize {
-    let jobs = || queue.iter().take(JOBS_AT_ONCE);
-    if jobs()
-        .flat_map(|job| &job.calls)
-        .any(|call| call.access > Access::Increment)
-    {
-        return jobs().count();
-    }
-    let only_reads = |job: &Job| job.calls.iter().all(|call| call.access == Access::Read);
-    jobs()
-        .take_while(|job| Some(only_reads(job)) == queue.front().map(only_reads))
-        .count()
-}
-
-/// Returns the reply for an error of the cluster.
-fn reply_of(error: &Error) -> Reply {
-    let code = match error.kind() {
-        // Some clients repeat a command after TRYAGAIN.
-        _ if error.outcome() != Outcome::NotApplied => MAY_BE_APPLIED,
-        _ if error.code() == Some(&FailureCode::BUCKET_FULL) => {
-            return Reply::Error(FULL.to_owned());
-        }
-        ErrorKind::DiskFull => "OOM",
-        ErrorKind::Denied => "NOPERM",
-        // The advice of these errors is for programs that use the cluster directly.
-        ErrorKind::UnknownBucket => return Reply::error(DROPPED),
-        kind if error.is_retryable() => {
-            return Reply::Error(format!(
-                "TRYAGAIN the cluster cannot serve the command now ({kind:?}); nothing was \
-                 written: send it again, and see `starling status`"
-            ));
-        }
-        _ => "ERR",
-    };
-    Reply::Error(format!("{code} {error}"))
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -236,8 +164,3 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const COMMITS_AT_ONCE: usize = 256;
 const JOBS_AT_ONCE: usize = 256;
 const SCRIPT_THREADS: usize = 4;
-const MAX_REPLY: usize = 64 << 20;
-const FULL: &str = "OOM the database has reached the limit on its size; nothing was written: \
-                    delete keys, or raise the limit as `starling status` shows";
-const DROPPED: &str = "the bucket of this database was dropped; nothing was done: the next command \
-                       creates an empty one, without a limit or a default time to live";

@@ -1,0 +1,326 @@
+//! Decides how the waiting calls of one key are read, run and written. It does no I/O: the store
+//! carries out each [`Step`], and reports how it has ended.
+//!
+//! | the calls | are run on | and written |
+//! |---|---|---|
+//! | only overwrite | a missing key | without a condition |
+//! | only increment | a missing key | if the key has their type, which its node checks |
+//! | name what they read | an excerpt | if that is unchanged |
+//! | others | the whole key | if that is unchanged |
+//!
+//! Where a row of this table does not do, a lower one takes over. Increments never depend on the
+//! number itself: fronts and regions that share a hot counter would starve each other.
+
+mod size;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+use crate::commands::{Call, MAY_BE_APPLIED, Reads, Writes};
+use crate::entry::{
+    Entry, Fields, pick_of_member, picks_of_field, picks_of_increments, picks_of_type,
+    requirements_of_increments,
+};
+use crate::resp::Reply;
+pub(crate) use size::Growth;
+use starling::wire::{Edit, Mutation, Pick, Requirement, State};
+
+/// One try of some calls on a key that is not strong.
+pub(crate) struct Commit<'a> {
+    key: &'a Bytes,
+    calls: &'a [Call],
+    /// The cluster reads excerpts, and checks requirements.
+    has_excerpts: bool,
+    basis: Basis,
+    fields: Fields,
+    /// The size of the copy before the calls ran on it.
+    size: (usize, usize),
+    /// They hold if the write succeeds.
+    replies: Vec<Reply>,
+    /// What follows a [`Step::Delete`].
+    after_delete: Option<Write>,
+    has_deleted: bool,
+}
+
+/// What the store has to do next.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    ReadWhole,
+    ReadExcerpt(Vec<Pick>),
+    /// Runs the calls on this copy.
+    Run(Entry),
+    Write(Write),
+    /// Deletes the key without a condition, in as many steps as that takes.
+    Delete,
+    /// Another front has changed the key.
+    StartOver,
+    Finish(Vec<Reply>),
+    /// Nothing was written, because of what one of the calls asks for.
+    Refuse(Reply),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Write {
+    pub(crate) edits: Vec<Edit>,
+    pub(crate) fingerprint: Option<u64>,
+    /// What the fingerprint and the returned state cover. Empty for the whole key.
+    pub(crate) excerpt: Vec<Pick>,
+    pub(crate) requirements: Vec<Requirement>,
+    pub(crate) returns_state: bool,
+}
+
+/// What a bucket shows of a key.
+#[derive(Debug)]
+pub(crate) struct Stored {
+    pub(crate) state: State,
+    pub(crate) ttl_ms: Option<i64>,
+    pub(crate) fingerprint: u64,
+}
+
+/// Why the cluster has certainly not carried out a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The key is not as the write demands.
+    Conflict,
+    /// Its upgrade is not finished.
+    Unsupported,
+    /// The write would change more rows than one may.
+    TooManyRows,
+    /// The request, its answer or the key exceeds another limit.
+    TooLarge,
+    Malformed,
+    Full,
+}
+
+/// What the calls run on.
+#[derive(Debug)]
+enum Basis {
+    /// The key was not read, and whatever it holds is replaced.
+    Nothing,
+    /// It was not read, and is taken for a missing one.
+    Assumption,
+    /// These parts of it, and their fingerprint.
+    Excerpt(Vec<Pick>, u64),
+    Whole(u64),
+}
+
+impl<'a> Commit<'a> {
+    /// `missing` is the key as it would be if it did not exist, here and below.
+    pub(crate) fn begin(
+        key: &'a Bytes,
+        calls: &'a [Call],
+        has_excerpts: bool,
+        missing: Entry,
+    ) -> (Self, Step) {
+        let mut commit = Self {
+            key,
+            calls,
+            has_excerpts,
+            basis: Basis::Assumption,
+            fields: Fields::default(),
+            size: (0, 0),
+            replies: Vec::new(),
+            after_delete: None,
+            has_deleted: false,
+        };
+        let step = if commit.has_only(Writes::Overwrite) {
+            (commit.basis, commit.fields) = (Basis::Nothing, Fields::unread());
+            Step::Run(missing)
+        } else if has_excerpts && commit.has_only(Writes::Increment) {
+            Step::Run(missing)
+        } else {
+            commit.read()
+        };
+        (commit, step)
+    }
+
+    /// `None` stands for an excerpt that could not tell what else the key holds.
+    pub(crate) fn handle_read(&mut self, stored: Option<Stored>, missing: Entry) -> Step {
+        let (Some(stored), Basis::Excerpt(_, fingerprint) | Basis::Whole(fingerprint)) =
+            (stored, &mut self.basis)
+        else {
+            return self.read_whole();
+        };
+        *fingerprint = stored.fingerprint;
+        self.fields = Fields::of(stored.state);
+        let entry = self.fields.show(missing, stored.ttl_ms);
+        self.size = entry.size(self.key);
+        Step::Run(entry)
+    }
+
+    pub(crate) fn handle_run(&mut self, entry: &Entry, replies: Vec<Reply>) -> Step {
+        if self.has_only(Writes::Never) {
+            return Step::Finish(replies);
+        }
+        let growth = match Growth::between(self.size, entry.size(self.key)) {
+            Ok(growth) => growth,
+            Err(too_large) => return Step::Refuse(too_large),
+        };
+        let mut write = Write {
+            edits: self.fields.edits(entry),
+            ..Write::default()
+        };
+        let edits = &write.edits;
+        write.returns_state = self.has_only(Writes::Increment)
+            && edits
+                .iter()
+                .all(|it| matches!(it.mutation, Mutation::Increment(_)))
+            && !replies.iter().any(Reply::is_error);
+        match &self.basis {
+            Basis::Assumption if !(write.returns_state && replies.iter().all(is_small)) => {
+                return self.read();
+            }
+            _ if edits.is_empty() => return Step::Finish(replies),
+            Basis::Nothing => {}
+            Basis::Assumption => {
+                write.excerpt = picks_of_increments(edits);
+                write.requirements = requirements_of_increments(edits);
+                write.requirements.extend(growth.requirement());
+            }
+            // A condition must cover all that its write removes.
+            Basis::Excerpt(..) if entry.is_deleted() || edits.iter().any(removes_all_of_a_type) => {
+                return self.read_whole();
+            }
+            Basis::Excerpt(..) if write.returns_state => {
+                write.excerpt = picks_of_increments(edits);
+                write.requirements.extend(growth.requirement());
+            }
+            Basis::Excerpt(picks, fingerprint) => {
+                write.excerpt.clone_from(picks);
+                write.fingerprint = Some(*fingerprint);
+                write.requirements.extend(growth.requirement());
+            }
+            Basis::Whole(fingerprint) => {
+                write.fingerprint = (!write.returns_state).then_some(*fingerprint);
+            }
+        }
+        self.replies = replies;
+        Step::Write(write)
+    }
+
+    /// `after` is what the write has returned.
+    pub(crate) fn handle_written(
+        &mut self,
+        write: &Write,
+        after: Option<Stored>,
+        missing: Entry,
+    ) -> Step {
+        let replies = std::mem::take(&mut self.replies);
+        Step::Finish(match (after, &self.basis) {
+            // The calls run again, on the key as it was right before their increments.
+            (Some(after), _) => {
+                let mut fields = Fields::of(after.state);
+                fields.undo(&write.edits);
+                let mut entry = fields.show(missing, after.ttl_ms);
+                self.calls.iter().map(|call| call.run(&mut entry)).collect()
+            }
+            (None, Basis::Assumption) => {
+                let unknown = format!("{MAY_BE_APPLIED} it was, but its result could not be read");
+                vec![Reply::Error(unknown); replies.len()]
+            }
+            (None, _) => replies,
+        })
+    }
+
+    pub(crate) fn handle_deleted(&mut self) -> Step {
+        self.has_deleted = true;
+        let finish = || Step::Finish(std::mem::take(&mut self.replies));
+        self.after_delete.take().map_or_else(finish, Step::Write)
+    }
+
+    /// Returns another way after a step was refused. `None` if the calls have failed.
+    pub(crate) fn handle_refusal(&mut self, step: Step, refusal: Refusal) -> Option<Step> {
+        use Refusal::{Conflict, Full, Malformed, TooLarge, TooManyRows, Unsupported};
+        self.has_excerpts &= refusal != Unsupported;
+        match (step, &self.basis, refusal) {
+            (Step::Write(write), _, Full) => {
+                // A full bucket must still let its keys expire.
+                let edits = Fields::only_expiry(&write.edits)?;
+                Some(Step::Write(Write { edits, ..write }))
+            }
+            (_, Basis::Assumption, _) => Some(self.read()),
+            (_, _, Conflict) => Some(Step::StartOver),
+            (_, Basis::Excerpt(..), Unsupported | TooLarge | TooManyRows | Malformed) => {
+                Some(self.read_whole())
+            }
+            // Concurrent writes of several regions can make a key too large to be read.
+            (Step::ReadWhole, _, TooLarge)
+                if self.calls.len() == 1 && self.has_only(Writes::Delete) =>
+            {
+                self.replies = vec![Reply::Integer(1)];
+                Some(Step::Delete)
+            }
+            (Step::Write(write), Basis::Nothing, TooManyRows) if !self.has_deleted => {
+                self.after_delete = Some(write);
+                Some(Step::Delete)
+            }
+            (Step::Write(write), _, TooManyRows) if write.edits.iter().any(deletes_key) => {
+                Some(Step::Delete)
+            }
+            _ => None,
+        }
+    }
+
+    /// Is the old value gone, although the calls have not succeeded yet?
+    pub(crate) fn has_deleted(&self) -> bool {
+        self.has_deleted
+    }
+
+    fn read(&mut self) -> Step {
+        if !self.has_excerpts || self.calls.iter().any(|it| it.reads == Reads::Everything) {
+            return self.read_whole();
+        }
+        let mut picks = picks_of_type();
+        for call in self.calls {
+            match call.reads {
+                Reads::Fields | Reads::Pairs => {
+                    picks.extend(call.names().flat_map(|name| picks_of_field(name)));
+                }
+                Reads::Members => picks.extend(call.names().map(|name| pick_of_member(name))),
+                Reads::Nothing | Reads::Type | Reads::Everything => {}
+            }
+        }
+        self.basis = Basis::Excerpt(picks.clone(), 0);
+        Step::ReadExcerpt(picks)
+    }
+
+    fn read_whole(&mut self) -> Step {
+        self.basis = Basis::Whole(0);
+        Step::ReadWhole
+    }
+
+    fn has_only(&self, writes: Writes) -> bool {
+        self.calls.iter().all(|call| call.writes == writes)
+    }
+}
+
+/// Returns how many of the waiting jobs of a key are committed together. Increments need no
+/// condition unless they are committed with reads. So those two are kept apart, unless a write needs
+/// the condition anyway.
+#[expect(
+    single_use_lifetimes,
+    reason = "an anonymous lifetime is not allowed here"
+)]
+pub(crate) fn batch_length<'a>(jobs: impl Iterator<Item = &'a [Call]> + Clone) -> usize {
+    let is_plain = |call: &Call| matches!(call.writes, Writes::Never | Writes::Increment);
+    if !jobs.clone().flatten().all(is_plain) {
+        return jobs.count();
+    }
+    let mut only_read = jobs.map(|calls| calls.iter().all(|call| call.writes == Writes::Never));
+    let first = only_read.next();
+    usize::from(first.is_some()) + only_read.take_while(|&next| Some(next) == first).count()
+}
+
+fn deletes_key(edit: &Edit) -> bool {
+    edit.mutation == Mutation::Delete && edit.path.is_empty()
+}
+
+fn removes_all_of_a_type(edit: &Edit) -> bool {
+    edit.mutation == Mutation::Delete && edit.path.len() <= 1
+}
+
+/// Could a sum of increments be added to any small number without an overflow?
+fn is_small(reply: &Reply) -> bool {
+    matches!(reply, Reply::Integer(sum) if sum.unsigned_abs() < 1 << 60)
+}

@@ -1,0 +1,41 @@
+//! The limits of a hash or a set. One that outgrew a read could not be listed again.
+
+use crate::resp::Reply;
+use starling::wire::Requirement;
+
+/// How many entries and bytes commands add to a key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Growth {
+    entries: usize,
+    bytes: usize,
+}
+
+impl Growth {
+    /// Compares two [sizes](crate::entry::Entry::size). A key above a limit may still shrink.
+    pub(crate) fn between(before: (usize, usize), after: (usize, usize)) -> Result<Self, Reply> {
+        let entries = after.0.saturating_sub(before.0);
+        let bytes = after.1.saturating_sub(before.1);
+        if (entries > 0 && after.0 > MAX_ENTRIES) || (bytes > 0 && after.1 > MAX_BYTES) {
+            return Err(Reply::error(TOO_LARGE));
+        }
+        Ok(Self { entries, bytes })
+    }
+
+    /// Returns what lets the node confirm that a key has room for it, if the front has not seen all
+    /// of the key. Near a limit the node cannot, and the front counts by itself.
+    pub(super) fn requirement(self) -> Option<Requirement> {
+        let room = |limit: usize, added: usize| match added {
+            0 => u32::MAX,
+            _ => u32::try_from(limit.saturating_sub(added)).unwrap_or(u32::MAX),
+        };
+        (self.entries > 0 || self.bytes > 0).then(|| Requirement::AtMost {
+            rows: room(MAX_ENTRIES, self.entries),
+            bytes: room(MAX_BYTES, self.bytes),
+        })
+    }
+}
+
+const MAX_ENTRIES: usize = 10_000;
+const MAX_BYTES: usize = 3 << 20;
+const TOO_LARGE: &str = "a hash or a set has at most 10,000 entries and about 3 MiB; nothing was \
+                         written: spread it over several keys";

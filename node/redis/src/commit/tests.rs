@@ -1,0 +1,188 @@
+//! Which steps commands take.
+
+use bytes::Bytes;
+
+use super::{Commit, Refusal, Step, Stored, Write, batch_length};
+use crate::commands::{Call, Command};
+use crate::entry::Entry;
+use crate::resp::Reply;
+use starling::wire::{Field, Kind, Requirement, State};
+
+static KEY: Bytes = Bytes::from_static(b"k");
+
+fn calls(lines: &str) -> Vec<Call> {
+    let of_line = |line: &str| {
+        let words = Vec::from_iter(line.split(' ').map(|word| Bytes::from(word.to_owned())));
+        let plan = Command::of(&words).unwrap().plan(&words);
+        plan.unwrap().unwrap().calls
+    };
+    lines.split("; ").flat_map(of_line).collect()
+}
+
+fn field(name: &str, kind: Kind, state: State) -> Field {
+    let name = name.as_bytes().to_vec().into();
+    Field { name, kind, state }
+}
+
+fn stored(fields: Vec<Field>) -> Stored {
+    Stored {
+        state: State::Map(fields),
+        ttl_ms: None,
+        fingerprint: 7,
+    }
+}
+
+fn hash(names: &[&str]) -> Stored {
+    let register = || State::Register(Some(b"1".to_vec().into()));
+    let fields = names
+        .iter()
+        .map(|name| field(name, Kind::Register, register()));
+    stored(vec![field("h", Kind::Map, State::Map(fields.collect()))])
+}
+
+/// Carries out a step that needs no cluster.
+fn run(commit: &mut Commit<'_>, step: Step) -> Step {
+    let Step::Run(mut entry) = step else {
+        return step;
+    };
+    let replies = commit
+        .calls
+        .iter()
+        .map(|call| call.run(&mut entry))
+        .collect();
+    commit.handle_run(&entry, replies)
+}
+
+fn begin(calls: &[Call], has_excerpts: bool) -> (Commit<'_>, Step) {
+    let (mut commit, step) = Commit::begin(&KEY, calls, has_excerpts, Entry::default());
+    let step = run(&mut commit, step);
+    (commit, step)
+}
+
+fn read(commit: &mut Commit<'_>, stored: Stored) -> Step {
+    let step = commit.handle_read(Some(stored), Entry::default());
+    run(commit, step)
+}
+
+fn write_of(step: Step) -> Write {
+    match step {
+        Step::Write(write) => write,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn commands_read_no_more_than_they_declare() {
+    let first = |lines, has_excerpts| match begin(&calls(lines), has_excerpts).1 {
+        Step::ReadWhole => "whole",
+        Step::ReadExcerpt(_) => "excerpt",
+        Step::Write(_) => "write",
+        other => panic!("{other:?}"),
+    };
+    for (lines, with_excerpts, without) in [
+        ("SET k v", "write", "write"),
+        ("INCR k; DECRBY k 5", "write", "whole"),
+        ("HINCRBY k a 1", "write", "whole"),
+        ("INCR k; HINCRBY k a 1", "whole", "whole"),
+        (
+            "INCRBY k 9223372036854775807; DECRBY k 9223372036854775807",
+            "whole",
+            "whole",
+        ),
+        ("HGET k a; HSET k b 1; EXPIRE k 9", "excerpt", "whole"),
+        ("SISMEMBER k a; TTL k; TYPE k; EXISTS k", "excerpt", "whole"),
+        ("HGET k a; HLEN k", "whole", "whole"),
+        ("DEL k", "whole", "whole"),
+    ] {
+        assert_eq!(first(lines, true), with_excerpts, "{lines}");
+        assert_eq!(first(lines, false), without, "{lines}");
+    }
+}
+
+#[test]
+fn an_increment_takes_its_reply_from_the_write() {
+    let calls = calls("INCR k; INCRBY k 5");
+    let (mut commit, step) = begin(&calls, true);
+    let write = write_of(step);
+    assert!(write.fingerprint.is_none() && !write.requirements.is_empty());
+    let after = stored(vec![field("n", Kind::Counter, State::Counter(46))]);
+    let step = commit.handle_written(&write, Some(after), Entry::default());
+    assert_eq!(
+        step,
+        Step::Finish(vec![Reply::Integer(41), Reply::Integer(46)])
+    );
+
+    let (mut commit, _) = begin(&calls, true);
+    let step = commit.handle_written(&write, None, Entry::default());
+    assert!(matches!(step, Step::Finish(replies) if replies.iter().all(Reply::is_error)));
+}
+
+#[test]
+fn an_increment_of_another_type_is_answered_from_a_read() {
+    let calls = calls("INCR k");
+    let (mut commit, step) = begin(&calls, true);
+    let step = commit.handle_refusal(step, Refusal::Conflict);
+    assert_eq!(step, Some(Step::ReadWhole));
+    let step = read(&mut commit, hash(&["a"]));
+    assert!(matches!(step, Step::Finish(replies) if replies[0].is_error()));
+}
+
+#[test]
+fn only_a_write_that_grows_asks_for_room() {
+    for (line, rows) in [("HSET k a 2", None), ("HSET k a 2 c 3", Some(9_999))] {
+        let calls = calls(line);
+        let (mut commit, _) = begin(&calls, true);
+        let write = write_of(read(&mut commit, hash(&["a", "b"])));
+        assert!(write.fingerprint == Some(7) && !write.excerpt.is_empty());
+        let asked = write
+            .requirements
+            .first()
+            .map(|requirement| match requirement {
+                Requirement::AtMost { rows, .. } => *rows,
+                other => panic!("{other:?}"),
+            });
+        assert_eq!(asked, rows, "{line}");
+        let step = commit.handle_refusal(Step::Write(write), Refusal::TooLarge);
+        assert_eq!(step, Some(Step::ReadWhole));
+    }
+}
+
+#[test]
+fn nothing_that_an_excerpt_has_not_shown_is_removed_by_its_write() {
+    for lines in [
+        "EXPIRE k 0",
+        "EXPIRE k 0; HSET k c 1",
+        "HGET k a; SET k v",
+        "HDEL k a b",
+    ] {
+        let calls = calls(lines);
+        let (mut commit, _) = begin(&calls, true);
+        assert_eq!(
+            read(&mut commit, hash(&["a", "b"])),
+            Step::ReadWhole,
+            "{lines}"
+        );
+        assert!(
+            write_of(read(&mut commit, hash(&["a", "b"])))
+                .excerpt
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn only_a_delete_goes_without_a_key_that_is_too_large_to_be_read() {
+    for (line, next) in [("DEL k", Some(Step::Delete)), ("GETDEL k", None)] {
+        let calls = calls(line);
+        let (mut commit, step) = begin(&calls, true);
+        assert_eq!(commit.handle_refusal(step, Refusal::TooLarge), next);
+    }
+}
+
+#[test]
+fn increments_and_reads_are_kept_apart_unless_another_write_joins_them() {
+    let length = |lines| batch_length(calls(lines).chunks(1));
+    assert_eq!(length("INCR k; INCR k; GET k; INCR k"), 2);
+    assert_eq!(length("GET k; TTL k; INCR k"), 2);
+    assert_eq!(length("INCR k; GET k; EXPIRE k 9"), 3);
+}

@@ -1,0 +1,57 @@
+//! The parts of a key's [fields](super::fields) that commands depend on.
+//!
+//! An excerpt has the entries that the commands name, and one other entry of each field that holds
+//! more. So it shows the type of the whole key, and a hash does not become empty in it unless it
+//! does in the bucket. Nothing may look at the values of those other entries.
+
+use serde_bytes::ByteBuf;
+
+use super::fields::{COUNTER, HASH, HASH_COUNTERS, MEMBERS, STRING, TOUCHED};
+use starling::wire::{Edit, Pick, Requirement};
+
+/// Returns what tells whether a key exists, and its type.
+pub(crate) fn picks_of_type() -> Vec<Pick> {
+    let fields = [STRING, COUNTER, HASH, HASH_COUNTERS, MEMBERS, TOUCHED];
+    fields.map(|name| Pick::AnyOther(path(&[name]))).into()
+}
+
+pub(crate) fn picks_of_field(name: &[u8]) -> [Pick; 2] {
+    [HASH, HASH_COUNTERS].map(|map| Pick::Field(path(&[map, name])))
+}
+
+pub(crate) fn pick_of_member(member: &[u8]) -> Pick {
+    Pick::Element(path(&[MEMBERS]), ByteBuf::from(member))
+}
+
+/// Returns the fields of a hash that these edits increment. There are none for a string.
+pub(crate) fn picks_of_increments(increments: &[Edit]) -> Vec<Pick> {
+    let names = increments.iter().filter_map(|edit| edit.path.get(1));
+    names.flat_map(|name| picks_of_field(name)).collect()
+}
+
+/// Returns what must hold of a key so that increments which were made for a missing one are right
+/// for it too: it has their type or none, its numbers cannot overflow, and a new key would inherit
+/// no time to live.
+pub(crate) fn requirements_of_increments(increments: &[Edit]) -> Vec<Requirement> {
+    let mut numbers = Vec::from_iter(
+        picks_of_increments(increments)
+            .iter()
+            .map(|pick| pick.path().to_vec()),
+    );
+    let other_types = if numbers.is_empty() {
+        numbers = vec![path(&[STRING]), path(&[COUNTER])];
+        [HASH, HASH_COUNTERS, MEMBERS]
+    } else {
+        [STRING, COUNTER, MEMBERS]
+    };
+    let missing = other_types.map(|name| Requirement::Missing(path(&[name])));
+    let numbers = numbers.into_iter().map(Requirement::SmallNumber);
+    numbers
+        .chain(missing)
+        .chain([Requirement::NotAlone(path(&[TOUCHED]))])
+        .collect()
+}
+
+fn path(names: &[&[u8]]) -> Vec<ByteBuf> {
+    names.iter().map(|&name| ByteBuf::from(name)).collect()
+}
