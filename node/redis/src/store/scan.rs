@@ -3,13 +3,18 @@
 //! Clients parse a cursor as a number, so it is the number of the next partition. A reply has all
 //! matches of its partitions, and the next call may go to any front.
 
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::buckets::Database;
-use super::{MAX_REPLY, Store, glob};
-use crate::entry::{Entry, Fields, MEMBERS};
+use super::{Store, glob};
+use crate::entry::{Entry, Fields, MEMBERS, picks_of_type};
 use crate::resp::Reply;
+use listener::Held;
 use starling::{Error, ErrorKind, Key, Kind};
 
 /// Which keys a scan returns.
@@ -25,83 +30,103 @@ impl Store {
     pub(crate) async fn scan(
         &self,
         number: u8,
-        cursor: u32,
+        mut cursor: u32,
         count: usize,
         filter: &Filter,
+        mut memory: Held,
     ) -> Result<(u32, Vec<Reply>), Reply> {
         let database = self.database(number).await?;
         let failure = |error| self.failure(number, &error);
         let partitions = self.client.topology().partitions();
         let mut found = Vec::new();
-        let mut bytes = 0;
-        let mut seen = 0;
-        for partition in cursor..partitions {
-            if seen >= count {
-                return Ok((partition, found));
-            }
-            let strong =
-                (!self.settings.strong_prefixes.is_empty()).then(|| database.strong.keys());
-            for (keys, is_strong) in [database.maps.keys()]
-                .into_iter()
-                .chain(strong)
-                .zip([false, true])
-            {
-                let matching = keys.partition(partition).stream().try_filter(|key| {
-                    seen += 1;
-                    let is_own =
-                        key.sort.is_empty() && self.settings.is_strong(&key.partition) == is_strong;
-                    let pattern = filter.pattern.as_ref();
-                    std::future::ready(
-                        is_own
-                            && pattern.is_none_or(|pattern| glob::matches(pattern, &key.partition)),
-                    )
-                });
-                let typed = matching
-                    .map_ok(|key| self.with_type(&database, key))
-                    .try_buffered(READS_AT_ONCE);
-                let mut typed = typed.boxed();
-                while let Some((key, type_name)) = typed.try_next().await.map_err(failure)? {
-                    if type_name != "none"
-                        && filter
-                            .type_name
-                            .as_ref()
-                            .is_none_or(|wanted| wanted.eq_ignore_ascii_case(type_name))
-                    {
-                        let key = Reply::Bulk(key.partition.into_vec().into());
-                        bytes += key.size();
-                        found.push(key);
-                    }
-                    if bytes > MAX_REPLY {
-                        return Err(Reply::error(
-                            "the names have more than 64 MiB: use SCAN, with a narrower pattern",
-                        ));
-                    }
+        let (mut bytes, mut seen) = (0, 0);
+        // It doubles, so a sparse database takes few rounds, and a dense one gives no long reply.
+        let mut width = 1;
+        while cursor < partitions && seen < count {
+            let end = partitions.min(cursor + width);
+            let matching = self.keys_in(&database, cursor..end).try_filter(|key| {
+                seen += 1;
+                let pattern = filter.pattern.as_ref();
+                std::future::ready(pattern.is_none_or(|it| glob::matches(it, &key.partition)))
+            });
+            let typed = matching.map_ok(|key| self.with_type(&database, key));
+            let mut typed = typed.try_buffer_unordered(READS_AT_ONCE).boxed();
+            while let Some((key, type_name)) = typed.try_next().await.map_err(failure)? {
+                let wanted = filter.type_name.as_ref();
+                if type_name != "none" && wanted.is_none_or(|it| it.eq_ignore_ascii_case(type_name))
+                {
+                    let key = Reply::Bulk(key.partition.into_vec().into());
+                    bytes += key.size();
+                    memory.resize(bytes);
+                    found.push(key);
+                }
+                if bytes > Reply::MAX_SIZE {
+                    return Err(Reply::error(
+                        "the names have more than 64 MiB: use SCAN, with a narrower pattern",
+                    ));
                 }
             }
+            (cursor, width) = (end, 2 * width);
         }
-        Ok((0, found))
+        Ok((if cursor < partitions { cursor } else { 0 }, found))
+    }
+
+    /// Lists partitions side by side.
+    fn keys_in<'a>(
+        &'a self,
+        database: &'a Database,
+        partitions: Range<u32>,
+    ) -> BoxStream<'a, Result<Key, Error>> {
+        let has_strong_keys = !self.settings.strong_prefixes.is_empty();
+        let listings = partitions.flat_map(move |partition| {
+            let strong = has_strong_keys.then(|| (database.strong.keys(), true));
+            let buckets = [(database.maps.keys(), false)].into_iter().chain(strong);
+            buckets.map(move |(keys, is_strong)| {
+                let is_own = move |key: &Key| {
+                    let is_in_place = self.settings.is_strong(&key.partition) == is_strong;
+                    std::future::ready(key.sort.is_empty() && is_in_place)
+                };
+                keys.partition(partition)
+                    .stream()
+                    .try_filter(is_own)
+                    .boxed()
+            })
+        });
+        stream::iter(Vec::from_iter(listings))
+            .flatten_unordered(LISTINGS_AT_ONCE)
+            .boxed()
     }
 
     /// A listing also shows a deleted key whose time to live was changed concurrently.
     async fn with_type(&self, database: &Database, key: Key) -> Result<(Key, &'static str), Error> {
-        let entry = if self.settings.is_strong(&key.partition) {
+        if self.settings.is_strong(&key.partition) {
             let stored = database.strong.get(&key).await?;
-            stored
-                .and_then(|stored| Entry::default().with_whole(&stored.value, None))
-                .unwrap_or_default()
-        } else {
-            match database.maps.state(&key, Kind::Map).await {
+            let entry = stored.and_then(|stored| Entry::default().with_whole(&stored.value, None));
+            return Ok((key, entry.unwrap_or_default().type_name()));
+        }
+        let mut excerpt = None;
+        if self.has_excerpts.load(Ordering::Relaxed) {
+            excerpt = match database.maps.excerpt(&key, picks_of_type()).await {
+                Err(error) if self.note_refusal(&error).is_some() => None,
+                found => found?,
+            };
+        }
+        let found = match excerpt {
+            Some(found) => found,
+            None => match database.maps.state(&key, Kind::Map).await {
                 // One key that cannot be read must not fail the listing of the others.
                 Err(error) if error.kind() == ErrorKind::TooLarge => {
                     let members = database.maps.map(&key).set(MEMBERS);
                     let is_set = members.approximate_len().await? > 0;
                     return Ok((key, if is_set { "set" } else { "hash" }));
                 }
-                found => Fields::of(found?.into_value()).show(Entry::default(), None),
-            }
+                found => found?,
+            },
         };
+        let entry = Fields::of(found.into_value()).show(Entry::default(), None);
         Ok((key, entry.type_name()))
     }
 }
 
-const READS_AT_ONCE: usize = 16;
+const LISTINGS_AT_ONCE: usize = 32;
+const READS_AT_ONCE: usize = 32;
