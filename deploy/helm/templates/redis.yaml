@@ -33,7 +33,7 @@ spec:
           ports:
             - {name: redis, containerPort: 6379}
             - {name: http, containerPort: 7491}
-          readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2}
+          readinessProbe: {httpGet: {path: "/readyz?quorum", port: http}, periodSeconds: 2}
           # Proxies learn only after a moment that the pod ends, and send it connections until then.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
       volumes:

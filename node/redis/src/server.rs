@@ -1,34 +1,31 @@
 //! Accepts connections, and serves health and metrics over HTTP.
 
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
+use axum::extract::RawQuery;
 use axum::http::{StatusCode, header};
 use axum::routing::get;
 use rustls::ServerConfig;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 
 use crate::connection::{Front, PATIENCE};
 use crate::settings::Settings;
 use crate::store::Store;
+use listener::{DEFAULT_MEMORY, Limits, Listener, Readiness};
 use starling::Client;
 
 /// A front that listens.
 #[derive(Debug)]
 pub struct Server {
-    listener: TcpListener,
-    address: SocketAddr,
-    tls: Option<Arc<ServerConfig>>,
+    listener: Listener,
     front: Arc<Front>,
-    can_serve: Arc<AtomicBool>,
+    readiness: Arc<Readiness>,
     http: JoinSet<std::io::Result<()>>,
 }
 
@@ -41,17 +38,19 @@ impl Server {
         token: &str,
         settings: Settings,
     ) -> anyhow::Result<Self> {
-        let listener = TcpListener::bind(address)
-            .await
+        let limits = Limits {
+            connections: MAX_CONNECTIONS,
+            refusal: "-ERR max number of clients reached\r\n",
+            memory: settings.client_memory.unwrap_or(DEFAULT_MEMORY),
+        };
+        let listener = Listener::bind(address, tls, limits)
             .with_context(|| format!("the front cannot listen on {address}"))?;
         let store = Store::new(client, settings);
         store.prepare().await.context("the front was not started")?;
         Ok(Self {
-            address: listener.local_addr()?,
             listener,
-            tls: tls.map(Arc::new),
+            readiness: Arc::new(Readiness::new(store.has_quorums().await)),
             front: Arc::new(Front::new(store, token)),
-            can_serve: Arc::new(AtomicBool::new(true)),
             http: JoinSet::new(),
         })
     }
@@ -59,7 +58,7 @@ impl Server {
     /// Returns its address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.listener.address()
     }
 
     /// Serves `/livez`, `/readyz` and `/metrics` at an address, and returns that.
@@ -68,14 +67,11 @@ impl Server {
             .await
             .with_context(|| format!("the front cannot serve HTTP on {address}"))?;
         let address = listener.local_addr()?;
-        let can_serve = Arc::clone(&self.can_serve);
+        let readiness = Arc::clone(&self.readiness);
         let store = Arc::clone(&self.front.store);
-        let readiness = async move || {
-            if can_serve.load(Ordering::Relaxed) {
-                (StatusCode::OK, "ready\n")
-            } else {
-                (StatusCode::SERVICE_UNAVAILABLE, NOT_READY)
-            }
+        let readiness = async move |RawQuery(query)| match readiness.check(query.as_deref()) {
+            Ok(()) => (StatusCode::OK, "ready\n"),
+            Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
         };
         let metrics = async move || {
             (
@@ -94,34 +90,22 @@ impl Server {
     /// Serves until `stop` completes, and then answers the commands that have begun. Fails if the
     /// cluster's strong prefixes change meanwhile.
     pub async fn serve(self, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-        let mut connections = JoinSet::new();
-        let (stopping, stopped) = watch::channel(());
-        let mut stop = pin!(stop);
-        let mut probe = pin!(probe(&self.front.store, &self.can_serve));
-        let result = loop {
-            self.front
-                .store
-                .metrics
-                .connections
-                .set(connections.len().try_into().unwrap_or(i64::MAX));
+        let (stopping, mut stopped) = watch::channel(());
+        let front = Arc::clone(&self.front);
+        let serve = move |connection| {
+            front.serve(connection, async move {
+                stopped.changed().await.unwrap_or_default();
+            })
+        };
+        let stop = async {
             tokio::select! {
-                () = &mut stop => break Ok(()),
-                result = &mut probe => break result,
-                Some(_) = connections.join_next() => {}
-                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => {
-                    if let Ok((stream, _)) = accepted {
-                        let front = Arc::clone(&self.front);
-                        let tls = self.tls.clone();
-                        connections.spawn(connect(stream, tls, front, stopped.clone()));
-                    } else {
-                        // The process may be out of file descriptors.
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                    }
-                }
+                () = stop => Ok(()),
+                result = probe(&self.front.store, &self.readiness) => result,
             }
         };
-        self.can_serve.store(false, Ordering::Relaxed);
-        drop((self.listener, stopping));
+        let (result, connections) = self.listener.serve(stop, serve).await;
+        self.readiness.stop();
+        drop(stopping);
         tokio::time::timeout(PATIENCE, connections.join_all())
             .await
             .ok();
@@ -130,29 +114,12 @@ impl Server {
 }
 
 /// Returns only with an error.
-async fn probe(store: &Store, can_serve: &AtomicBool) -> anyhow::Result<()> {
+async fn probe(store: &Store, readiness: &Readiness) -> anyhow::Result<()> {
     loop {
         tokio::time::sleep(PROBE_EVERY).await;
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, store.probe()).await;
-        can_serve.store(answer.unwrap_or(Ok(false))?, Ordering::Relaxed);
-    }
-}
-
-async fn connect(
-    stream: TcpStream,
-    tls: Option<Arc<ServerConfig>>,
-    front: Arc<Front>,
-    mut stopped: watch::Receiver<()>,
-) {
-    stream.set_nodelay(true).ok();
-    let stop = async move { stopped.changed().await.unwrap_or_default() };
-    let Some(tls) = tls else {
-        return front.serve(stream, stop).await;
-    };
-    if let Ok(Ok(stream)) =
-        tokio::time::timeout(PATIENCE, TlsAcceptor::from(tls).accept(stream)).await
-    {
-        front.serve(stream, stop).await;
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, store.probe());
+        let (answer, has_quorums) = tokio::join!(answer, store.has_quorums());
+        readiness.update(answer.unwrap_or(Ok(false))?, has_quorums);
     }
 }
 
@@ -160,5 +127,3 @@ const MAX_CONNECTIONS: usize = 10_000;
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-const NOT_READY: &str = "not ready: the front is stopping, or no node answers it. Next: check the \
-                         nodes, and whether its certificate has expired or was revoked\n";

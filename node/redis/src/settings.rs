@@ -11,6 +11,8 @@ pub struct Settings {
     pub strong_prefixes: BTreeSet<String>,
     /// Whether it runs scripts.
     pub runs_scripts: bool,
+    /// The bytes of requests and replies that all connections may hold, if not the default.
+    pub client_memory: Option<usize>,
 }
 
 impl Default for Settings {
@@ -19,6 +21,7 @@ impl Default for Settings {
             name: "redis".to_owned(),
             strong_prefixes: BTreeSet::new(),
             runs_scripts: false,
+            client_memory: None,
         }
     }
 }

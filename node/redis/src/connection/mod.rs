@@ -1,21 +1,30 @@
-//! One connection: requests come in, run concurrently, and their replies leave in order.
+//! One connection: bytes come in, and replies leave.
+//!
+//! Input is read only as fast as it is carried out, and no work begins while many replies wait for
+//! the client. But some clients send a whole pipeline before they read anything. So while a client
+//! takes no replies, its input is read ahead, as far as the budget of memory allows.
 
 mod introspection;
+mod pipeline;
+mod request;
 mod session;
 
+use std::io;
 use std::pin::pin;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesOrdered;
-use futures_util::{FutureExt, StreamExt};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use bytes::BytesMut;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
 
-use crate::commands::{Action, Command, ScriptCache};
+use crate::commands::{Command, ScriptCache};
 use crate::resp::{Parser, Protocol, ProtocolError, Reply};
 use crate::store::Store;
+use listener::{Account, Held, Stream, linger};
+use pipeline::Pipeline;
+use request::Request;
 use session::Session;
 use views::clock::Stopwatch;
 
@@ -26,26 +35,25 @@ pub(crate) struct Front {
     /// Only hashes are compared, so the time of a comparison tells nothing.
     token_hash: Vec<u8>,
     scripts: Mutex<ScriptCache>,
+    /// Those that have keys at the store.
+    busy_connections: AtomicUsize,
 }
-
-/// A reply, its protocol, and the bytes of its request.
-type Answered = (Reply, Protocol, usize);
 
 struct Connection {
     session: Session,
     parser: Parser,
+    pipeline: Pipeline,
     input: BytesMut,
     output: BytesMut,
-    pending: FuturesOrdered<BoxFuture<'static, Answered>>,
-    pending_bytes: usize,
-    /// A request that waits until nothing is pending.
-    held: Option<Vec<Bytes>>,
-    /// The pending request must end before the next one begins.
-    is_alone: bool,
+    memory: Held,
+    /// The client has closed its side. What it has sent is still carried out.
+    has_ended: bool,
     /// No further request is begun.
     is_closing: bool,
     /// Runs while the client owes its token or the rest of a request.
     awaited: Option<Stopwatch>,
+    /// Runs while the client neither takes replies nor sends anything.
+    stalled: Option<Stopwatch>,
 }
 
 impl Front {
@@ -54,6 +62,7 @@ impl Front {
             store: Arc::new(store),
             token_hash: session::hash(token.as_bytes()),
             scripts: Mutex::default(),
+            busy_connections: AtomicUsize::new(0),
         }
     }
 
@@ -61,170 +70,176 @@ impl Front {
     /// answered.
     pub(crate) async fn serve(
         self: Arc<Self>,
-        stream: impl AsyncRead + AsyncWrite,
+        listener::Connection {
+            mut stream,
+            account,
+        }: listener::Connection,
         stop: impl Future<Output = ()>,
     ) {
+        self.store.metrics.connections.inc();
         let mut connection = Connection {
-            session: Session::new(self),
+            session: Session::new(Arc::clone(&self), account.clone()),
             parser: Parser::default(),
+            pipeline: Pipeline::new(Arc::clone(&self)),
             input: BytesMut::new(),
             output: BytesMut::new(),
-            pending: FuturesOrdered::new(),
-            pending_bytes: 0,
-            held: None,
-            is_alone: false,
+            memory: account.hold(0),
+            has_ended: false,
             is_closing: false,
             awaited: None,
+            stalled: None,
         };
         // Its failure concerns only its client, which knows of it.
-        connection.run(stream, stop).await.ok();
+        let has_ended_well = connection.run(&mut *stream, &account, stop).await.is_ok();
+        let (mut pipeline, _memory) = connection.close();
+        self.store.metrics.connections.dec();
+        if has_ended_well {
+            linger(&mut stream).await;
+        }
+        drop(stream);
+        pipeline.finish().await;
     }
 }
 
 impl Connection {
-    /// Reading goes on while replies wait, because some clients send a whole pipeline before they
-    /// read anything.
     async fn run(
         &mut self,
-        stream: impl AsyncRead + AsyncWrite,
+        stream: &mut dyn Stream,
+        account: &Account,
         stop: impl Future<Output = ()>,
-    ) -> std::io::Result<()> {
+    ) -> io::Result<()> {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut stop = pin!(stop);
+        let mut evicted = pin!(account.evicted());
         let mut needs_flush = false;
         loop {
-            self.begin_requests();
+            self.collect_replies();
+            let needs_input = self.begin_requests();
+            self.collect_replies();
+            self.count_memory();
             needs_flush |= !self.output.is_empty();
-            if self.is_closing && self.pending.is_empty() && !needs_flush {
-                return writer.shutdown().await;
+            if self.is_closing && self.pipeline.is_empty() && !needs_flush {
+                return Ok(());
+            } else if self.stalled.is_some_and(|since| since.elapsed() > PATIENCE) {
+                return Err(io::ErrorKind::TimedOut.into());
             }
-            let reads = self.has_room();
-            let time_left = self
-                .awaited
-                .filter(|_| reads)
-                .map(|since| PATIENCE.saturating_sub(since.elapsed()));
+            let reads_ahead = self.stalled.is_some() && self.session.is_authenticated();
+            let reads = !self.has_ended && (needs_input || reads_ahead);
+            let awaited = self.awaited.filter(|_| needs_input);
+            let time_left = awaited.map(|since| PATIENCE.saturating_sub(since.elapsed()));
             self.input.reserve(READ_SIZE);
-            let output = &mut self.output;
-            let write = async {
-                if !output.is_empty() && writer.write_buf(output).await? == 0 {
-                    return Err(std::io::ErrorKind::WriteZero.into());
-                }
-                if output.is_empty() {
-                    writer.flush().await
-                } else {
-                    Ok(())
-                }
-            };
             tokio::select! {
                 biased;
-                written = tokio::time::timeout(PATIENCE, write), if needs_flush => {
-                    written??;
-                    needs_flush = false;
-                    // A buffer that has held a large reply is not kept.
-                    if self.output.is_empty() && self.output.try_reclaim(KEPT_BUFFER) {
-                        self.output = BytesMut::new();
+                () = &mut evicted => return Err(io::ErrorKind::OutOfMemory.into()),
+                () = &mut stop, if !self.is_closing => self.is_closing = true,
+                written = timeout(STALL, write(&mut writer, &mut self.output)), if needs_flush => {
+                    needs_flush = written.ok().transpose()?.is_none();
+                    let since = self.stalled.unwrap_or_else(Stopwatch::start);
+                    self.stalled = needs_flush.then_some(since);
+                }
+                Some(()) = self.pipeline.wait() => {}
+                read = reader.read_buf(&mut self.input), if reads => {
+                    self.has_ended = read? == 0;
+                    if !self.is_closing {
+                        self.stalled = self.stalled.map(|_| Stopwatch::start());
                     }
                 }
-                Some(answer) = self.pending.next() => self.collect_replies(answer),
-                () = &mut stop, if !self.is_closing => self.is_closing = true,
-                () = tokio::time::sleep(time_left.unwrap_or_default()), if time_left.is_some() => {
+                () = sleep(time_left.unwrap_or_default()), if time_left.is_some() => {
                     self.refuse(TOO_SLOW);
                 }
-                read = reader.read_buf(&mut self.input), if reads => self.is_closing = read? == 0,
             }
         }
     }
 
-    fn has_room(&self) -> bool {
-        let is_busy = self.pending.len() >= MAX_PENDING || self.pending_bytes >= MAX_PENDING_BYTES;
-        let room = if self.session.is_authenticated() {
-            MAX_OUTPUT
-        } else {
-            READ_SIZE
+    /// Returns whether it has stopped for lack of input.
+    fn begin_requests(&mut self) -> bool {
+        if self.is_closing {
+            self.input.clear();
+        }
+        let room = match self.session.is_authenticated() {
+            true => MAX_OUTPUT,
+            false => READ_SIZE,
         };
-        !(is_busy || self.is_closing || self.is_alone || self.held.is_some())
-            && self.output.len() < room
-    }
-
-    fn begin_requests(&mut self) {
-        if self.pending.is_empty() {
-            self.is_alone = false;
-            if let Some(words) = self.held.take().filter(|_| !self.is_closing) {
-                self.begin(words);
+        while self.output.len() < room {
+            self.pipeline.start();
+            if self.is_closing || !self.pipeline.has_room() {
+                break;
             }
-        }
-        while self.has_room() {
             match self.parser.next(&mut self.input, self.session.limits()) {
                 Ok(Some(words)) => {
                     self.awaited.take_if(|_| self.session.is_authenticated());
-                    self.begin(words);
+                    let command = Command::of(&words);
+                    self.is_closing = command.as_ref().is_ok_and(|it| it.name == "QUIT");
+                    let request = self.session.handle(command, &words);
+                    self.pipeline.push(request, self.session.protocol());
                 }
+                Ok(None) if self.has_ended => self.is_closing = true,
                 Ok(None) => {
                     let is_owed = !self.input.is_empty()
                         || self.parser.is_within_request()
                         || !self.session.is_authenticated();
                     self.awaited = is_owed.then(|| self.awaited.unwrap_or_else(Stopwatch::start));
-                    if self.input.is_empty() && self.input.try_reclaim(KEPT_BUFFER) {
-                        self.input = BytesMut::new();
-                    }
-                    return;
+                    return true;
                 }
                 Err(error) => self.refuse(error),
             }
         }
+        // The time in which the front does not read is not the client's.
+        self.awaited.take_if(|_| self.session.is_authenticated());
+        false
     }
 
-    fn begin(&mut self, words: Vec<Bytes>) {
-        let command = Command::of(&words);
-        if let Ok(Command {
-            action: Action::Database,
-            ..
-        }) = command
-        {
-            if !self.pending.is_empty() {
-                self.held = Some(words);
-                return;
-            }
-            self.is_alone = true;
-        }
-        self.is_closing = command.as_ref().is_ok_and(|command| command.name == "QUIT");
-        let bytes = words
-            .iter()
-            .map(|word| word.len() + size_of::<Bytes>())
-            .sum();
-        let reply = self.session.handle(command, &words);
-        let protocol = self.session.protocol();
-        self.pending_bytes += bytes;
-        self.pending
-            .push_back(reply.map(move |reply| (reply, protocol, bytes)).boxed());
-    }
-
-    /// Also takes the replies that are ready behind the first, so that they leave in one write.
-    fn collect_replies(&mut self, first: Answered) {
-        let mut next = Some(first);
-        while let Some((reply, protocol, bytes)) = next {
+    fn collect_replies(&mut self) {
+        while let Some((reply, protocol)) = self.pipeline.pop() {
             self.session.metrics().count_reply(&reply);
             reply.encode(protocol, &mut self.output);
-            self.pending_bytes -= bytes;
-            next = self.pending.next().now_or_never().flatten();
         }
+    }
+
+    fn count_memory(&mut self) {
+        for buffer in [&mut self.input, &mut self.output] {
+            // A buffer that has held a large request or reply is not kept.
+            if buffer.is_empty() && buffer.try_reclaim(KEPT_BUFFER) {
+                *buffer = BytesMut::new();
+            }
+        }
+        let buffers = self.input.len() + self.output.len();
+        let requests = self.parser.size() + self.session.size() + self.pipeline.size();
+        self.memory.resize(buffers + requests);
     }
 
     fn refuse(&mut self, ProtocolError(why): ProtocolError) {
         let reply = Reply::error(format_args!("Protocol error: {why}"));
-        self.pending
-            .push_back(std::future::ready((reply, Protocol::Resp2, 0)).boxed());
+        self.pipeline
+            .push(Request::answered(reply), Protocol::Resp2);
         self.is_closing = true;
     }
+
+    /// Frees all but the requests that have begun.
+    fn close(mut self) -> (Pipeline, Held) {
+        self.memory.resize(self.pipeline.size());
+        (self.pipeline, self.memory)
+    }
+}
+
+/// Writes some of the output, and flushes after the last of it.
+async fn write(writer: &mut (impl AsyncWrite + Unpin), output: &mut BytesMut) -> io::Result<()> {
+    if !output.is_empty() && writer.write_buf(output).await? == 0 {
+        return Err(io::ErrorKind::WriteZero.into());
+    }
+    if output.is_empty() {
+        writer.flush().await?;
+    }
+    Ok(())
 }
 
 /// How long a client may take for its token or a request, or not read.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// A client that takes no replies for this long may be waiting to send.
+const STALL: Duration = Duration::from_millis(100);
 const TOO_SLOW: ProtocolError =
     ProtocolError("a command, or AUTH, did not arrive within 30 seconds");
 const READ_SIZE: usize = 4 << 10;
-const KEPT_BUFFER: usize = 256 << 10;
-/// Beyond these, the connection is not read.
-const MAX_PENDING: usize = 128;
-const MAX_PENDING_BYTES: usize = 16 << 20;
-const MAX_OUTPUT: usize = 64 << 20;
+const KEPT_BUFFER: usize = 64 << 10;
+/// Beyond this, no work begins.
+const MAX_OUTPUT: usize = 1 << 20;

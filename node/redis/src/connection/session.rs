@@ -6,18 +6,20 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 
+use super::request::Request;
 use super::{Front, introspection};
-use crate::commands::{Access, Action, Command, Outcome, Plan, Script, upper_case};
+use crate::commands::{Action, Call, Command, Outcome, Plan, Script, Writes, upper_case};
 use crate::entry::{Entry, integer};
 use crate::metrics::Metrics;
 use crate::resp::{Limits, Protocol, Reply};
 use crate::settings::DATABASES;
 use crate::store::{Filter, Store, lock};
+use listener::{Account, Held};
 
 pub(super) struct Session {
     front: Arc<Front>,
+    account: Account,
     protocol: Protocol,
     is_authenticated: bool,
     database: u8,
@@ -29,16 +31,17 @@ pub(super) struct Session {
 struct Transaction {
     /// A reply for those that need no key.
     steps: Vec<Result<Plan, Reply>>,
+    /// What counts towards its limit.
     size: usize,
+    memory: usize,
     has_refused: bool,
 }
 
-type Answer = BoxFuture<'static, Reply>;
-
 impl Session {
-    pub(super) fn new(front: Arc<Front>) -> Self {
+    pub(super) fn new(front: Arc<Front>, account: Account) -> Self {
         Self {
             front,
+            account,
             protocol: Protocol::Resp2,
             is_authenticated: false,
             database: 0,
@@ -66,8 +69,13 @@ impl Session {
         &self.front.store.metrics
     }
 
-    /// Begins a request. Work on keys is queued before this returns.
-    pub(super) fn handle(&mut self, command: Result<&Command, Reply>, words: &[Bytes]) -> Answer {
+    /// Returns about how much memory its transaction takes.
+    pub(super) fn size(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |it| it.memory)
+    }
+
+    /// Returns what has to be done for a request.
+    pub(super) fn handle(&mut self, command: Result<&Command, Reply>, words: &[Bytes]) -> Request {
         self.metrics()
             .count_command(command.as_ref().map_or("unknown", |command| command.name));
         command
@@ -76,11 +84,11 @@ impl Session {
                 if let Some(transaction) = &mut self.transaction {
                     transaction.has_refused = true;
                 }
-                ready(refusal)
+                Request::answered(refusal)
             })
     }
 
-    fn dispatch(&mut self, command: &Command, words: &[Bytes]) -> Result<Answer, Reply> {
+    fn dispatch(&mut self, command: &Command, words: &[Bytes]) -> Result<Request, Reply> {
         let arguments = &words[1..];
         let reply = match command.name {
             "QUIT" => Reply::OK,
@@ -119,22 +127,17 @@ impl Session {
                     self.database,
                     command.name,
                     arguments.to_vec(),
+                    self.account.hold(0),
                 );
-                return Ok(work
-                    .map(|outcome| outcome.unwrap_or_else(|error| error))
-                    .boxed());
+                let work = work.map(|outcome| outcome.unwrap_or_else(|error| error));
+                return Ok(Request::alone(work.boxed()));
             }
-            _ => match self.plan(command, words) {
-                Ok(plan) => {
-                    let replies = self.front.store.execute(self.database, vec![plan]);
-                    return Ok(replies
-                        .map(|mut replies| replies.pop().unwrap_or(Reply::Nil))
-                        .boxed());
-                }
-                Err(reply) => reply,
-            },
+            _ => {
+                let plan = self.plan(command, words);
+                return Ok(Request::of_commands(self.database, vec![plan]));
+            }
         };
-        Ok(ready(reply))
+        Ok(Request::answered(reply))
     }
 
     /// Returns the work on keys, or the reply of a command that needs none.
@@ -170,13 +173,18 @@ impl Session {
             .sum::<usize>();
         if transaction.size > Limits::AFTER_AUTH.bytes {
             transaction.steps.clear();
+            transaction.memory = 0;
             return Err(Reply::error("a MULTI has more than 16 MiB"));
         }
+        transaction.memory += match &step {
+            Ok(plan) => plan.calls.iter().map(Call::size).sum(),
+            Err(reply) => reply.size(),
+        };
         transaction.steps.push(step);
         Ok(Reply::Status("QUEUED".into()))
     }
 
-    fn exec(&mut self) -> Result<Answer, Reply> {
+    fn exec(&mut self) -> Result<Request, Reply> {
         let transaction = self
             .transaction
             .take()
@@ -194,31 +202,11 @@ impl Session {
                 "EXECABORT Transaction discarded because of previous errors.".to_owned(),
             ));
         } else if has_several_keys
-            && calls().any(|call| matches!(call.access, Access::Read | Access::Conditional))
+            && calls().any(|call| matches!(call.writes, Writes::Never | Writes::Conditional))
         {
             return Err(Reply::Error(SEVERAL_KEYS.to_owned()));
         }
-        let mut plans = Vec::new();
-        let known = Vec::from_iter(
-            transaction
-                .steps
-                .into_iter()
-                .map(|step| step.map(|plan| plans.push(plan)).err()),
-        );
-        let replies = self
-            .front
-            .store
-            .execute(self.database, plans)
-            .map(|replies| {
-                let mut replies = replies.into_iter();
-                Reply::Array(
-                    known
-                        .into_iter()
-                        .filter_map(|reply| reply.or_else(|| replies.next()))
-                        .collect(),
-                )
-            });
-        Ok(replies.boxed())
+        Ok(Request::of_commands(self.database, transaction.steps).in_transaction())
     }
 
     fn authenticate(&mut self, words: &[Bytes]) -> Outcome {
@@ -279,12 +267,13 @@ impl Session {
         }
     }
 
-    fn eval_without_key(&self, command: &Command, words: &[Bytes]) -> Result<Answer, Reply> {
+    fn eval_without_key(&self, command: &Command, words: &[Bytes]) -> Result<Request, Reply> {
         let script = self.script(command, &words[0])?;
         let arguments = words[2..].to_vec();
         let store = Arc::clone(&self.front.store);
         let run = move || script.run(None, &arguments, &mut Entry::default());
-        Ok(async move { store.compute(run).await.unwrap_or_else(|error| error) }.boxed())
+        let work = async move { store.compute(run).await.unwrap_or_else(|error| error) };
+        Ok(Request::alone(work.boxed()))
     }
 
     fn script(&self, command: &Command, word: &[u8]) -> Result<Script, Reply> {
@@ -310,7 +299,13 @@ impl Session {
 }
 
 /// Carries out `KEYS`, `SCAN` or `FLUSHDB`.
-async fn on_database(store: Arc<Store>, database: u8, name: &str, words: Vec<Bytes>) -> Outcome {
+async fn on_database(
+    store: Arc<Store>,
+    database: u8,
+    name: &str,
+    words: Vec<Bytes>,
+    memory: Held,
+) -> Outcome {
     let pattern = |word: &Bytes| {
         let too_long = || Reply::error("a pattern has more than 1 KiB");
         (word.len() <= MAX_PATTERN)
@@ -326,7 +321,10 @@ async fn on_database(store: Arc<Store>, database: u8, name: &str, words: Vec<Byt
         ("KEYS", [wanted]) => {
             filter.pattern = pattern(wanted)?;
             Ok(Reply::Array(
-                store.scan(database, 0, usize::MAX, &filter).await?.1,
+                store
+                    .scan(database, 0, usize::MAX, &filter, memory)
+                    .await?
+                    .1,
             ))
         }
         ("SCAN", [cursor, options @ ..]) => {
@@ -343,7 +341,7 @@ async fn on_database(store: Arc<Store>, database: u8, name: &str, words: Vec<Byt
                     _ => return Err(Reply::syntax_error()),
                 }
             }
-            let (next, keys) = store.scan(database, cursor, count, &filter).await?;
+            let (next, keys) = store.scan(database, cursor, count, &filter, memory).await?;
             Ok(Reply::Array(vec![
                 Reply::text(next.to_string()),
                 Reply::Array(keys),
@@ -355,10 +353,6 @@ async fn on_database(store: Arc<Store>, database: u8, name: &str, words: Vec<Byt
 
 pub(super) fn hash(token: &[u8]) -> Vec<u8> {
     digest(&SHA256, token).as_ref().to_vec()
-}
-
-fn ready(reply: Reply) -> Answer {
-    std::future::ready(reply).boxed()
 }
 
 fn not_in_multi(command: &Command) -> Reply {

@@ -39,7 +39,7 @@ impl Limits {
     };
     /// Those of a client that has the token.
     pub const AFTER_AUTH: Self = Self {
-        words: 20_001,
+        words: 250_001,
         bytes: 16 << 20,
     };
 }
@@ -81,6 +81,11 @@ impl Parser {
             self.missing -= 1;
         }
         Ok(Some(std::mem::take(self).words))
+    }
+
+    /// Returns about how much memory the request takes that has begun.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes + self.words.len() * size_of::<Bytes>()
     }
 
     /// Returns whether a request has begun.
@@ -143,5 +148,5 @@ fn length(digits: &[u8], limit: usize, too_much: &'static str) -> Result<usize, 
 }
 
 const MAX_LINE: usize = 4 << 10;
-const TOO_MANY_WORDS: &str = "a command has more than 20,000 arguments, or 63 before AUTH";
+const TOO_MANY_WORDS: &str = "a command has more than 250,000 arguments, or 63 before AUTH";
 const TOO_LARGE: &str = "a command has more than 16 MiB, or 16 KiB before AUTH";

@@ -63,6 +63,7 @@ pub(crate) async fn run(options: RedisOptions, global: &GlobalOptions) -> anyhow
         name: options.name,
         strong_prefixes: options.strong_prefixes.into_iter().collect(),
         runs_scripts: options.scripts,
+        client_memory: options.exposure.client_memory,
     };
     let tls = exposure.tls_config()?;
     let scheme = if tls.is_some() { "rediss" } else { "redis" };
