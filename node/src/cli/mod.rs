@@ -264,7 +264,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Setup(options) => setup::run(&options, output),
         Command::Server(options) => server::run(&options),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
-        Command::Redis(options) => block_on(redis::run(options, &global))?,
+        Command::Redis(options) => redis::run(options, &global),
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Doctor(options) => doctor::run(&options, &global),
         Command::Config(command) => command.run(output),
