@@ -323,7 +323,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
     ]
 }
 
-fn reads(cluster: &StepCluster) -> [PeerRequest; 6] {
+fn reads(cluster: &StepCluster) -> [PeerRequest; 7] {
     let prefix = cluster.prefix("list");
     let range = || Range {
         from: prefix.as_bytes().to_vec().into(),
@@ -331,6 +331,10 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 6] {
         reverse: false,
         limit: Some(3),
     };
+    let map = cluster.prefix("map");
+    let elements = vec![map.leaf_range(&crdt::kinds::map::Path::root(), Leaf::Element)];
+    let excerpt = protocol::messages::Excerpt::new(map, elements.clone(), elements);
+    let excerpt = excerpt.expect("ranges of the key");
     let selections = [
         Selection::Key(prefix.clone()),
         Selection::Row(cluster.prefix("value").row(Leaf::Value, b"")),
@@ -340,6 +344,7 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 6] {
             range: range(),
         },
         Selection::Sample(range()),
+        Selection::Excerpt(Box::new(excerpt)),
         Selection::Names {
             range: range(),
             depth: 0,

@@ -8,6 +8,7 @@ mod catching_up;
 mod damage;
 mod dropped_buckets;
 mod duplicates;
+mod excerpts;
 mod finished;
 mod folds;
 mod gaps;

@@ -28,6 +28,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
             Part::Page(page()),
             Part::Count(page()),
             Part::Estimate,
+            Part::Excerpt(vec![
+                wire::Pick::Field(vec![b"a".to_vec().into()]),
+                wire::Pick::AnyOther(vec![b"b".to_vec().into()]),
+            ]),
         ];
         requests.extend(parts.map(|part| Request::Read(read(kind, part))));
         let bucket = kind.name().to_owned();

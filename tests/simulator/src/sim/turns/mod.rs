@@ -26,8 +26,8 @@ use protocol::vnode::Vnode;
 pub(crate) use requests::TurnBucket;
 use requests::Wish;
 use wire::{
-    Durability, Edit, Expiry, Key, OperationId, Outcome, Part, ReadRequest, Request, Response,
-    Scope, State, WriteItem, WriteRequest,
+    Durability, Edit, Expiry, Key, OperationId, Outcome, ReadRequest, Request, Response, Scope,
+    State, WriteItem, WriteRequest,
 };
 
 /// The keys that are used in turns, one in each bucket.
@@ -207,7 +207,7 @@ impl Simulation {
                 key,
                 path: Vec::new(),
                 kind: bucket.kind,
-                part: Part::Whole,
+                part: bucket.part_to_read(ticket),
                 r: None,
                 local: false,
                 timeout_ms,

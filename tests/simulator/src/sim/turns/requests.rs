@@ -5,7 +5,7 @@ use fastrand::Rng;
 use crate::sim::features::{Feature, random_for};
 use crate::sim::plan::Plan;
 use protocol::cluster::BucketProperties;
-use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Siblings};
+use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Part, Pick, Siblings};
 
 /// A bucket whose keys are used in turns.
 #[derive(Debug, Clone, Copy)]
@@ -86,6 +86,15 @@ impl TurnBucket {
     /// Returns whether each value has a time to live of its own, which is then that of its key.
     pub(super) fn has_expiring_values(self) -> bool {
         !self.expires && matches!(self.kind, Kind::Register | Kind::Value)
+    }
+
+    /// Returns how an attempt reads its key. Half of those of a map name all of its fields.
+    pub(super) fn part_to_read(self, ticket: u64) -> Part {
+        if self.kind != Kind::Map || ticket.is_multiple_of(2) {
+            return Part::Whole;
+        }
+        let pick = |(_, name): (_, &str)| Pick::Field(vec![name.as_bytes().to_vec().into()]);
+        Part::Excerpt(Kind::ALL.map(pick).into())
     }
 
     /// Draws a request. `number` is unique.

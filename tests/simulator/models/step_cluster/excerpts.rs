@@ -1,0 +1,281 @@
+//! Excerpts of a map agree with reads of all of it, also while its owners differ.
+
+use serde_bytes::ByteBuf;
+
+use protocol::cluster::{BucketProperties, BucketStamp};
+use ring::{NodeId, ReplicaCount};
+use simulator::step_cluster::StepCluster;
+use wire::{
+    Edit, Expiry, FailureKind, Key, KeyExpiry, Kind, Mutation, OperationId, Part, Pick,
+    ReadRequest, ReadResponse, Request, Requirement, Response, Scope, State, WriteItem,
+    WriteRequest, fingerprint_in,
+};
+
+/// Three owners of one map, whose field `h` is a map.
+struct Map {
+    cluster: StepCluster,
+    sequence: u64,
+}
+
+impl Map {
+    fn new() -> Self {
+        let mut cluster = StepCluster::serving(|state| {
+            let mut properties = BucketProperties::new(Kind::Map, ReplicaCount::DEFAULT);
+            properties.defaults.key_expiry = Some(KeyExpiry::Fixed);
+            let stamp = BucketStamp {
+                wall_ms: 0,
+                node: NodeId(1),
+            };
+            state.buckets.create("maps", properties, stamp).unwrap();
+        });
+        cluster.advance(3);
+        Self {
+            cluster,
+            sequence: 0,
+        }
+    }
+
+    fn write(&mut self, at: u64, item: WriteItem) -> Result<(), FailureKind> {
+        self.sequence += 1;
+        let request = Request::Write(WriteRequest {
+            bucket: "maps".to_owned(),
+            partition: name("k"),
+            items: vec![item],
+            operation: OperationId {
+                client: (0, 1),
+                sequence: self.sequence,
+            },
+            age_ms: 0,
+            ttl_ms: None,
+            w: None,
+            durability: None,
+            return_value: false,
+            timeout_ms: 5_000,
+            sloppy: None,
+            pw: None,
+            scope: Scope::Local,
+            finished: None,
+        });
+        match self.cluster.request(NodeId(at), &request) {
+            Response::Failed(failure) => Err(failure.kind),
+            _ => Ok(()),
+        }
+    }
+
+    fn change(&mut self, edits: impl IntoIterator<Item = Edit>) {
+        self.write(1, item(edits)).unwrap();
+    }
+
+    fn read(&mut self, at: u64, part: Part, monotonic: bool) -> ReadResponse {
+        let request = Request::Read(ReadRequest {
+            bucket: "maps".to_owned(),
+            key: Key::from("k"),
+            path: Vec::new(),
+            kind: Kind::Map,
+            part,
+            r: None,
+            local: false,
+            timeout_ms: 5_000,
+            pr: None,
+            monotonic,
+            scope: Scope::Local,
+        });
+        match self.cluster.request(NodeId(at), &request) {
+            Response::Read(read) => read,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Returns a write that depends on what the excerpt of a field shows now.
+    fn conditional(&mut self, field: u32) -> WriteItem {
+        let read = self.read(1, Part::Excerpt(picks(field)), true);
+        WriteItem {
+            only_if_current: true,
+            fingerprint: Some(fingerprint_in(&read.context).unwrap()),
+            excerpt: picks(field),
+            ..item([edit(&["other"], Kind::Counter, Mutation::Increment(1))])
+        }
+    }
+
+    fn require(&mut self, requirement: Requirement) -> Result<(), FailureKind> {
+        let requirements = vec![requirement];
+        let write = WriteItem {
+            requirements,
+            ..item([Edit::of_expiry(Expiry::Never)])
+        };
+        self.write(1, write)
+    }
+}
+
+fn name(text: &str) -> ByteBuf {
+    ByteBuf::from(text)
+}
+
+fn edit(path: &[&str], kind: Kind, mutation: Mutation) -> Edit {
+    let path = path.iter().map(|text| name(text)).collect();
+    Edit {
+        path,
+        kind,
+        mutation,
+    }
+}
+
+fn item(edits: impl IntoIterator<Item = Edit>) -> WriteItem {
+    WriteItem {
+        sort: ByteBuf::new(),
+        edits: edits.into_iter().collect(),
+        context: ByteBuf::new(),
+        only_if_current: false,
+        fingerprint: None,
+        excerpt: Vec::new(),
+        requirements: Vec::new(),
+    }
+}
+
+fn assign(field: u32) -> Edit {
+    edit(
+        &["h", &field.to_string()],
+        Kind::Register,
+        Mutation::Put(name("7")),
+    )
+}
+
+fn remove(field: u32) -> Edit {
+    edit(&["h", &field.to_string()], Kind::Register, Mutation::Delete)
+}
+
+fn picks(field: u32) -> Vec<Pick> {
+    let named = Pick::Field(vec![name("h"), name(&field.to_string())]);
+    vec![named, Pick::AnyOther(vec![name("h")])]
+}
+
+/// Returns whether `h` shows a field, and whether it shows others.
+fn summary(read: &ReadResponse, field: u32) -> (bool, bool) {
+    let fields = |state: &State| match state {
+        State::Map(fields) => fields.clone(),
+        other => panic!("{other:?}"),
+    };
+    let hash = fields(&read.state)
+        .into_iter()
+        .find(|it| it.name == name("h"));
+    let all = hash.map_or_else(Vec::new, |hash| fields(&hash.state));
+    let is_named = |it: &wire::Field| it.name == name(&field.to_string());
+    (all.iter().any(is_named), !all.iter().all(is_named))
+}
+
+#[test]
+fn an_excerpt_is_right_or_says_that_it_cannot_tell() {
+    let (mut certain, mut uncertain) = (0, 0);
+    for seed in 0..40 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut map = Map::new();
+        map.change((0..8).map(assign));
+        map.cluster.cut(NodeId(3));
+        for _ in 0..random.u32(..14) {
+            map.change([match random.u32(..16) {
+                0 => Edit::of_key(Kind::Map, Mutation::Delete),
+                1..3 => assign(random.u32(..8)),
+                _ => remove(random.u32(..5)),
+            }]);
+        }
+        map.cluster.reconnect(NodeId(3));
+        let field = random.u32(..8);
+        let excerpt = map.read(3, Part::Excerpt(picks(field)), random.bool());
+        let whole = map.read(1, Part::Whole, false);
+        if excerpt.context.is_empty() {
+            uncertain += 1;
+            continue;
+        }
+        certain += 1;
+        assert_eq!(summary(&excerpt, field), summary(&whole, field), "{seed}");
+        let write = WriteItem {
+            fingerprint: fingerprint_in(&excerpt.context),
+            ..map.conditional(field)
+        };
+        assert_eq!(map.write(2, write), Ok(()), "{seed}");
+    }
+    assert!(certain > 5 && uncertain > 0, "{certain} and {uncertain}");
+}
+
+#[test]
+fn a_condition_covers_its_field_the_end_of_the_key_and_whether_there_are_others() {
+    let extend = Edit::of_expiry(Expiry::After(60_000));
+    for (between, expected) in [
+        (vec![assign(2), assign(9), remove(0)], Ok(())),
+        (vec![assign(1)], Err(FailureKind::NotCurrent)),
+        (vec![remove(1)], Err(FailureKind::NotCurrent)),
+        (vec![remove(0), remove(2)], Err(FailureKind::NotCurrent)),
+        (vec![extend], Err(FailureKind::NotCurrent)),
+    ] {
+        let mut map = Map::new();
+        map.change((0..3).map(assign));
+        let write = map.conditional(1);
+        map.change(between.clone());
+        assert_eq!(map.write(2, write), expected, "{between:?}");
+    }
+}
+
+#[test]
+fn an_excerpt_sends_as_little_of_a_large_map_as_of_a_small_one() {
+    let [small, large] = [10, 900].map(|fields| {
+        let mut map = Map::new();
+        map.change((0..fields).map(assign));
+        map.cluster.advance(3);
+        map.cluster.take_bytes();
+        let read = map.read(1, Part::Excerpt(picks(5)), true);
+        assert_eq!(summary(&read, 5), (true, true));
+        map.cluster.take_bytes()
+    });
+    assert!(large < small + 100, "{small} and {large}");
+}
+
+#[test]
+fn requirements_are_checked_where_the_map_is_written() {
+    let mut map = Map::new();
+    let field = |text| vec![name(text)];
+    let unmet = Err(FailureKind::NotCurrent);
+    let put = |text| edit(&["s"], Kind::Register, Mutation::Put(name(text)));
+    for (text, expected) in [
+        ("-12", Ok(())),
+        ("012", unmet),
+        ("tea", unmet),
+        ("2305843009213693952", unmet),
+    ] {
+        map.change([put(text)]);
+        assert_eq!(
+            map.require(Requirement::SmallNumber(field("s"))),
+            expected,
+            "{text}"
+        );
+    }
+    assert_eq!(map.require(Requirement::NotAlone(field("s"))), unmet);
+    assert_eq!(map.require(Requirement::Missing(field("s"))), unmet);
+    for (mutation, is_small, is_missing) in [
+        (Mutation::Increment(5), Ok(()), unmet),
+        (Mutation::Increment(1 << 61), unmet, unmet),
+        (Mutation::Delete, Ok(()), Ok(())),
+    ] {
+        map.change([edit(&["n"], Kind::Counter, mutation)]);
+        assert_eq!(map.require(Requirement::SmallNumber(field("n"))), is_small);
+        assert_eq!(map.require(Requirement::Missing(field("n"))), is_missing);
+        assert_eq!(
+            map.require(Requirement::NotAlone(field("s"))).is_ok(),
+            is_missing.is_err()
+        );
+    }
+}
+
+#[test]
+fn the_size_of_a_key_includes_what_other_owners_have_added_since_it_was_counted() {
+    let mut map = Map::new();
+    let at_most = |rows| Requirement::AtMost {
+        rows,
+        bytes: u32::MAX,
+    };
+    map.change((0..100).map(assign));
+    assert_eq!(map.require(at_most(110)), Ok(()));
+    map.change((0..100).map(assign));
+    assert_eq!(map.require(at_most(110)), Ok(()), "nothing is new");
+    map.write(2, item((100..110).map(assign))).unwrap();
+    assert_eq!(map.require(at_most(110)), Err(FailureKind::TooLarge));
+}
