@@ -238,3 +238,36 @@ async fn a_strong_key_lives_for_a_week_and_increments_do_not_prolong_it() -> any
     ensure!((600_000..=604_800).contains(&left), "{left}");
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hash_takes_10_000_fields_at_once_and_no_more_one_by_one() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let front = Front::start_with(&cluster, "&timeout=30s", "").await?;
+    let mut redis = front.connect().await?;
+    let pairs: String = (0..10_000).map(|field| format!(" f{field} 1")).collect();
+    let names: String = (0..1_024).map(|field| format!(" f{field}")).collect();
+    let full = "-ERR a hash or a set has at most";
+    for (line, expected) in [
+        (&*format!("HSET h{pairs}"), ":10000"),
+        ("HSET h new 1", full),
+        ("HINCRBY h new 1", full),
+        ("HINCRBY h f7 1", ":2"),
+        ("HDEL h f9999", ":1"),
+        ("HSET h new 1", ":1"),
+        ("HSET h newer 1", full),
+        ("INCR h", "-WRONGTYPE"),
+        ("SADD h 1", "-WRONGTYPE"),
+        ("EXPIRE h 1000", ":1"),
+        ("EXPIRE h 2000 NX", ":0"),
+        (&format!("HDEL h{names}"), ":1024"),
+        ("HMGET h f7 f5000", "[nil 1]"),
+        ("HLEN h", ":8976"),
+    ] {
+        redis.expect(line, expected).await?;
+    }
+    cluster.finish()
+}

@@ -4,6 +4,7 @@ mod connection;
 mod histories;
 mod libraries;
 mod limits;
+mod neighbours;
 mod oracle;
 mod process;
 
