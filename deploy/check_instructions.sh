@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Counts the instructions of a get and a put in the simulator, and fails if one has grown by more
-# than 5 %. That covers the servers and the replicas, from the bytes of a request to those of its
-# response, but not QUIC or RocksDB.
+# Counts the instructions of a get, a put and three Redis commands in the simulator, and fails if
+# one has grown by more than 5 %. That covers the servers and the replicas, from the bytes of a
+# request to those of its response, but not the front, QUIC or RocksDB.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # For x86-64 and the pinned toolchain. Lower them after a gain, and explain a rise in its commit.
-declare -A recorded=([get]=61537 [put]=129971)
+declare -A recorded=([get]=72804 [put]=141479 [GET]=154877 [SET]=349627 [INCR]=322817)
 
 if [ "$(uname -m)" != x86_64 ] || ! command -v valgrind >/dev/null; then
     echo "Nothing was counted: this check needs x86-64 and valgrind (apt-get install valgrind)." >&2
@@ -17,13 +17,13 @@ cargo build --release --locked --package starling-simulator --bin fixed_run
 
 count() {
     valgrind --quiet --tool=cachegrind --cache-sim=no --cachegrind-out-file="$target/$1.out" \
-        --log-file="$target/$1.log" "$target/release/fixed_run" "$1" &&
+        --log-file="$target/$1.log" "$target/release/fixed_run" "$@" &&
         sed -n 's/^summary: //p' "$target/$1.out"
 }
 
-none=$(count none)
 status=0
-for operation in get put; do
+for operation in get put GET SET INCR; do
+    none=$(count "$operation" none)
     all=$(count "$operation")
     each=$(((all - none) / 10000))
     echo "$operation: $each instructions; ${recorded[$operation]} are recorded"
