@@ -75,6 +75,10 @@ async fn work(
             "SET" | "GETSET" => format!("{name} {key} {value}"),
             "NX" | "XX" => format!("SET {key} {value} {name}"),
             "WINDOW" => format!("SET {key} {value} NX PX 20"),
+            "HGET" | "HDEL" => format!("{name} {key} f"),
+            "HSET" | "HSETNX" => format!("{name} {key} f {value}"),
+            "HINCRBY" => format!("{name} {key} f 1"),
+            "OTHER" => format!("HSET {key} other{id}-{number} 1"),
             _ => format!("{name} {key}"),
         };
         step.reply = connection.ask(&line).await?;
@@ -122,11 +126,14 @@ fn run(step: &Step, key: Key) -> (String, Key) {
     let shown = key.map_or("nil".to_owned(), |(number, _)| number.to_string());
     let assigned = Some((step.value, step.name == "WINDOW"));
     match (step.name, key) {
-        ("GET", _) => (shown, key),
+        ("GET" | "HGET", _) => (shown, key),
+        ("OTHER", _) => (":1".to_owned(), key),
+        ("HSETNX", Some(_)) => (":0".to_owned(), key),
+        ("HSET" | "HSETNX", _) => (format!(":{}", u8::from(key.is_none())), assigned),
         ("GETDEL", _) => (shown, None),
         ("GETSET", _) => (shown, assigned),
-        ("DEL", _) => (format!(":{}", key.iter().count()), None),
-        ("INCR", _) => {
+        ("DEL" | "HDEL", _) => (format!(":{}", key.iter().count()), None),
+        ("INCR" | "HINCRBY", _) => {
             let (number, expires) = key.unwrap_or_default();
             (format!(":{}", number + 1), Some((number + 1, expires)))
         }
@@ -135,7 +142,9 @@ fn run(step: &Step, key: Key) -> (String, Key) {
     }
 }
 
-const MIXES: [&[&str]; 6] = [
+const MIXES: [&[&str]; 8] = [
+    &["HGET", "HSET", "HSETNX", "HDEL", "HINCRBY"],
+    &["HGET", "HSET", "HSETNX", "HDEL", "HINCRBY", "OTHER"],
     &["DEL", "XX", "NX", "GET"],
     &["SET", "GETDEL", "GETDEL"],
     &["WINDOW", "INCR", "INCR", "GET"],
