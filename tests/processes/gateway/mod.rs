@@ -8,6 +8,7 @@ mod keys;
 mod leases;
 mod lifecycle;
 mod many_keys;
+mod neighbours;
 mod proxy;
 mod standards;
 mod watches;
