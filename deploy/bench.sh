@@ -56,6 +56,9 @@ for workload in put get; do
     row "\`$workload\`, one at a time" --workload "$workload" --keys 20000 --concurrency 1
 done
 
+mapfile -t nodes < <(pgrep --parent "$demo")
+"$(dirname "${BASH_SOURCE[0]}")/bench_redis.sh" "$starling" "${nodes[@]}"
+
 table 'YCSB, 20,000 records of 1,000 bytes'
 for name in a b c d e f; do
     row "${name^^}" --workload "ycsb-$name" --keys 20000 --value-size 1000B
