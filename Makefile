@@ -203,7 +203,7 @@ gateway: setup test-programs ## Tests the gateway behind nginx, with a browser a
 redis: setup ## Runs Django, Express and other libraries against the Redis front.
 	$(call step,Redis libraries,deploy/check_redis.sh)
 
-instructions: setup ## Fails if a get or a put takes 5 % more instructions than recorded.
+instructions: setup ## Fails if an operation takes 5 % more instructions than recorded.
 	$(call step,instructions,deploy/check_instructions.sh)
 
 newest: setup ## Lints with the newest versions of all dependencies.
