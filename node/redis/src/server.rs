@@ -13,6 +13,7 @@ use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::connection::{Front, PATIENCE};
 use crate::settings::Settings;
@@ -106,20 +107,33 @@ impl Server {
         let (result, connections) = self.listener.serve(stop, serve).await;
         self.readiness.stop();
         drop(stopping);
-        tokio::time::timeout(PATIENCE, connections.join_all())
-            .await
-            .ok();
+        timeout(PATIENCE, connections.join_all()).await.ok();
         result
     }
 }
 
 /// Returns only with an error.
 async fn probe(store: &Store, readiness: &Readiness) -> anyhow::Result<()> {
-    loop {
-        tokio::time::sleep(PROBE_EVERY).await;
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, store.probe());
-        let (answer, has_quorums) = tokio::join!(answer, store.has_quorums());
-        readiness.update(answer.unwrap_or(Ok(false))?, has_quorums);
+    let settings = async {
+        loop {
+            sleep(PROBE_EVERY).await;
+            timeout(PROBE_TIMEOUT, store.probe())
+                .await
+                .unwrap_or(Ok(()))?;
+        }
+    };
+    // Without a quorum the settings take long to fail, which must not delay this.
+    let nodes = async {
+        loop {
+            sleep(PROBE_EVERY).await;
+            let answer = timeout(PROBE_TIMEOUT, store.reaches_node());
+            let (answer, has_quorums) = tokio::join!(answer, store.has_quorums());
+            readiness.update(answer.unwrap_or(false), has_quorums);
+        }
+    };
+    tokio::select! {
+        result = settings => result,
+        result = nodes => result,
     }
 }
 

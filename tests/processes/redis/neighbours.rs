@@ -122,7 +122,11 @@ async fn a_front_that_reaches_one_owner_of_three_is_ready_but_has_no_quorum() ->
     until_status("/readyz?quorum", 200).await?;
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
-    until_status("/readyz?quorum", 503).await?;
+    until("it tells that a node answers", async || {
+        let answer = fetch(http, "/readyz?quorum").await.ok()?;
+        (answer.0 == 503 && answer.1.contains("too few owners")).then_some(())
+    })
+    .await?;
     until_status("/readyz", 200).await?;
     cluster.node(1).start()?;
     until_status("/readyz?quorum", 200).await?;

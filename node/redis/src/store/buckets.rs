@@ -47,11 +47,11 @@ impl Store {
         }
     }
 
-    /// Returns whether the cluster answers, and takes over changed defaults.
+    /// Takes over changed defaults, and checks the stored prefixes if the cluster answers.
     ///
     /// # Errors
     /// If the stored prefixes have changed.
-    pub(crate) async fn probe(&self) -> anyhow::Result<bool> {
+    pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         self.has_excerpts.store(true, Ordering::Relaxed);
         let known = Vec::from_iter(lock(&self.databases).keys().copied());
         for number in known {
@@ -59,9 +59,14 @@ impl Store {
             self.open(number, Missing::Fail).await.ok();
         }
         match self.check_prefixes(Scope::Local).await {
-            Err(error) if error.is::<Error>() => Ok(self.client.refresh().await.is_ok()),
-            checked => checked.map(|_| true),
+            Err(error) if error.is::<Error>() => Ok(()),
+            checked => checked.map(drop),
         }
+    }
+
+    /// Returns whether any node answers. That needs no quorum.
+    pub(crate) async fn reaches_node(&self) -> bool {
+        self.client.refresh().await.is_ok()
     }
 
     /// Returns whether most keys of the databases in use can be read and written.
