@@ -24,7 +24,7 @@ use crate::entry::{
 };
 use crate::resp::Reply;
 pub(crate) use size::Growth;
-use starling::wire::{Edit, Mutation, Pick, Requirement, State};
+use starling::wire::{Edit, MAX_EDITS, Mutation, Pick, Requirement, State};
 
 /// One try of some calls on a key that is not strong.
 pub(crate) struct Commit<'a> {
@@ -162,7 +162,9 @@ impl<'a> Commit<'a> {
             ..Write::default()
         };
         let edits = &write.edits;
+        // Only a write with a fingerprint may have more edits.
         write.returns_state = self.has_only(Writes::Increment)
+            && edits.len() <= MAX_EDITS
             && edits
                 .iter()
                 .all(|it| matches!(it.mutation, Mutation::Increment(_)))
@@ -296,8 +298,8 @@ impl<'a> Commit<'a> {
 }
 
 /// Returns how many of the waiting jobs of a key are committed together. Increments need no
-/// condition unless they are committed with reads. So those two are kept apart, unless a write needs
-/// the condition anyway.
+/// condition unless they are committed with reads. So those two are kept apart, unless a write
+/// needs the condition anyway.
 #[expect(
     single_use_lifetimes,
     reason = "an anonymous lifetime is not allowed here"

@@ -186,3 +186,13 @@ fn increments_and_reads_are_kept_apart_unless_another_write_joins_them() {
     assert_eq!(length("GET k; TTL k; INCR k"), 2);
     assert_eq!(length("INCR k; GET k; EXPIRE k 9"), 3);
 }
+
+#[test]
+fn more_increments_than_a_plain_write_takes_get_a_condition() {
+    let lines = Vec::from_iter((0..1_001).map(|field| format!("HINCRBY k {field} 1")));
+    let calls = calls(&lines.join("; "));
+    let (mut commit, step) = begin(&calls, false);
+    assert_eq!(step, Step::ReadWhole);
+    let write = write_of(read(&mut commit, hash(&[])));
+    assert_eq!((write.edits.len(), write.fingerprint), (1_001, Some(7)));
+}
