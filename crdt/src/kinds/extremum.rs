@@ -203,8 +203,8 @@ mod tests {
 
         #[test]
         fn any_bytes_give_a_canonical_number_or_an_error(bytes in vec(any::<u8>(), 0..13)) {
-            if let Ok(number) = decode(&bytes) {
-                prop_assert_eq!(encode(number), bytes);
+            if let Ok((number, opened_ms)) = super::decode_with_time(&bytes) {
+                prop_assert_eq!(super::encode_window(super::End(number), opened_ms), bytes);
             }
         }
 
