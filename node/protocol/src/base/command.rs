@@ -498,7 +498,7 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
-    /// The key is larger than the write requires.
+    /// The key is larger than the write allows.
     KeyTooLarge,
     /// This vnode lacks events of other owners that the write depends on.
     OwnersDiffer,

@@ -218,7 +218,7 @@ impl<'a> Commit<'a> {
                 self.calls.iter().map(|call| call.run(&mut entry)).collect()
             }
             (None, Basis::Assumption) => {
-                let unknown = format!("{MAY_BE_APPLIED} it was, but its result could not be read");
+                let unknown = format!("{MAY_BE_APPLIED} its result could not be read");
                 vec![Reply::Error(unknown); replies.len()]
             }
             (None, _) => replies,

@@ -38,7 +38,7 @@ pub(super) fn excerpt_of(
     let excerpt = Excerpt::new(key.clone(), named, sampled).map(Box::new);
     excerpt.ok_or_else(|| {
         failure::bad_request(
-            &"one pick lies within another of its sort; nothing was done: leave out one of them",
+            &"one pick overlaps another of the same kind; nothing was done: remove one of them",
         )
     })
 }

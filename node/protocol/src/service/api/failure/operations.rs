@@ -192,7 +192,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
              cover; nothing was written: read the key again, or change it in smaller steps"
         )),
         Rejected::KeyTooLarge => too_large(
-            "the key is larger than the write requires; nothing was written: remove something \
+            "the key is larger than the write allows; nothing was written: remove something \
              from it"
                 .to_owned(),
         ),
