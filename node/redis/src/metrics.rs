@@ -60,7 +60,7 @@ impl Metrics {
     }
 
     pub(crate) fn count_reply(&self, reply: &Reply) {
-        if let Reply::Error(text) = reply {
+        if let Some(text) = reply.error_text() {
             // Scripts can invent other codes.
             let code = CODES
                 .into_iter()
@@ -77,13 +77,16 @@ impl Metrics {
     }
 }
 
-const CODES: [&str; 8] = [
+const CODES: [&str; 11] = [
     "EXECABORT",
+    "LIMIT",
     "NOAUTH",
     "NOPERM",
     "NOSCRIPT",
     "OOM",
+    "REFUSED",
     "TRYAGAIN",
+    "UNSUPPORTED",
     "WRONGPASS",
     "WRONGTYPE",
 ];

@@ -41,17 +41,24 @@ async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
     let members: String = (0..10_001).map(|number| format!(" {number}")).collect();
     for (line, expected) in [
         ("SET k tea", "+OK"),
-        (&format!("SET k {}", "x".repeat((1 << 20) + 1)), "-ERR"),
-        (&format!("SET {} 1", "k".repeat(5_000)), "-ERR"),
-        (&format!("HSET h {} 1", "f".repeat(256)), "-ERR"),
+        (&format!("SET k {}", "x".repeat((1 << 20) + 1)), "-LIMIT"),
+        (&format!("SET {} 1", "k".repeat(5_000)), "-LIMIT"),
+        (&format!("HSET h {} 1", "f".repeat(256)), "-LIMIT"),
         (
             &format!("SADD s{members}"),
-            "-ERR a hash or a set has at most",
+            "-LIMIT a hash or a set has at most",
         ),
-        ("SET  1", "-ERR"),
-        ("SET k 1 EX 999999999", "-ERR"),
-        ("SET lock:k 1 EX 90000000", "-ERR"),
-        ("LPUSH jobs 1", "-ERR unknown command 'LPUSH': lists"),
+        ("SET  1", "-LIMIT"),
+        ("SET k 1 EX 999999999", "-LIMIT"),
+        ("SET lock:k 1 EX 90000000", "-LIMIT"),
+        ("LPOP jobs", "-UNSUPPORTED unknown command 'LPOP': pops"),
+        ("JSON.GET k", "-UNSUPPORTED"),
+        ("CLIENT TRACKING ON", "-UNSUPPORTED"),
+        ("CONFIG GET save", "-ERR unknown command"),
+        ("MULTI", "+OK"),
+        ("DEL k", "+QUEUED"),
+        ("EVAL return 2 a b", "-UNSUPPORTED"),
+        ("EXEC", "-EXECABORT"),
         ("MULTI", "+OK"),
         ("DEL k", "+QUEUED"),
         ("GET other", "+QUEUED"),
@@ -71,7 +78,7 @@ async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
     redis
         .write(format!("HSET h a 1\r\n{bad}HSET h b 2\r\n"))
         .await?;
-    for expected in [":1", "-ERR", ":1"] {
+    for expected in [":1", "-LIMIT", ":1"] {
         ensure!(redis.receive().await?.text().starts_with(expected));
     }
     ensure!(slow.receive().await?.text().contains("did not arrive"));
@@ -110,15 +117,15 @@ async fn a_script_reaches_only_its_key_and_ends_at_its_limits() -> anyhow::Resul
     for (script, expected) in [
         (
             "return redis.call('get', 'other')",
-            "-ERR a script can use only KEYS[1]",
+            "-UNSUPPORTED a script can use only KEYS[1]",
         ),
         (
             "return redis.call('del', KEYS[1], 'other')",
-            "-ERR a script can use only KEYS[1]",
+            "-UNSUPPORTED a script can use only KEYS[1]",
         ),
         (
             "return redis.call('flushdb')",
-            "-ERR a script cannot call FLUSHDB",
+            "-UNSUPPORTED a script cannot call FLUSHDB",
         ),
         ("\u{1b}Lua", "-ERR"),
         ("local function f() return 1 + f() end return f()", "-ERR"),
@@ -138,7 +145,7 @@ async fn a_script_reaches_only_its_key_and_ends_at_its_limits() -> anyhow::Resul
     redis
         .expect(
             &format!("EVALSHA {hash} 2 a b"),
-            "-ERR a script takes one key",
+            "-UNSUPPORTED a script takes one key",
         )
         .await?;
     cluster.finish()
@@ -185,7 +192,10 @@ async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Res
         .await?
         .expect(0, &[])?;
     redis
-        .expect("GET small", "-ERR the bucket of this database was dropped")
+        .expect(
+            "GET small",
+            "-REFUSED the bucket of this database was dropped",
+        )
         .await?;
     until_set("+OK").await?;
     cluster.finish()
@@ -214,7 +224,7 @@ async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::
             });
             count.await?;
         }
-        redis.expect("HLEN views", "-ERR").await?;
+        redis.expect("HLEN views", "-LIMIT").await?;
         redis.expect("KEYS v*", "[views]").await?;
         redis.expect(command, reply).await?;
         redis.expect("GET views", value).await?;
@@ -250,7 +260,7 @@ async fn a_hash_takes_10_000_fields_at_once_and_no_more_one_by_one() -> anyhow::
     let mut redis = front.connect().await?;
     let pairs: String = (0..10_000).map(|field| format!(" f{field} 1")).collect();
     let names: String = (0..1_024).map(|field| format!(" f{field}")).collect();
-    let full = "-ERR a hash or a set has at most";
+    let full = "-LIMIT a hash or a set has at most";
     for (line, expected) in [
         (&*format!("HSET h{pairs}"), ":10000"),
         ("HSET h new 1", full),

@@ -31,6 +31,7 @@ async fn random_commands_get_the_replies_of_valkey() -> anyhow::Result<()> {
         Connection::open(port.address()).await.ok()
     });
     let mut both = [front.connect().await?, valkey.await?];
+    refuses_the_other_commands(&mut both).await?;
     let seed = std::env::var("STARLING_REDIS_SEED").map_or(Ok(1), |seed| seed.parse())?;
     let mut generator = Generator::new(seed);
     let mut sent = Vec::new();
@@ -73,6 +74,25 @@ fn the_oracle_gets_every_command_on_keys() {
             assert!(known.contains(name.trim()), "{name}");
         }
     }
+}
+
+/// Clients take `ERR` for an answer of Redis. Only what they try when they connect may get it.
+async fn refuses_the_other_commands([front, valkey]: &mut [Connection; 2]) -> anyhow::Result<()> {
+    let own = front.ask("COMMAND LIST").await?;
+    let all = valkey.ask("COMMAND LIST").await?;
+    let names = |list: &'_ str| {
+        let names = list.trim_matches(['[', ']']).split(' ');
+        BTreeSet::from_iter(names.filter(|name| !name.contains('|')).map(str::to_owned))
+    };
+    let mut with_err = Vec::new();
+    for name in names(&all).difference(&names(&own)) {
+        if !front.ask(name).await?.starts_with("-UNSUPPORTED ") {
+            with_err.push(name.clone());
+        }
+    }
+    let probes = "asking cluster config module readwrite role";
+    ensure!(with_err.join(" ") == probes, "{with_err:?}");
+    Ok(())
 }
 
 async fn run(connection: &mut Connection, commands: &[Vec<String>]) -> anyhow::Result<Vec<Reply>> {

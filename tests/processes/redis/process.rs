@@ -79,7 +79,7 @@ async fn the_command_line_of_valkey_works_over_tls() -> anyhow::Result<()> {
     for (line, expected) in [
         ("-3 -n 2 HSET cart tea 1", "1\n"),
         ("-n 2 --scan", "cart\n"),
-        ("EVAL return 0", "ERR this front runs no scripts"),
+        ("EVAL return 0", "UNSUPPORTED this front runs no scripts"),
     ] {
         let output = Command::new(&program)
             .args([

@@ -2,6 +2,7 @@
 
 mod collections;
 mod expiry;
+mod refused;
 mod script;
 mod strings;
 mod table;
@@ -101,10 +102,7 @@ impl Command {
             .map(|name| upper_case(name))
             .unwrap_or_default();
         let Some(command) = BY_NAME.get(name.as_str()) else {
-            return Err(Reply::error(format_args!(
-                "unknown command '{name}': {}",
-                table::why_refused(&name)
-            )));
+            return Err(refused::unknown(&name));
         };
         let wanted = usize::from(command.arity.unsigned_abs());
         let fits = words.len() == wanted || (command.arity < 0 && words.len() > wanted);
@@ -222,12 +220,11 @@ impl Combine {
 
     /// The error of one key may say that nothing was written, which need not hold for the others.
     fn failure(self, replies: &[Reply]) -> Option<Reply> {
-        let errors = Vec::from_iter(replies.iter().filter_map(|reply| match reply {
-            Reply::Error(text) => Some(text),
-            _ => None,
-        }));
-        let uncertain = errors.iter().find(|text| text.starts_with(MAY_BE_APPLIED));
-        let text = uncertain.or_else(|| errors.first())?;
+        let errors = Vec::from_iter(replies.iter().filter_map(|it| Some((it, it.error_text()?))));
+        let uncertain = errors
+            .iter()
+            .find(|(_, text)| text.starts_with(MAY_BE_APPLIED));
+        let &(error, text) = uncertain.or_else(|| errors.first())?;
         let succeeded = replies.len() - errors.len();
         Some(match self {
             Self::Pairs | Self::Sum if succeeded > 0 => Reply::error(format_args!(
@@ -235,9 +232,27 @@ impl Combine {
                  {text}",
                 replies.len()
             )),
-            _ => Reply::Error((*text).clone()),
+            _ => error.clone(),
         })
     }
+}
+
+/// Runs the calls of a key. After a refusal, the entry must not be written: what Redis would have
+/// done as a whole is never done in part.
+pub(crate) fn run_all(calls: &[Call], entry: &mut Entry) -> Result<Vec<Reply>, Reply> {
+    let mut listed = 0;
+    let run = |call: &Call| match call.run(entry) {
+        refusal @ Reply::Refusal(_) => Err(refusal),
+        // Replies share the bytes of a string, however often it is read.
+        reply @ Reply::Bulk(_) => Ok(reply),
+        reply => {
+            listed += reply.size();
+            (listed <= Reply::MAX_SIZE)
+                .then_some(reply)
+                .ok_or_else(Reply::too_long)
+        }
+    };
+    calls.iter().map(run).collect()
 }
 
 /// Returns the list of commands as the manual has it.
@@ -269,7 +284,7 @@ mod tests {
 
     #[test]
     fn the_error_for_several_keys_claims_only_what_holds_for_all() {
-        let refused = Reply::Error("TRYAGAIN nothing was written".to_owned());
+        let refused = Reply::Refusal("TRYAGAIN nothing was written".to_owned());
         let uncertain = Reply::Error(format!("{MAY_BE_APPLIED} no answer"));
         assert_eq!(
             Combine::Pairs.apply(vec![refused.clone(), uncertain.clone()]),

@@ -43,7 +43,7 @@ impl ScriptCache {
     /// Returns the hash of a script that compiles.
     pub(crate) fn load(&mut self, source: &[u8]) -> Result<(String, Script), Reply> {
         if source.len() > MAX_SOURCE {
-            return Err(Reply::error("a script has more than 64 KiB"));
+            return Err(Reply::limit("a script has more than 64 KiB"));
         }
         let hash = hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, source).as_ref());
         if let Some(known) = self.by_hash.get(&hash) {
@@ -84,7 +84,7 @@ impl Script {
         let copy = RefCell::new(entry.clone());
         let reply = self.run_within(&budget, key, words, &copy);
         if budget.is_spent() {
-            return Reply::error(AT_LIMIT);
+            return Reply::limit(AT_LIMIT);
         }
         reply.map_or_else(
             |error| failure(&error),
@@ -211,11 +211,11 @@ fn call(key: Option<&Bytes>, values: &[Value], entry: &mut Entry, budget: &Budge
     };
     let words = values.iter().map(word).collect::<Result<Vec<_>, _>>()?;
     let command = Command::of(&words)?;
-    let plan = command
-        .plan(&words)
-        .ok_or_else(|| Reply::error(format_args!("a script cannot call {}", command.name)))??;
+    let plan = command.plan(&words).ok_or_else(|| {
+        Reply::unsupported(format_args!("a script cannot call {}", command.name))
+    })??;
     if plan.calls.iter().any(|call| Some(&call.key) != key) {
-        return Err(Reply::error(
+        return Err(Reply::unsupported(
             "a script can use only KEYS[1], because other keys are on other nodes",
         ));
     }
@@ -227,7 +227,9 @@ fn call(key: Option<&Bytes>, values: &[Value], entry: &mut Entry, budget: &Budge
 fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
     Ok(match reply {
         Reply::Status(text) => Value::Table(lua.create_table_from([("ok", &*text)])?),
-        Reply::Error(text) => Value::Table(lua.create_table_from([("err", text)])?),
+        Reply::Error(text) | Reply::Refusal(text) => {
+            Value::Table(lua.create_table_from([("err", text)])?)
+        }
         Reply::Integer(number) => Value::Number(number as f64),
         Reply::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
         Reply::Nil => Value::Boolean(false),
@@ -279,7 +281,7 @@ fn from_lua(value: &Value, depth: usize, budget: &Budget) -> mlua::Result<Reply>
 
 fn failure(error: &mlua::Error) -> Reply {
     match error {
-        mlua::Error::MemoryError(_) => Reply::error(AT_LIMIT),
+        mlua::Error::MemoryError(_) => Reply::limit(AT_LIMIT),
         mlua::Error::CallbackError { cause, .. } => failure(cause),
         _ => Reply::error(format_args!(
             "the script has failed: {}",

@@ -1,4 +1,4 @@
-//! The closed list of commands, and why the others are refused.
+//! The closed list of commands.
 
 use super::Reads::{Everything, Fields, Members, Nothing, Pairs, Type};
 use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite};
@@ -215,31 +215,3 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
         ],
     ),
 ];
-
-/// Returns why a command is not in the list.
-pub(super) fn why_refused(name: &str) -> &'static str {
-    let begins = |beginnings: &[&str]| {
-        beginnings
-            .iter()
-            .any(|beginning| name.starts_with(beginning))
-    };
-    if name.contains("SUB") && !name.contains("STR") || name.ends_with("PUBLISH") {
-        "there is no pub/sub, because no one server sees all messages: keep that in Valkey"
-    } else if begins(&[
-        "LP", "RP", "LR", "LL", "LI", "LM", "LS", "LT", "BL", "BR", "BZ", "Z", "X",
-    ]) {
-        "lists, sorted sets and streams need one order of all writes: keep queues in Valkey"
-    } else if name.ends_with("WATCH") {
-        "there is no optimistic locking: use a script on one key"
-    } else if name.contains("FLOAT") || name.contains("BIT") || begins(&["PF", "GEO"]) {
-        "floats, bits, HyperLogLogs and geographic indexes are not supported"
-    } else if begins(&[
-        "RENAME", "COPY", "MOVE", "SMOVE", "MSETNX", "SINTER", "SUNION", "SDIFF",
-    ]) {
-        "a command cannot be atomic over several keys, which are on different nodes"
-    } else if begins(&["CLUSTER", "ASKING", "READONLY", "SENTINEL"]) {
-        "the front is one standalone server: turn off the client's cluster or sentinel mode"
-    } else {
-        "Starling supports only the commands that COMMAND LIST shows"
-    }
-}

@@ -16,7 +16,7 @@ impl Growth {
         let entries = after.0.saturating_sub(before.0);
         let bytes = after.1.saturating_sub(before.1);
         if (entries > 0 && after.0 > MAX_ENTRIES) || (bytes > 0 && after.1 > MAX_BYTES) {
-            return Err(Reply::error(TOO_LARGE));
+            return Err(Reply::limit(TOO_LARGE));
         }
         Ok(Self { entries, bytes })
     }

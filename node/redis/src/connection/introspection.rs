@@ -18,7 +18,9 @@ pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> R
         ("INFO", ..) => info(metrics),
         // Nothing here shows the names of clients.
         ("CLIENT", "SETINFO", [_, _, _]) | ("CLIENT", "SETNAME", [_, _]) => Reply::OK,
-        ("CLIENT", ..) => Reply::error("unknown subcommand: CLIENT has only SETINFO and SETNAME"),
+        // A client that overlooked this would never learn that its cache is stale.
+        ("CLIENT", "TRACKING" | "CACHING" | "REPLY", _) => Reply::unsupported(CLIENT_HAS),
+        ("CLIENT", ..) => Reply::error(CLIENT_HAS),
         ("COMMAND", _, []) | ("COMMAND", "INFO", [_]) => {
             Reply::Array(Command::all().map(describe).collect())
         }
@@ -111,3 +113,4 @@ fn describe(command: &Command) -> Reply {
 
 /// Libraries choose their commands by it. `EXPIRE NX` needs version 7.
 const REDIS_VERSION: &str = "7.2.4";
+const CLIENT_HAS: &str = "unknown subcommand: CLIENT has only SETINFO and SETNAME";

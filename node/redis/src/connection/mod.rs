@@ -208,8 +208,12 @@ impl Connection {
         self.memory.resize(buffers + requests);
     }
 
-    fn refuse(&mut self, ProtocolError(why): ProtocolError) {
-        let reply = Reply::error(format_args!("Protocol error: {why}"));
+    fn refuse(&mut self, error: ProtocolError) {
+        let message = format!("Protocol error: {}", error.0);
+        let reply = match error.is_limit() && self.session.is_authenticated() {
+            true => Reply::limit(message),
+            false => Reply::error(message),
+        };
         self.pipeline
             .push(Request::answered(reply), Protocol::Resp2);
         self.is_closing = true;

@@ -124,7 +124,7 @@ impl Request {
         let bytes = answer.iter().flatten().map(Reply::size).sum::<usize>();
         let error = match answer {
             Ok(_) if places.only_reads && self.reply_bytes + bytes > Reply::MAX_SIZE => {
-                Reply::error("the reply has more than 64 MiB: read less at a time")
+                Reply::too_long()
             }
             Ok(replies) => {
                 self.reply_bytes += bytes;

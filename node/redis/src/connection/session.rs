@@ -153,7 +153,7 @@ impl Session {
                 key.clone(),
                 words[4..].to_vec(),
             )),
-            _ => Err(Reply::error(
+            _ => Err(Reply::unsupported(
                 "a script takes one key, because keys are on different nodes",
             )),
         }
@@ -165,7 +165,11 @@ impl Session {
         {
             return Err(not_in_multi(command));
         }
-        let step = self.plan(command, words);
+        let step = match self.plan(command, words) {
+            // The others must not run without it.
+            Err(refusal) if refusal.is_refusal() => return Err(refusal),
+            step => step,
+        };
         let transaction = self.transaction.get_or_insert_default();
         transaction.size += words
             .iter()
@@ -174,7 +178,7 @@ impl Session {
         if transaction.size > Limits::AFTER_AUTH.bytes {
             transaction.steps.clear();
             transaction.memory = 0;
-            return Err(Reply::error("a MULTI has more than 16 MiB"));
+            return Err(Reply::limit("a MULTI has more than 16 MiB"));
         }
         transaction.memory += match &step {
             Ok(plan) => plan.calls.iter().map(Call::size).sum(),
@@ -204,7 +208,7 @@ impl Session {
         } else if has_several_keys
             && calls().any(|call| matches!(call.writes, Writes::Never | Writes::Conditional))
         {
-            return Err(Reply::Error(SEVERAL_KEYS.to_owned()));
+            return Err(Reply::Refusal(SEVERAL_KEYS.to_owned()));
         }
         Ok(Request::of_commands(self.database, transaction.steps).in_transaction())
     }
@@ -288,7 +292,7 @@ impl Session {
     }
 
     fn check_scripts(&self) -> Result<(), Reply> {
-        let refusal = || Reply::error("this front runs no scripts: start it with --scripts");
+        let refusal = || Reply::unsupported("this front runs no scripts: start it with --scripts");
         self.front
             .store
             .settings
@@ -307,7 +311,7 @@ async fn on_database(
     memory: Held,
 ) -> Outcome {
     let pattern = |word: &Bytes| {
-        let too_long = || Reply::error("a pattern has more than 1 KiB");
+        let too_long = || Reply::limit("a pattern has more than 1 KiB");
         (word.len() <= MAX_PATTERN)
             .then(|| Some(word.clone()))
             .ok_or_else(too_long)
@@ -356,7 +360,7 @@ pub(super) fn hash(token: &[u8]) -> Vec<u8> {
 }
 
 fn not_in_multi(command: &Command) -> Reply {
-    Reply::error(format_args!(
+    Reply::unsupported(format_args!(
         "{} is not allowed inside a MULTI",
         command.name
     ))

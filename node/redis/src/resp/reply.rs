@@ -17,6 +17,9 @@ pub(crate) enum Reply {
     Status(Cow<'static, str>),
     /// Its first word is a code, such as `ERR` or `WRONGTYPE`.
     Error(String),
+    /// An error that Redis would not give, after which nothing was written. It never begins with
+    /// `ERR`, which phpredis and others turn into `false`, as if that were the answer.
+    Refusal(String),
     Integer(i64),
     Bulk(Bytes),
     Nil,
@@ -33,6 +36,23 @@ impl Reply {
 
     pub(crate) fn error(message: impl Display) -> Self {
         Self::Error(format!("ERR {message}"))
+    }
+
+    pub(crate) fn unsupported(message: impl Display) -> Self {
+        Self::Refusal(format!("UNSUPPORTED {message}"))
+    }
+
+    pub(crate) fn limit(message: impl Display) -> Self {
+        Self::Refusal(format!("LIMIT {message}"))
+    }
+
+    /// Returns a refusal that has no more specific code.
+    pub(crate) fn refused(message: impl Display) -> Self {
+        Self::Refusal(format!("REFUSED {message}"))
+    }
+
+    pub(crate) fn too_long() -> Self {
+        Self::limit("the reply has more than 64 MiB: read less at a time")
     }
 
     pub(crate) fn syntax_error() -> Self {
@@ -55,7 +75,18 @@ impl Reply {
     }
 
     pub(crate) fn is_error(&self) -> bool {
-        matches!(self, Self::Error(_))
+        self.error_text().is_some()
+    }
+
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refusal(_))
+    }
+
+    pub(crate) fn error_text(&self) -> Option<&str> {
+        match self {
+            Self::Error(text) | Self::Refusal(text) => Some(text),
+            _ => None,
+        }
     }
 
     /// Returns about how much memory it takes.
@@ -64,7 +95,7 @@ impl Reply {
             + match self {
                 Self::Bulk(bytes) => bytes.len(),
                 Self::Status(text) => text.len(),
-                Self::Error(text) => text.len(),
+                Self::Error(text) | Self::Refusal(text) => text.len(),
                 Self::Array(all) | Self::Set(all) | Self::Map(all) => {
                     all.iter().map(Self::size).sum()
                 }
@@ -79,7 +110,7 @@ impl Reply {
         let one_line = |text: &str| text.replace(['\r', '\n'], " ");
         match (self, protocol) {
             (Self::Status(text), _) => line('+', &one_line(text)),
-            (Self::Error(text), _) => line('-', &one_line(text)),
+            (Self::Error(text) | Self::Refusal(text), _) => line('-', &one_line(text)),
             (Self::Integer(number), _) => line(':', number),
             (Self::Nil, Protocol::Resp2) => line('$', &-1),
             (Self::Nil, Protocol::Resp3) => line('_', &""),

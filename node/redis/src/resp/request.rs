@@ -31,6 +31,13 @@ pub struct Limits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProtocolError(pub &'static str);
 
+impl ProtocolError {
+    /// Would Redis have accepted the request of an authenticated client?
+    pub(crate) fn is_limit(self) -> bool {
+        [TOO_MANY_WORDS, TOO_LARGE].contains(&self.0)
+    }
+}
+
 impl Limits {
     /// Enough for `HELLO` with a token.
     pub const BEFORE_AUTH: Self = Self {

@@ -39,12 +39,11 @@ impl Store {
             stored.context("the first front needs all regions, to store its strong prefixes")?;
             self.check_prefixes(Scope::Each).await?;
         }
-        match self.database(0).await {
-            Err(Reply::Error(message)) => {
-                bail!("{}", message.split_once(' ').unwrap_or_default().1)
-            }
-            _ => Ok(()),
+        if let Err(error) = self.database(0).await {
+            let text = error.error_text().unwrap_or_default();
+            bail!("{}", text.split_once(' ').unwrap_or_default().1);
         }
+        Ok(())
     }
 
     /// Takes over changed defaults, and checks the stored prefixes if the cluster answers.
@@ -152,7 +151,7 @@ impl Store {
                 } else {
                     "--kind map --key-expiry fixed"
                 };
-                return Err(Reply::error(format_args!(
+                return Err(Reply::refused(format_args!(
                     "bucket {name} was not created with {options}; nothing was changed: drop it, \
                      or give the front another --name"
                 )));

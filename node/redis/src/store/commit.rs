@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::buckets::Database;
 use super::failure::{Failure, refusal_of};
 use super::{Job, Store};
-use crate::commands::{Call, MAY_BE_APPLIED};
+use crate::commands::{Call, MAY_BE_APPLIED, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
 use crate::resp::Reply;
@@ -32,7 +32,7 @@ impl Store {
     pub(super) async fn commit_all(&self, number: u8, name: &Bytes, mut jobs: Vec<Job>) {
         // During an outage, a long queue would otherwise be applied long after its clients gave up.
         for job in jobs.extract_if(.., |job| job.age.elapsed() > LONGEST_WAIT) {
-            job.answer(Err(Reply::Error(WAITED.to_owned())));
+            job.answer(Err(Reply::Refusal(WAITED.to_owned())));
         }
         let mut batches = vec![jobs];
         while let Some(jobs) = batches.pop().filter(|jobs| !jobs.is_empty()) {
@@ -94,7 +94,7 @@ impl Batch<'_> {
             }
             self.store.metrics.conflicts.inc();
             if began.elapsed() > LONGEST_CONTENTION {
-                return Err(Failure::Abandoned(Reply::Error(CONTENDED.to_owned())));
+                return Err(Failure::Abandoned(Reply::Refusal(CONTENDED.to_owned())));
             }
             // Rivals collide for as long as a round takes, so the pause is measured in rounds.
             if spread > 0 {
@@ -180,7 +180,7 @@ impl Batch<'_> {
             Some((stored, ttl)) => missing.with_whole(&stored.value, ttl.map(milliseconds)),
             None => Some(missing),
         };
-        let before = before.ok_or_else(|| Failure::Refused(Reply::error(FOREIGN)))?;
+        let before = before.ok_or_else(|| Failure::Refused(Reply::refused(FOREIGN)))?;
         let (after, replies) = self.run_calls(before.clone()).await?;
         Growth::between(before.size(self.name), after.size(self.name)).map_err(Failure::Refused)?;
         let version = found.map(|(stored, _)| stored.version);
@@ -213,14 +213,13 @@ impl Batch<'_> {
 
     async fn run_calls(&self, mut entry: Entry) -> Result<(Entry, Vec<Reply>), Failure> {
         let calls = Arc::clone(&self.calls);
-        let run = move || {
-            let replies = Vec::from_iter(calls.iter().map(|call| call.run(&mut entry)));
-            (entry, replies)
+        let is_slow = calls.len() > MAX_QUICK_CALLS || calls.iter().any(Call::is_script);
+        let run = move || run_all(&calls, &mut entry).map(|replies| (entry, replies));
+        let ran = match is_slow {
+            true => self.store.compute(run).await.flatten(),
+            false => run(),
         };
-        match self.calls.iter().any(Call::is_script) {
-            true => self.store.compute(run).await.map_err(Failure::Refused),
-            false => Ok(run()),
-        }
+        ran.map_err(Failure::Refused)
     }
 
     fn missing(&self) -> Entry {
@@ -243,6 +242,8 @@ fn milliseconds(duration: Duration) -> i64 {
         .max(1)
 }
 
+/// More calls than this do not run on the threads of the connections.
+const MAX_QUICK_CALLS: usize = 256;
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
 const LONGEST_CONTENTION: Duration = Duration::from_secs(5);
 /// The longest pause between two rounds, in rounds and in time.

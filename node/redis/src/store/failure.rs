@@ -51,25 +51,23 @@ pub(super) fn refusal_of(error: &Error) -> Option<Refusal> {
 
 /// Returns the reply for an error of the cluster.
 pub(super) fn reply_of(error: &Error) -> Reply {
-    let code = match error.kind() {
+    match error.kind() {
         // Some clients repeat a command after TRYAGAIN.
-        _ if error.outcome() != Outcome::NotApplied => MAY_BE_APPLIED,
-        _ if error.code() == Some(&FailureCode::BUCKET_FULL) => {
-            return Reply::Error(FULL.to_owned());
+        _ if error.outcome() != Outcome::NotApplied => {
+            Reply::Error(format!("{MAY_BE_APPLIED} {error}"))
         }
-        ErrorKind::DiskFull => "OOM",
-        ErrorKind::Denied => "NOPERM",
+        _ if error.code() == Some(&FailureCode::BUCKET_FULL) => Reply::Refusal(FULL.to_owned()),
+        ErrorKind::DiskFull => Reply::Refusal(format!("OOM {error}")),
+        ErrorKind::Denied => Reply::Refusal(format!("NOPERM {error}")),
         // The advice of these errors is for programs that use the cluster directly.
-        ErrorKind::UnknownBucket => return Reply::error(DROPPED),
-        kind if error.is_retryable() => {
-            return Reply::Error(format!(
-                "TRYAGAIN the cluster cannot serve the command now ({kind:?}); nothing was \
-                 written: send it again, and see `starling status`"
-            ));
-        }
-        _ => "ERR",
-    };
-    Reply::Error(format!("{code} {error}"))
+        ErrorKind::UnknownBucket => Reply::refused(DROPPED),
+        kind if error.is_retryable() => Reply::Refusal(format!(
+            "TRYAGAIN the cluster cannot serve the command now ({kind:?}); nothing was written: \
+             send it again, and see `starling status`"
+        )),
+        ErrorKind::TooLarge | ErrorKind::BadRequest => Reply::limit(error),
+        _ => Reply::refused(error),
+    }
 }
 
 const FULL: &str = "OOM the database has reached the limit on its size; nothing was written: \

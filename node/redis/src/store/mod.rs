@@ -107,7 +107,7 @@ impl Store {
         let _thread = self.script_threads.acquire().await;
         tokio::task::spawn_blocking(work)
             .await
-            .map_err(|_panic| Reply::error("the script has failed; nothing was written"))
+            .map_err(|_panic| Reply::refused("the script has failed; nothing was written"))
     }
 
     /// Returns why a request was refused, and does without excerpts if the cluster has none.

@@ -61,7 +61,7 @@ impl Store {
                     found.push(key);
                 }
                 if bytes > Reply::MAX_SIZE {
-                    return Err(Reply::error(
+                    return Err(Reply::limit(
                         "the names have more than 64 MiB: use SCAN, with a narrower pattern",
                     ));
                 }
