@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createRequire } from "node:module";
 import process from "node:process";
 import { createKeyv } from "@keyv/redis";
 import AsyncRateLimiter from "async-ratelimiter";
@@ -53,7 +54,16 @@ async function serveSessions(url) {
 }
 
 async function keyv() {
-  const [first, second] = URLS.map((url) => createKeyv(url, { namespace: "keyv" }));
+  await checkKeyv(createKeyv);
+}
+
+// Version 5 sends a MULTI over several keys for `hasMany`, where later ones send MGET.
+async function keyv5() {
+  await checkKeyv(createRequire(`${process.cwd()}/keyv-5/`)("@keyv/redis").createKeyv);
+}
+
+async function checkKeyv(create) {
+  const [first, second] = URLS.map((url) => create(url, { namespace: "keyv" }));
   // Keyv answers as if a key were missing, and reports the error only as an event.
   const errors = [];
   for (const cache of [first, second]) cache.on("error", (error) => errors.push(error));
@@ -188,6 +198,7 @@ async function main() {
   const checks = [
     expressSession,
     keyv,
+    keyv5,
     rateLimiterFlexible,
     expressRateLimit,
     asyncRateLimiter,

@@ -24,10 +24,11 @@ packages=(
     @keyv/redis async-ratelimiter connect-redis express express-rate-limit express-session ioredis
     keyv rate-limit-redis rate-limiter-flexible redis redis-semaphore rolling-rate-limiter
 )
-mkdir -p "$libraries"
+install=(npm install --loglevel error --no-audit --no-fund --prefix)
+mkdir -p "$libraries/keyv-5"
 # Version 5 of redlock is a beta with another interface.
-npm install --loglevel error --no-audit --no-fund --prefix "$libraries" \
-    "${packages[@]/%/@latest}" redlock@4
+"${install[@]}" "$libraries" "${packages[@]/%/@latest}" redlock@4
+"${install[@]}" "$libraries/keyv-5" @keyv/redis@5 keyv@5
 
 if command -v deno >/dev/null; then
     DENO_NO_UPDATE_CHECK=1 deno lint --quiet .
