@@ -46,7 +46,7 @@ redis:
   replicas: 2
   # The secret with ca.pem, client.pem, client.key and token.
   secret: starling-redis
-  # Further arguments, such as --scripts or "--strong=lock:".
+  # Further arguments, such as "--strong=lock:".
   args: []
   resources:
     requests: {cpu: 100m, memory: 128Mi}

@@ -20,7 +20,7 @@ impl Default for Settings {
         Self {
             name: "redis".to_owned(),
             strong_prefixes: BTreeSet::new(),
-            runs_scripts: false,
+            runs_scripts: true,
             client_memory: None,
         }
     }

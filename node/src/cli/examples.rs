@@ -127,7 +127,7 @@ pub const GROUPS: &[Group] = &[
             "setup kv-1.example kv-2.example kv-3.example --client shop",
             "server -c kv-0.toml",
             "gateway --token-file token --read-only",
-            "redis --token-file token --scripts --strong lock:",
+            "redis --token-file token --strong lock:",
             "init -c kv-0.toml --member name=kv-0,id=5f0c9a7e21b34d68,addr=10.0.0.1:7401,zone=a",
             "config example",
             "config check -c kv-0.toml",

@@ -31,7 +31,7 @@ pub(crate) struct Front {
 
 impl Front {
     pub(crate) async fn start(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::start_with(cluster, "", "--strong lock: --scripts").await
+        Self::start_with(cluster, "", "--strong lock:").await
     }
 
     pub(crate) async fn start_with(

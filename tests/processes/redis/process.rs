@@ -74,7 +74,7 @@ async fn the_command_line_of_valkey_works_over_tls() -> anyhow::Result<()> {
         tls.signing_key.serialize_pem(),
     )?;
     fs::write(cluster.directory().join("tls.pem"), tls.cert.pem())?;
-    let options = "--strong lock: --tls-cert tls.pem --tls-key tls.key";
+    let options = "--strong lock: --no-scripts --tls-cert tls.pem --tls-key tls.key";
     let front = Front::start_with(&cluster, "", options).await?;
     for (line, expected) in [
         ("-3 -n 2 HSET cart tea 1", "1\n"),

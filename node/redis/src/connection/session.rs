@@ -292,7 +292,8 @@ impl Session {
     }
 
     fn check_scripts(&self) -> Result<(), Reply> {
-        let refusal = || Reply::unsupported("this front runs no scripts: start it with --scripts");
+        let refusal =
+            || Reply::unsupported("this front runs no scripts: start it without --no-scripts");
         self.front
             .store
             .settings

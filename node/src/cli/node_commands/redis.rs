@@ -27,9 +27,12 @@ pub(crate) struct RedisOptions {
     /// fronts of one --name need the same prefixes.
     #[arg(long = "strong", value_name = "PREFIX", value_parser = parse_prefix)]
     strong_prefixes: Vec<String>,
-    /// Run Lua scripts on one key, which many rate limiters and locks need.
+    /// Run Lua scripts on one key. This is the default.
     #[arg(long)]
     scripts: bool,
+    /// Refuse Lua scripts. Some rate limiters then let everything pass, without an error.
+    #[arg(long, conflicts_with = "scripts")]
+    no_scripts: bool,
     /// The prefix of its bucket names: database 0 is NAME-0.
     #[arg(long, default_value = "redis", value_parser = NonEmptyStringValueParser::new())]
     name: String,
@@ -79,7 +82,7 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
     let settings = Settings {
         name: options.name,
         strong_prefixes: options.strong_prefixes.into_iter().collect(),
-        runs_scripts: options.scripts,
+        runs_scripts: !options.no_scripts,
         client_memory: options.exposure.client_memory,
     };
     let tls = exposure.tls_config()?;

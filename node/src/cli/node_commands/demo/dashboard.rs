@@ -115,7 +115,6 @@ impl Dashboard {
 fn redis_settings() -> redis_front::Settings {
     redis_front::Settings {
         strong_prefixes: ["lock:".to_owned()].into(),
-        runs_scripts: true,
         ..redis_front::Settings::default()
     }
 }
