@@ -5,13 +5,13 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/starling/redis-libraries/java
-PATH=$cache/toolchain/bin:$PATH
 
 if [ "$*" = install ]; then
     if ! command -v mvn >/dev/null || ! javac --release 17 --version >/dev/null 2>&1; then
-        micromamba create --yes --quiet --prefix "$cache/toolchain" --override-channels \
-            --channel conda-forge maven openjdk=17
-        hash -r
+        apt=(env DEBIAN_FRONTEND=noninteractive apt-get --quiet)
+        [ "$(id -u)" = 0 ] || apt=(sudo "${apt[@]}")
+        "${apt[@]}" update
+        "${apt[@]}" install --yes --no-install-recommends default-jdk-headless maven
     fi
     if ! cmp --silent pom.xml "$cache/pom.xml"; then
         mvn --quiet --batch-mode -Dmaven.repo.local="$cache/repository" \
