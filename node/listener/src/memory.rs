@@ -108,6 +108,12 @@ impl Account {
         held
     }
 
+    /// Returns the address of its client.
+    #[must_use]
+    pub fn peer(&self) -> SocketAddr {
+        self.0.balance.peer
+    }
+
     /// Completes once the connection has to be closed. Only its own task may wait for this.
     pub async fn evicted(&self) {
         self.0.balance.eviction.notified().await;

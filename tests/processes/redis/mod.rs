@@ -10,9 +10,10 @@ mod process;
 
 use std::fs;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -26,6 +27,7 @@ const TOKEN: &str = "the-token-of-the-tests";
 pub(crate) struct Front {
     pub(crate) address: SocketAddr,
     http: SocketAddr,
+    log: PathBuf,
     pub(crate) process: Child,
 }
 
@@ -39,21 +41,34 @@ impl Front {
         url_options: &str,
         options: &str,
     ) -> anyhow::Result<Self> {
+        Self::start_binary(&starling()?, cluster, url_options, options).await
+    }
+
+    /// If it does not start, the error has its log.
+    async fn start_binary(
+        binary: &Path,
+        cluster: &Cluster,
+        url_options: &str,
+        options: &str,
+    ) -> anyhow::Result<Self> {
         fs::write(cluster.directory().join("token"), TOKEN)?;
-        let user = cluster
-            .certificates()
-            .client(&format!("front-{}", fastrand::u32(..)))?;
+        let name = format!("front-{}", fastrand::u32(..));
+        let user = cluster.certificates().client(&name)?;
+        let log = cluster.directory().join(name + ".log");
         let url = cluster.url_as(&user) + url_options;
-        let mut process = Command::new(starling()?)
+        let mut process = Command::new(binary)
             .args("redis --json --listen 127.0.0.1:0 --http 127.0.0.1:0".split(' '))
             .args(["--token-file", "token", "--seed", &url])
             .args(options.split_whitespace())
             .current_dir(cluster.directory())
             .stdout(Stdio::piped())
+            .stderr(fs::File::create(&log)?)
             .kill_on_drop(true)
             .spawn()?;
         let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
-        let line = lines.next_line().await?.context("the front has ended")?;
+        let Some(line) = lines.next_line().await? else {
+            bail!("the front has ended: {}", fs::read_to_string(log)?);
+        };
         let started: Value = serde_json::from_str(&line)?;
         let address = |name: &str| {
             let url = started[name].as_str().with_context(|| line.clone())?;
@@ -62,6 +77,7 @@ impl Front {
         Ok(Self {
             address: address("url")?,
             http: address("http")?,
+            log,
             process,
         })
     }

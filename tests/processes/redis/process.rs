@@ -101,3 +101,31 @@ async fn the_command_line_of_valkey_works_over_tls() -> anyhow::Result<()> {
     }
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_logs_each_kind_of_refusal_and_a_weak_lock_once() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let mut redis = front.connect().await?;
+    for line in [
+        "CLIENT SETNAME checkout",
+        "CLIENT SETINFO lib-name redis-py",
+        "SET lock:secret 0123456789abcdef NX PX 9000",
+        "SET clock:secret 0 NX EX 9",
+        "PUBLISH secret 1",
+        "PUBLISH secret 2",
+        "LPOP secret",
+        "GET",
+    ] {
+        redis.ask(line).await?;
+    }
+    let count = |text| anyhow::Ok(fs::read_to_string(&front.log)?.matches(text).count());
+    ensure!(count("(checkout, redis-py): UNSUPPORTED")? == 2 && count("refused")? == 2);
+    ensure!(count("seems to take a lock")? == 0);
+    redis
+        .ask("SET job:secret 0123456789abcdef NX PX 9000")
+        .await?;
+    ensure!(count("seems to take a lock")? == 1);
+    redis.ask("SETNX secret_LOCK 1").await?;
+    ensure!(count("seems to take a lock")? == 1 && count("secret")? == 0);
+    cluster.finish()
+}

@@ -193,6 +193,22 @@ impl Call {
                 .sum::<usize>()
     }
 
+    /// Guesses from a condition on a key with such a name, or from `SET NX` of a random token that
+    /// expires.
+    pub(crate) fn looks_like_lock(&self) -> bool {
+        if self.writes != Writes::Conditional {
+            return false;
+        }
+        let is_name = |part: &[u8]| {
+            let names = ["lock", "locks", "redlock", "mutex", "semaphore"];
+            names
+                .iter()
+                .any(|name| part.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        let mut parts = self.key.split(|byte| !byte.is_ascii_alphabetic());
+        parts.any(is_name) || strings::sets_token(&self.words)
+    }
+
     /// Returns whether it may compute for long.
     pub(crate) fn is_script(&self) -> bool {
         matches!(self.work, Work::Script(_))

@@ -80,6 +80,19 @@ pub(super) fn access_of_set(options: &[Bytes]) -> Access {
     }
 }
 
+/// Do these words of a `SET` store a random token for some time, if the key is missing?
+pub(super) fn sets_token(words: &[Bytes]) -> bool {
+    let [value, options @ ..] = words else {
+        return false;
+    };
+    let options = Options::parse(options).unwrap_or_default();
+    let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-/:=_".contains(byte);
+    options.condition == Some(Condition::Missing)
+        && matches!(options.ttl, Some(Ttl::Given(..)))
+        && (16..=128).contains(&value.len())
+        && value.iter().all(is_in_token)
+}
+
 pub(super) fn setnx(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     let is_missing = !entry.exists();
     if is_missing {

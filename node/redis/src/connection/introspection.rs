@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::commands::{Action, Combine, Command, Writes, upper_case};
+use crate::log::ClientInfo;
 use crate::metrics::Metrics;
 use crate::resp::{Protocol, Reply};
 
@@ -16,11 +17,6 @@ pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> R
         ("PING", _, []) => Reply::Status("PONG".into()),
         ("PING" | "ECHO", _, [text]) => Reply::Bulk(text.clone()),
         ("INFO", ..) => info(metrics),
-        // Nothing here shows the names of clients.
-        ("CLIENT", "SETINFO", [_, _, _]) | ("CLIENT", "SETNAME", [_, _]) => Reply::OK,
-        // A client that overlooked this would never learn that its cache is stale.
-        ("CLIENT", "TRACKING" | "CACHING" | "REPLY", _) => Reply::unsupported(CLIENT_HAS),
-        ("CLIENT", ..) => Reply::error(CLIENT_HAS),
         ("COMMAND", _, []) | ("COMMAND", "INFO", [_]) => {
             Reply::Array(Command::all().map(describe).collect())
         }
@@ -46,6 +42,19 @@ pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> R
         }
         _ => Reply::wrong_arity(command.name),
     }
+}
+
+/// Answers `CLIENT`.
+pub(super) fn client(words: &[Bytes], client: &mut ClientInfo) -> Reply {
+    let unknown = "unknown subcommand: CLIENT has only SETINFO and SETNAME";
+    match (&*upper_case(&words[0]), &words[1..]) {
+        ("SETINFO", [attribute, value]) => client.set(&upper_case(attribute), value),
+        ("SETNAME", [name]) => client.set("NAME", name),
+        // A client that overlooked this would never learn that its cache is stale.
+        ("TRACKING" | "CACHING" | "REPLY", _) => return Reply::unsupported(unknown),
+        _ => return Reply::error(unknown),
+    }
+    Reply::OK
 }
 
 pub(super) fn hello(protocol: Protocol) -> Reply {
@@ -113,4 +122,3 @@ fn describe(command: &Command) -> Reply {
 
 /// Libraries choose their commands by it. `EXPIRE NX` needs version 7.
 const REDIS_VERSION: &str = "7.2.4";
-const CLIENT_HAS: &str = "unknown subcommand: CLIENT has only SETINFO and SETNAME";

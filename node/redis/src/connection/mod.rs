@@ -20,6 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use crate::commands::{Command, ScriptCache};
+use crate::log::Log;
 use crate::resp::{Parser, Protocol, ProtocolError, Reply};
 use crate::store::Store;
 use listener::{Account, Held, Stream, linger};
@@ -35,6 +36,7 @@ pub(crate) struct Front {
     /// Only hashes are compared, so the time of a comparison tells nothing.
     token_hash: Vec<u8>,
     scripts: Mutex<ScriptCache>,
+    log: Log,
     /// Those that have keys at the store.
     busy_connections: AtomicUsize,
 }
@@ -62,6 +64,7 @@ impl Front {
             store: Arc::new(store),
             token_hash: session::hash(token.as_bytes()),
             scripts: Mutex::default(),
+            log: Log::default(),
             busy_connections: AtomicUsize::new(0),
         }
     }
@@ -191,7 +194,7 @@ impl Connection {
 
     fn collect_replies(&mut self) {
         while let Some((reply, protocol)) = self.pipeline.pop() {
-            self.session.metrics().count_reply(&reply);
+            self.session.note_reply(&reply);
             reply.encode(protocol, &mut self.output);
         }
     }

@@ -11,15 +11,18 @@ use super::request::Request;
 use super::{Front, introspection};
 use crate::commands::{Action, Call, Command, Outcome, Plan, Script, Writes, upper_case};
 use crate::entry::{Entry, integer};
+use crate::log::ClientInfo;
 use crate::metrics::Metrics;
+use crate::mutex::lock;
 use crate::resp::{Limits, Protocol, Reply};
 use crate::settings::DATABASES;
-use crate::store::{Filter, Store, lock};
+use crate::store::{Filter, Store};
 use listener::{Account, Held};
 
 pub(super) struct Session {
     front: Arc<Front>,
     account: Account,
+    client: ClientInfo,
     protocol: Protocol,
     is_authenticated: bool,
     database: u8,
@@ -41,6 +44,7 @@ impl Session {
     pub(super) fn new(front: Arc<Front>, account: Account) -> Self {
         Self {
             front,
+            client: ClientInfo::new(account.peer()),
             account,
             protocol: Protocol::Resp2,
             is_authenticated: false,
@@ -65,8 +69,14 @@ impl Session {
         }
     }
 
-    pub(super) fn metrics(&self) -> &Metrics {
+    fn metrics(&self) -> &Metrics {
         &self.front.store.metrics
+    }
+
+    /// Counts and logs a reply that is an error.
+    pub(super) fn note_reply(&self, reply: &Reply) {
+        self.metrics().count_reply(reply);
+        self.front.log.refusals_in(reply, &self.client);
     }
 
     /// Returns about how much memory its transaction takes.
@@ -141,13 +151,31 @@ impl Session {
     }
 
     /// Returns the work on keys, or the reply of a command that needs none.
-    fn plan(&self, command: &Command, words: &[Bytes]) -> Result<Plan, Reply> {
-        if let Some(plan) = command.plan(words) {
-            return plan;
-        } else if !command.name.starts_with("EVAL") {
-            return Err(introspection::answer(command, &words[1..], self.metrics()));
+    fn plan(&mut self, command: &Command, words: &[Bytes]) -> Result<Plan, Reply> {
+        let plan = match command.plan(words) {
+            Some(plan) => plan?,
+            None if command.name.starts_with("EVAL") => self.plan_script(command, words)?,
+            None if command.name == "CLIENT" => {
+                return Err(introspection::client(&words[1..], &mut self.client));
+            }
+            None => return Err(introspection::answer(command, &words[1..], self.metrics())),
+        };
+        let (log, settings) = (&self.front.log, &self.front.store.settings);
+        let is_weak_lock = |call: &Call| call.looks_like_lock() && !settings.is_strong(&call.key);
+        if !log.has_warned_of_lock() && plan.calls.iter().any(is_weak_lock) {
+            log.warn_of_lock(&self.client);
         }
-        match (integer(&words[2])?, words.get(3)) {
+        Ok(plan)
+    }
+
+    fn plan_script(&self, command: &Command, words: &[Bytes]) -> Result<Plan, Reply> {
+        let keys = integer(&words[2])?;
+        if !usize::try_from(keys).is_ok_and(|keys| keys <= words.len() - 3) {
+            return Err(Reply::error(
+                "Number of keys can't be negative, or greater than number of args",
+            ));
+        }
+        match (keys, words.get(3)) {
             (1, Some(key)) => Ok(Plan::of_script(
                 self.script(command, &words[1])?,
                 key.clone(),
@@ -243,7 +271,10 @@ impl Session {
         while let [option, rest @ ..] = options {
             options = match (&*upper_case(option), rest) {
                 ("AUTH", [_, _, after @ ..]) => self.authenticate(&rest[..2]).map(|_| after)?,
-                ("SETNAME", [_, after @ ..]) => after,
+                ("SETNAME", [name, after @ ..]) => {
+                    self.client.set("NAME", name);
+                    after
+                }
                 _ => return Err(Reply::syntax_error()),
             };
         }

@@ -11,8 +11,9 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail};
 
-use super::{Store, lock, reply_of};
+use super::{Store, reply_of};
 use crate::commands::Outcome;
+use crate::mutex::lock;
 use crate::resp::Reply;
 use starling::{Bucket, Error, ErrorKind, KeyExpiry, Kind, Scope, StrongBucket};
 

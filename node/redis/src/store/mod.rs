@@ -11,7 +11,7 @@ mod scan;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::TryFutureExt;
@@ -20,6 +20,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::commands::{Call, MAY_BE_APPLIED};
 use crate::commit::{Refusal, batch_length};
 use crate::metrics::Metrics;
+use crate::mutex::lock;
 use crate::resp::Reply;
 use crate::settings::Settings;
 use buckets::Database;
@@ -155,10 +156,6 @@ impl Job {
         // The client may have hung up.
         self.answer.send(answer).ok();
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const COMMITS_AT_ONCE: usize = 256;

@@ -127,7 +127,9 @@ pub(super) fn start_log() -> anyhow::Result<()> {
     let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
     tracing_subscriber::registry()
         .with(lines.with_ansi(false).with_target(false))
-        .with(Targets::new().with_target("starling_listener", Level::INFO))
+        .with(Targets::from_iter(
+            ["starling_listener", "starling_redis"].map(|name| (name, Level::INFO)),
+        ))
         .try_init()?;
     Ok(())
 }
