@@ -233,9 +233,7 @@ impl Session {
             return Err(Reply::Error(
                 "EXECABORT Transaction discarded because of previous errors.".to_owned(),
             ));
-        } else if has_several_keys
-            && calls().any(|call| matches!(call.writes, Writes::Never | Writes::Conditional))
-        {
+        } else if has_several_keys && calls().any(|call| call.writes == Writes::Conditional) {
             return Err(Reply::Refusal(SEVERAL_KEYS.to_owned()));
         }
         Ok(Request::of_commands(self.database, transaction.steps).in_transaction())
@@ -404,5 +402,5 @@ const WORD_OVERHEAD: usize = 64;
 const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
                        redis://:TOKEN@host";
 const SEVERAL_KEYS: &str = "EXECABORT a MULTI is atomic only for each key, so a MULTI over \
-    several keys cannot read or have conditions; nothing was done: send them without MULTI, as \
-    redis-py does with pipeline(transaction=False)";
+    several keys cannot have conditions; nothing was done: send them without MULTI, as redis-py \
+    does with pipeline(transaction=False)";
