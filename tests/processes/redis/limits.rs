@@ -49,7 +49,6 @@ async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
             "-LIMIT a hash or a set has at most",
         ),
         ("SET  1", "-LIMIT"),
-        ("SET k 1 EX 999999999", "-LIMIT"),
         ("SET lock:k 1 EX 90000000", "-LIMIT"),
         ("LPOP jobs", "-UNSUPPORTED unknown command 'LPOP': pops"),
         ("JSON.GET k", "-UNSUPPORTED"),
@@ -248,6 +247,9 @@ async fn a_strong_key_lives_for_a_week_and_increments_do_not_prolong_it() -> any
         ensure!(increments < 100_000, "the key does not expire");
     }
     redis.expect("TTL lock:limit", ":-1").await?;
+    redis.expect("SET century 1 EX 3155760000", "+OK").await?;
+    let days = redis.ask("TTL century").await?[1..].parse::<u64>()? / 86_400;
+    ensure!((3_659..=3_660).contains(&days), "{days}");
     let left: u64 = redis.ask("TTL lock:week").await?[1..].parse()?;
     ensure!((600_000..=604_800).contains(&left), "{left}");
     cluster.finish()

@@ -14,6 +14,7 @@ pub(crate) use excerpt::{
     pick_of_member, picks_of_field, picks_of_increments, picks_of_type, requirements_of_increments,
 };
 pub(crate) use fields::{Fields, MEMBERS};
+use starling::wire::MAX_TTL_MS;
 
 /// A key. Time stands still while commands run on it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,9 +100,9 @@ impl Entry {
         self.is_deleted
     }
 
-    /// A time that is not in the future deletes the key.
+    /// A time that is not in the future deletes the key. One beyond ten years is shortened.
     pub(crate) fn set_ttl_ms(&mut self, ttl_ms: Option<i64>) {
-        self.ttl_ms = ttl_ms;
+        self.ttl_ms = ttl_ms.map(|ttl_ms| ttl_ms.min(MAX_TTL_MS.cast_signed()));
         self.is_ttl_set = true;
         if ttl_ms.is_some_and(|ttl_ms| ttl_ms <= 0) {
             self.delete();
