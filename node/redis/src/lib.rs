@@ -21,6 +21,7 @@ mod commands;
 mod commit;
 mod connection;
 mod entry;
+mod glob;
 mod log;
 mod metrics;
 mod mutex;

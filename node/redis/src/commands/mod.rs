@@ -3,6 +3,7 @@
 mod collections;
 mod expiry;
 mod refused;
+mod scans;
 mod script;
 mod strings;
 mod table;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 
 use crate::entry::Entry;
 use crate::resp::Reply;
+pub(crate) use scans::{ScanOptions, cursor, scan_reply};
 pub(crate) use script::{Script, ScriptCache};
 pub(crate) use table::{Action, Command};
 use views::text::excerpt;
@@ -69,6 +71,8 @@ pub(crate) struct Call {
     pub(crate) key: Bytes,
     pub(crate) reads: Reads,
     pub(crate) writes: Writes,
+    /// It may compute for long.
+    pub(crate) is_slow: bool,
     work: Work,
     words: Vec<Bytes>,
 }
@@ -123,6 +127,7 @@ impl Command {
             key: words[0].clone(),
             reads,
             writes,
+            is_slow: self.name.ends_with("SCAN"),
             work: Work::Function(function),
             words: words[1..].to_vec(),
         };
@@ -160,6 +165,7 @@ impl Plan {
             key,
             reads: Reads::Everything,
             writes: Writes::Conditional,
+            is_slow: true,
             work: Work::Script(script),
             words,
         };
@@ -207,11 +213,6 @@ impl Call {
         };
         let mut parts = self.key.split(|byte| !byte.is_ascii_alphabetic());
         parts.any(is_name) || strings::sets_token(&self.words)
-    }
-
-    /// Returns whether it may compute for long.
-    pub(crate) fn is_script(&self) -> bool {
-        matches!(self.work, Work::Script(_))
     }
 }
 

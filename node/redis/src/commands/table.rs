@@ -3,7 +3,7 @@
 use super::Reads::{Everything, Fields, Members, Nothing, Pairs, Type};
 use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite};
 use super::expiry::{TimeUnit, expire, persist, ttl};
-use super::{Access, Combine, Function, collections, strings};
+use super::{Access, Combine, Function, collections, scans, strings};
 use crate::resp::Reply;
 
 #[derive(Debug)]
@@ -116,6 +116,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             key("HKEYS", 2, (Everything, Never), collections::hkeys),
             key("HVALS", 2, (Everything, Never), collections::hvals),
             key("HINCRBY", 4, (Pairs, Increment), collections::hincrby),
+            key("HSCAN", -3, (Everything, Never), scans::hscan),
         ],
     ),
     (
@@ -131,6 +132,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             key("SCARD", 2, (Everything, Never), |entry, _| {
                 Ok(Reply::count(entry.members()?.len()))
             }),
+            key("SSCAN", -3, (Everything, Never), scans::sscan),
         ],
     ),
     (
@@ -162,6 +164,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             }),
             other("SCAN", -2, Action::Database),
             other("KEYS", 2, Action::Database),
+            other("DBSIZE", 1, Action::Database),
             other("FLUSHDB", -1, Action::Database),
         ],
     ),

@@ -4,6 +4,7 @@
 //! the client. But some clients send a whole pipeline before they read anything. So while a client
 //! takes no replies, its input is read ahead, as far as the budget of memory allows.
 
+mod database;
 mod introspection;
 mod pipeline;
 mod request;

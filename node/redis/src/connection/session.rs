@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::request::Request;
-use super::{Front, introspection};
+use super::{Front, database, introspection};
 use crate::commands::{Action, Call, Command, Outcome, Plan, Script, Writes, upper_case};
 use crate::entry::{Entry, integer};
 use crate::log::ClientInfo;
@@ -16,8 +16,7 @@ use crate::metrics::Metrics;
 use crate::mutex::lock;
 use crate::resp::{Limits, Protocol, Reply};
 use crate::settings::DATABASES;
-use crate::store::{Filter, Store};
-use listener::{Account, Held};
+use listener::Account;
 
 pub(super) struct Session {
     front: Arc<Front>,
@@ -132,7 +131,7 @@ impl Session {
                 return self.eval_without_key(command, arguments);
             }
             _ if matches!(command.action, Action::Database) => {
-                let work = on_database(
+                let work = database::run(
                     Arc::clone(&self.front.store),
                     self.database,
                     command.name,
@@ -332,59 +331,6 @@ impl Session {
     }
 }
 
-/// Carries out `KEYS`, `SCAN` or `FLUSHDB`.
-async fn on_database(
-    store: Arc<Store>,
-    database: u8,
-    name: &str,
-    words: Vec<Bytes>,
-    memory: Held,
-) -> Outcome {
-    let pattern = |word: &Bytes| {
-        let too_long = || Reply::limit("a pattern has more than 1 KiB");
-        (word.len() <= MAX_PATTERN)
-            .then(|| Some(word.clone()))
-            .ok_or_else(too_long)
-    };
-    let mut filter = Filter::default();
-    match (name, &words[..]) {
-        ("FLUSHDB", []) => store.flush(database).await,
-        ("FLUSHDB", [mode]) if ["SYNC", "ASYNC"].contains(&&*upper_case(mode)) => {
-            store.flush(database).await
-        }
-        ("KEYS", [wanted]) => {
-            filter.pattern = pattern(wanted)?;
-            Ok(Reply::Array(
-                store
-                    .scan(database, 0, usize::MAX, &filter, memory)
-                    .await?
-                    .1,
-            ))
-        }
-        ("SCAN", [cursor, options @ ..]) => {
-            let cursor =
-                u32::try_from(integer(cursor)?).map_err(|_range| Reply::error("invalid cursor"))?;
-            let mut count = 10;
-            for option in options.chunks(2) {
-                match (&*upper_case(&option[0]), &option[1..]) {
-                    ("MATCH", [wanted]) => filter.pattern = pattern(wanted)?,
-                    ("TYPE", [name]) => filter.type_name = Some(upper_case(name)),
-                    ("COUNT", [number]) if integer(number)? > 0 => {
-                        count = integer(number)?.try_into().unwrap_or(usize::MAX);
-                    }
-                    _ => return Err(Reply::syntax_error()),
-                }
-            }
-            let (next, keys) = store.scan(database, cursor, count, &filter, memory).await?;
-            Ok(Reply::Array(vec![
-                Reply::text(next.to_string()),
-                Reply::Array(keys),
-            ]))
-        }
-        _ => Err(Reply::syntax_error()),
-    }
-}
-
 pub(super) fn hash(token: &[u8]) -> Vec<u8> {
     digest(&SHA256, token).as_ref().to_vec()
 }
@@ -396,7 +342,6 @@ fn not_in_multi(command: &Command) -> Reply {
     ))
 }
 
-const MAX_PATTERN: usize = 1 << 10;
 /// About what a queued word takes beside its bytes.
 const WORD_OVERHEAD: usize = 64;
 const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \

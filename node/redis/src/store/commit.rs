@@ -213,7 +213,7 @@ impl Batch<'_> {
 
     async fn run_calls(&self, mut entry: Entry) -> Result<(Entry, Vec<Reply>), Failure> {
         let calls = Arc::clone(&self.calls);
-        let is_slow = calls.len() > MAX_QUICK_CALLS || calls.iter().any(Call::is_script);
+        let is_slow = calls.len() > MAX_QUICK_CALLS || calls.iter().any(|call| call.is_slow);
         let run = move || run_all(&calls, &mut entry).map(|replies| (entry, replies));
         let ran = match is_slow {
             true => self.store.compute(run).await.flatten(),

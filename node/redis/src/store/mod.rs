@@ -6,7 +6,6 @@
 mod buckets;
 mod commit;
 mod failure;
-mod glob;
 mod scan;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
@@ -25,7 +24,6 @@ use crate::resp::Reply;
 use crate::settings::Settings;
 use buckets::Database;
 use failure::{refusal_of, reply_of};
-pub(crate) use scan::Filter;
 use starling::{Client, Error};
 use views::clock::Stopwatch;
 

@@ -1,4 +1,4 @@
-//! `SCAN` and `KEYS`.
+//! `SCAN`, `KEYS` and `DBSIZE`.
 //!
 //! Clients parse a cursor as a number, so it is the number of the next partition. A reply has all
 //! matches of its partitions, and the next call may go to any front.
@@ -10,65 +10,47 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
+use super::Store;
 use super::buckets::Database;
-use super::{Store, glob};
+use crate::commands::ScanOptions;
 use crate::entry::{Entry, Fields, MEMBERS, picks_of_type};
 use crate::resp::Reply;
-use listener::Held;
 use starling::{Error, ErrorKind, Key, Kind};
 
-/// Which keys a scan returns.
-#[derive(Debug, Default)]
-pub(crate) struct Filter {
-    pub(crate) pattern: Option<Bytes>,
-    pub(crate) type_name: Option<String>,
-}
-
 impl Store {
-    /// Lists partitions from `cursor` on, until it has looked at `count` keys. Returns the next
-    /// cursor, which is 0 at the end.
+    /// Lists partitions from `cursor` on, until it has looked at as many keys as the options ask
+    /// for, and passes on those that match. Returns the next cursor, which is 0 at the end.
     pub(crate) async fn scan(
         &self,
         number: u8,
         mut cursor: u32,
-        count: usize,
-        filter: &Filter,
-        mut memory: Held,
-    ) -> Result<(u32, Vec<Reply>), Reply> {
+        options: &ScanOptions,
+        mut found: impl FnMut(Bytes) -> Result<(), Reply>,
+    ) -> Result<u32, Reply> {
         let database = self.database(number).await?;
         let failure = |error| self.failure(number, &error);
         let partitions = self.client.topology().partitions();
-        let mut found = Vec::new();
-        let (mut bytes, mut seen) = (0, 0);
+        let mut seen = 0;
         // It doubles, so a sparse database takes few rounds, and a dense one gives no long reply.
         let mut width = 1;
-        while cursor < partitions && seen < count {
+        while cursor < partitions && seen < options.count {
             let end = partitions.min(cursor + width);
             let matching = self.keys_in(&database, cursor..end).try_filter(|key| {
                 seen += 1;
-                let pattern = filter.pattern.as_ref();
-                std::future::ready(pattern.is_none_or(|it| glob::matches(it, &key.partition)))
+                std::future::ready(options.matches(&key.partition))
             });
             let typed = matching.map_ok(|key| self.with_type(&database, key));
             let mut typed = typed.try_buffer_unordered(READS_AT_ONCE).boxed();
             while let Some((key, type_name)) = typed.try_next().await.map_err(failure)? {
-                let wanted = filter.type_name.as_ref();
+                let wanted = options.type_name.as_ref();
                 if type_name != "none" && wanted.is_none_or(|it| it.eq_ignore_ascii_case(type_name))
                 {
-                    let key = Reply::Bulk(key.partition.into_vec().into());
-                    bytes += key.size();
-                    memory.resize(bytes);
-                    found.push(key);
-                }
-                if bytes > Reply::MAX_SIZE {
-                    return Err(Reply::limit(
-                        "the names have more than 64 MiB: use SCAN, with a narrower pattern",
-                    ));
+                    found(key.partition.into_vec().into())?;
                 }
             }
             (cursor, width) = (end, 2 * width);
         }
-        Ok((if cursor < partitions { cursor } else { 0 }, found))
+        Ok(if cursor < partitions { cursor } else { 0 })
     }
 
     /// Lists partitions side by side.

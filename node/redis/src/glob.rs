@@ -1,7 +1,7 @@
 //! The patterns of `KEYS` and `SCAN`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a literal byte.
 
 /// Only the last `*` is ever tried again, so no pattern takes exponential time.
-pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let mut state = (pattern, text);
     let mut last_star = None;
     loop {
