@@ -144,7 +144,10 @@ async fn a_script_reaches_only_its_key_and_ends_at_its_limits() -> anyhow::Resul
     redis
         .expect(&format!("SCRIPT EXISTS {hash} 00"), "[:1 :0]")
         .await?;
-    redis.expect("EVALSHA 00 0", "-NOSCRIPT").await?;
+    redis.expect("SCRIPT FLUSH", "+OK").await?;
+    redis
+        .expect(&format!("EVALSHA {hash} 0"), "-NOSCRIPT")
+        .await?;
     redis
         .expect(
             &format!("EVALSHA {hash} 2 a b"),

@@ -20,6 +20,11 @@ pub(super) fn hmget(entry: &mut Entry, names: &[Bytes]) -> Outcome {
     ))
 }
 
+pub(super) fn hstrlen(entry: &mut Entry, words: &[Bytes]) -> Outcome {
+    let field = entry.hash()?.get(&words[0]);
+    Ok(Reply::count(field.map_or(0, |cell| cell.bytes().len())))
+}
+
 pub(super) fn hgetall(entry: &mut Entry, _: &[Bytes]) -> Outcome {
     let all = entry
         .hash()?

@@ -71,7 +71,14 @@ pub(super) fn expire(entry: &mut Entry, words: &[Bytes], unit: TimeUnit) -> Outc
 
 pub(super) fn ttl(entry: &Entry, unit: TimeUnit) -> Reply {
     Reply::Integer(match entry.ttl_ms() {
-        Some(ttl_ms) => ttl_ms.saturating_add(unit.milliseconds / 2) / unit.milliseconds,
+        Some(ttl_ms) => {
+            let base = if unit.is_since_epoch {
+                entry.now_ms()
+            } else {
+                0
+            };
+            ttl_ms.saturating_add(base + unit.milliseconds / 2) / unit.milliseconds
+        }
         None if entry.exists() => -1,
         None => -2,
     })

@@ -9,6 +9,7 @@ mod strings;
 mod table;
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use crate::resp::Reply;
 pub(crate) use scans::{ScanOptions, cursor, scan_reply};
 pub(crate) use script::{Script, ScriptCache};
 pub(crate) use table::{Action, Command};
+use views::clock::wall;
 use views::text::excerpt;
 
 /// A reply, or the error that takes its place.
@@ -280,6 +282,23 @@ pub fn command_table() -> String {
         format!("| {group} | {} |\n", names.join(", "))
     });
     format!("| group | commands |\n|---|---|\n{}", rows.concat())
+}
+
+/// Answers `TIME` from the clock of this front.
+pub(crate) fn time() -> Reply {
+    let now = wall();
+    let parts = [now.as_secs(), now.subsec_micros().into()];
+    Reply::Array(parts.map(|part| Reply::text(part.to_string())).into())
+}
+
+/// Returns the indexes from `first` to `last` that exist. A negative one counts from the end.
+fn indexes(first: i64, last: i64, length: usize) -> Range<usize> {
+    let clamp = |index: i64, added| {
+        let base = if index < 0 { length as i128 } else { 0 };
+        usize::try_from(base + i128::from(index) + added).map_or(0, |index| index.min(length))
+    };
+    let start = clamp(first, 0);
+    start..clamp(last, 1).max(start)
 }
 
 /// Returns the name of a command or an option. It is short and printable, so errors can quote it.

@@ -22,7 +22,7 @@ const NOT_LISTED: &str = "Starling supports only the commands that COMMAND LIST 
 
 const PROBES: [(&str, &str); 2] = [
     (
-        "ASKING CLUSTER READONLY READWRITE SENTINEL",
+        "ASKING CLUSTER READWRITE SENTINEL",
         "the front is one standalone server: turn off the client's cluster or sentinel mode",
     ),
     ("CONFIG MODULE ROLE", NOT_LISTED),

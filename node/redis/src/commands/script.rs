@@ -14,7 +14,7 @@ use bytes::Bytes;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, Variadic, VmState};
 
-use super::{Command, Outcome};
+use super::{Command, Outcome, time};
 use crate::entry::Entry;
 use crate::resp::Reply;
 use views::bytes::hex;
@@ -211,6 +211,9 @@ fn call(key: Option<&Bytes>, values: &[Value], entry: &mut Entry, budget: &Budge
     };
     let words = values.iter().map(word).collect::<Result<Vec<_>, _>>()?;
     let command = Command::of(&words)?;
+    if command.name == "TIME" {
+        return Ok(time());
+    }
     let plan = command.plan(&words).ok_or_else(|| {
         Reply::unsupported(format_args!("a script cannot call {}", command.name))
     })??;

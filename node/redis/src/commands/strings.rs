@@ -5,9 +5,10 @@ use std::mem::discriminant;
 use bytes::Bytes;
 
 use super::expiry::TimeUnit;
-use super::{Access, Outcome, Reads, Writes, upper_case};
+use super::{Access, Outcome, Reads, Writes, indexes, refused, upper_case};
 use crate::entry::{Entry, integer};
 use crate::resp::Reply;
+use starling::wire::MAX_VALUE;
 
 /// The options of `SET` and `GETEX`.
 #[derive(Default)]
@@ -42,6 +43,35 @@ pub(super) fn get_or_nil(entry: &mut Entry, words: &[Bytes]) -> Outcome {
 
 pub(super) fn strlen(entry: &mut Entry, _: &[Bytes]) -> Outcome {
     Ok(Reply::count(entry.string()?.unwrap_or_default().len()))
+}
+
+pub(super) fn getrange(entry: &mut Entry, words: &[Bytes]) -> Outcome {
+    let (first, last) = (integer(&words[0])?, integer(&words[1])?);
+    let string = entry.string()?.unwrap_or_default();
+    // Unlike in a list, an end before the beginning stands for the first byte.
+    let earliest = -i64::try_from(string.len().max(1)).unwrap_or(i64::MAX);
+    let last = if first < 0 && first > last {
+        last
+    } else {
+        last.max(earliest)
+    };
+    Ok(Reply::Bulk(string.slice(indexes(
+        first,
+        last,
+        string.len(),
+    ))))
+}
+
+pub(super) fn append(entry: &mut Entry, words: &[Bytes]) -> Outcome {
+    let string = [&entry.string()?.unwrap_or_default()[..], &words[0]].concat();
+    let length = string.len();
+    if length > MAX_VALUE {
+        return Err(Reply::limit(
+            "a string has at most 1 MiB; nothing was written",
+        ));
+    }
+    entry.assign(string.into());
+    Ok(Reply::count(length))
 }
 
 pub(super) fn set(entry: &mut Entry, words: &[Bytes]) -> Outcome {
@@ -99,6 +129,14 @@ pub(super) fn setnx(entry: &mut Entry, words: &[Bytes]) -> Outcome {
         set(entry, words)?;
     }
     Ok(is_missing.into())
+}
+
+pub(super) fn msetnx(entry: &mut Entry, words: &[Bytes]) -> Outcome {
+    match words.len() {
+        1 => setnx(entry, words),
+        count if count.is_multiple_of(2) => Err(Reply::wrong_arity("msetnx")),
+        _ => Err(refused::unknown("MSETNX")),
+    }
 }
 
 pub(super) fn setex(entry: &mut Entry, words: &[Bytes]) -> Outcome {

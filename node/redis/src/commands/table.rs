@@ -83,7 +83,10 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
                 strings::set,
                 Combine::Pairs,
             ),
+            key("MSETNX", -3, (Everything, Conditional), strings::msetnx),
             key("STRLEN", 2, (Everything, Never), strings::strlen),
+            key("GETRANGE", 4, (Everything, Never), strings::getrange),
+            key("APPEND", 3, (Everything, Change), strings::append),
         ],
     ),
     (
@@ -113,6 +116,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             key("HLEN", 2, (Everything, Never), |entry, _| {
                 Ok(Reply::count(entry.hash()?.len()))
             }),
+            key("HSTRLEN", 3, (Fields, Never), collections::hstrlen),
             key("HKEYS", 2, (Everything, Never), collections::hkeys),
             key("HVALS", 2, (Everything, Never), collections::hvals),
             key("HINCRBY", 4, (Pairs, Increment), collections::hincrby),
@@ -189,6 +193,12 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             key("PTTL", 2, (Type, Never), |entry, _| {
                 Ok(ttl(entry, TimeUnit::MILLISECONDS))
             }),
+            key("EXPIRETIME", 2, (Type, Never), |entry, _| {
+                Ok(ttl(entry, TimeUnit::UNIX_SECONDS))
+            }),
+            key("PEXPIRETIME", 2, (Type, Never), |entry, _| {
+                Ok(ttl(entry, TimeUnit::UNIX_MILLISECONDS))
+            }),
             key("PERSIST", 2, (Type, Change), |entry, _| Ok(persist(entry))),
         ],
     ),
@@ -211,6 +221,8 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             other("SELECT", 2, Action::Connection),
             other("PING", -1, Action::Connection),
             other("ECHO", 2, Action::Connection),
+            other("TIME", 1, Action::Connection),
+            other("READONLY", 1, Action::Connection),
             other("QUIT", -1, Action::Connection),
             other("INFO", -1, Action::Connection),
             other("COMMAND", -1, Action::Connection),

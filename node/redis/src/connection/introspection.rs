@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::commands::{Action, Combine, Command, Writes, upper_case};
+use crate::commands::{Action, Combine, Command, Writes, time, upper_case};
 use crate::log::ClientInfo;
 use crate::metrics::Metrics;
 use crate::resp::{Protocol, Reply};
@@ -16,6 +16,9 @@ pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> R
     match (command.name, first.as_str(), words) {
         ("PING", _, []) => Reply::Status("PONG".into()),
         ("PING" | "ECHO", _, [text]) => Reply::Bulk(text.clone()),
+        ("TIME", ..) => time(),
+        // It concerns only the replicas of a Redis cluster, but `valkey-cli` sends it anywhere.
+        ("READONLY", ..) => Reply::OK,
         ("INFO", ..) => info(metrics),
         ("COMMAND", _, []) | ("COMMAND", "INFO", [_]) => {
             Reply::Array(Command::all().map(describe).collect())

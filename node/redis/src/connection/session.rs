@@ -9,7 +9,9 @@ use futures_util::FutureExt;
 
 use super::request::Request;
 use super::{Front, database, introspection};
-use crate::commands::{Action, Call, Command, Outcome, Plan, Script, Writes, upper_case};
+use crate::commands::{
+    Action, Call, Command, Outcome, Plan, Script, ScriptCache, Writes, upper_case,
+};
 use crate::entry::{Entry, integer};
 use crate::log::ClientInfo;
 use crate::metrics::Metrics;
@@ -293,8 +295,12 @@ impl Session {
                     .map(|hash| scripts.find(hash).is_some().into())
                     .collect(),
             )),
-            _ => Err(Reply::error(
-                "unknown subcommand: SCRIPT has only LOAD and EXISTS",
+            ("FLUSH", [] | [_]) => {
+                *scripts = ScriptCache::default();
+                Ok(Reply::OK)
+            }
+            _ => Err(Reply::unsupported(
+                "unknown subcommand: SCRIPT has only LOAD, EXISTS and FLUSH",
             )),
         }
     }
