@@ -38,18 +38,20 @@ async fn one_key_is_linearizable_at_two_fronts() -> anyhow::Result<()> {
 
 #[test]
 fn the_checker_refuses_a_value_that_was_taken_twice() {
-    let steps = [("SET", "+OK"), ("GETDEL", "7"), ("GETDEL", "7")];
-    let actions = steps.into_iter().flat_map(|(name, reply)| {
-        let step = Step {
-            name,
-            value: 7,
-            reply: reply.to_owned(),
-        };
-        [(0, Action::Call(step.clone())), (0, Action::Response(step))]
-    });
-    assert!(!WGLChecker::<Redis>::is_linearizable(
-        History::from_actions(actions.collect())
-    ));
+    for (name, reply) in [("GETDEL", "7"), ("WATCHED INCR", "[:8]")] {
+        let steps = [("SET", "+OK"), (name, reply), (name, reply)];
+        let actions = steps.into_iter().flat_map(|(name, reply)| {
+            let step = Step {
+                name,
+                value: 7,
+                seen: "7".to_owned(),
+                reply: reply.to_owned(),
+            };
+            [(0, Action::Call(step.clone())), (0, Action::Response(step))]
+        });
+        let history = History::from_actions(actions.collect());
+        assert!(!WGLChecker::<Redis>::is_linearizable(history));
+    }
 }
 
 async fn work(
@@ -62,9 +64,21 @@ async fn work(
     for number in 0..15 {
         let name = mix[fastrand::usize(..mix.len())];
         let value = (id * 100 + number) * 1_000;
+        let mut seen = String::new();
+        if name.starts_with("WATCHED") {
+            connection.expect(&format!("WATCH {key}"), "+OK").await?;
+            seen = connection.ask(&format!("GET {key}")).await?;
+            connection.expect("MULTI", "+OK").await?;
+            let change = match name {
+                "WATCHED SET" => format!("SET {key} {value}"),
+                _ => format!("INCR {key}"),
+            };
+            connection.expect(&change, "+QUEUED").await?;
+        }
         let mut step = Step {
             name,
             value,
+            seen,
             reply: String::new(),
         };
         actions
@@ -79,6 +93,7 @@ async fn work(
             "HSET" | "HSETNX" => format!("{name} {key} f {value}"),
             "HINCRBY" => format!("{name} {key} f 1"),
             "OTHER" => format!("HSET {key} other{id}-{number} 1"),
+            "WATCHED SET" | "WATCHED INCR" => "EXEC".to_owned(),
             _ => format!("{name} {key}"),
         };
         step.reply = connection.ask(&line).await?;
@@ -91,6 +106,8 @@ async fn work(
 struct Step {
     name: &'static str,
     value: usize,
+    /// What the client has read under its watch.
+    seen: String,
     reply: String,
 }
 
@@ -126,6 +143,15 @@ fn run(step: &Step, key: Key) -> (String, Key) {
     let shown = key.map_or("nil".to_owned(), |(number, _)| number.to_string());
     let assigned = Some((step.value, step.name == "WINDOW"));
     match (step.name, key) {
+        // A watch also notices a write of the same value.
+        ("WATCHED SET" | "WATCHED INCR", _) if step.reply == "*-1" || step.seen != shown => {
+            ("*-1".to_owned(), key)
+        }
+        ("WATCHED SET", _) => ("[+OK]".to_owned(), assigned),
+        ("WATCHED INCR", _) => {
+            let (number, expires) = key.unwrap_or_default();
+            (format!("[:{}]", number + 1), Some((number + 1, expires)))
+        }
         ("GET" | "HGET", _) => (shown, key),
         ("OTHER", _) => (":1".to_owned(), key),
         ("HSETNX", Some(_)) => (":0".to_owned(), key),
@@ -142,7 +168,10 @@ fn run(step: &Step, key: Key) -> (String, Key) {
     }
 }
 
-const MIXES: [&[&str]; 8] = [
+const MIXES: [&[&str]; 11] = [
+    &["WATCHED INCR", "WATCHED SET"],
+    &["WATCHED INCR", "WATCHED SET", "INCR", "GET"],
+    &["WATCHED INCR", "WATCHED SET", "SET", "DEL", "WINDOW"],
     &["HGET", "HSET", "HSETNX", "HDEL", "HINCRBY"],
     &["HGET", "HSET", "HSETNX", "HDEL", "HINCRBY", "OTHER"],
     &["DEL", "XX", "NX", "GET"],

@@ -7,6 +7,7 @@ mod limits;
 mod neighbours;
 mod oracle;
 mod process;
+mod transactions;
 
 use std::fs;
 use std::net::SocketAddr;

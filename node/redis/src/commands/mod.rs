@@ -7,6 +7,7 @@ mod scans;
 mod script;
 mod strings;
 mod table;
+mod watch;
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -21,6 +22,7 @@ pub(crate) use script::{Script, ScriptCache};
 pub(crate) use table::{Action, Command};
 use views::clock::wall;
 use views::text::excerpt;
+pub(crate) use watch::{Look, Watch};
 
 /// A reply, or the error that takes its place.
 pub(crate) type Outcome = Result<Reply, Reply>;
@@ -83,6 +85,7 @@ pub(crate) struct Call {
 enum Work {
     Function(Function),
     Script(Script),
+    Watch(Watch, Look),
 }
 
 /// How the replies for its keys become that of a command.
@@ -171,6 +174,12 @@ impl Plan {
             work: Work::Script(script),
             words,
         };
+        call.into()
+    }
+}
+
+impl From<Call> for Plan {
+    fn from(call: Call) -> Self {
         Self {
             calls: vec![call],
             combine: Combine::Only,
@@ -183,6 +192,7 @@ impl Call {
         match &self.work {
             Work::Function(function) => function(entry, &self.words).unwrap_or_else(|error| error),
             Work::Script(script) => script.run(Some(&self.key), &self.words, entry),
+            Work::Watch(watch, look) => watch.look(*look, entry),
         }
     }
 
@@ -199,6 +209,10 @@ impl Call {
             + words
                 .map(|word| word.len() + size_of::<Bytes>())
                 .sum::<usize>()
+    }
+
+    pub(crate) fn is_watch(&self) -> bool {
+        matches!(self.work, Work::Watch(..))
     }
 
     /// Guesses from a condition on a key with such a name, or from `SET NX` of a random token that
@@ -259,19 +273,23 @@ impl Combine {
 /// Runs the calls of a key. After a refusal, the entry must not be written: what Redis would have
 /// done as a whole is never done in part.
 pub(crate) fn run_all(calls: &[Call], entry: &mut Entry) -> Result<Vec<Reply>, Reply> {
+    let mut replies = Vec::with_capacity(calls.len());
     let mut listed = 0;
-    let run = |call: &Call| match call.run(entry) {
-        refusal @ Reply::Refusal(_) => Err(refusal),
-        // Replies share the bytes of a string, however often it is read.
-        reply @ Reply::Bulk(_) => Ok(reply),
-        reply => {
-            listed += reply.size();
-            (listed <= Reply::MAX_SIZE)
-                .then_some(reply)
-                .ok_or_else(Reply::too_long)
+    for call in calls {
+        let reply = call.run(entry);
+        match &reply {
+            Reply::Refusal(_) => return Err(reply),
+            Reply::NilArray if call.is_watch() => return Ok(vec![reply; calls.len()]),
+            // Replies share the bytes of a string, however often it is read.
+            Reply::Bulk(_) => {}
+            _ => listed += reply.size(),
         }
-    };
-    calls.iter().map(run).collect()
+        if listed > Reply::MAX_SIZE {
+            return Err(Reply::too_long());
+        }
+        replies.push(reply);
+    }
+    Ok(replies)
 }
 
 /// Returns the list of commands as the manual has it.

@@ -235,7 +235,7 @@ fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
         }
         Reply::Integer(number) => Value::Number(number as f64),
         Reply::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
-        Reply::Nil => Value::Boolean(false),
+        Reply::Nil | Reply::NilArray => Value::Boolean(false),
         Reply::Array(all) | Reply::Set(all) | Reply::Map(all) => {
             let table = lua.create_table()?;
             all.into_iter()

@@ -208,6 +208,8 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             other("MULTI", 1, Action::Connection),
             other("EXEC", 1, Action::Connection),
             other("DISCARD", 1, Action::Connection),
+            other("WATCH", -2, Action::Connection),
+            other("UNWATCH", 1, Action::Connection),
             other("EVAL", -3, Action::Connection),
             other("EVALSHA", -3, Action::Connection),
             other("SCRIPT", -2, Action::Connection),

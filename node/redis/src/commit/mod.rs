@@ -144,6 +144,7 @@ impl<'a> Commit<'a> {
         };
         *fingerprint = stored.fingerprint;
         self.fields = Fields::of(stored.state);
+        let missing = missing.with_version(stored.fingerprint);
         let entry = self.fields.show(missing, stored.ttl_ms);
         self.size = entry.size(self.key);
         Step::Run(entry)
@@ -257,6 +258,8 @@ impl<'a> Commit<'a> {
                 self.after_delete = Some(write);
                 Some(Step::Delete)
             }
+            // A delete in steps has no condition.
+            _ if self.calls.iter().any(Call::is_watch) => None,
             (Step::Write(write), _, TooManyRows) if write.edits.iter().any(deletes_key) => {
                 Some(Step::Delete)
             }
@@ -299,19 +302,21 @@ impl<'a> Commit<'a> {
 
 /// Returns how many of the waiting jobs of a key are committed together. Increments need no
 /// condition unless they are committed with reads. So those two are kept apart, unless a write
-/// needs the condition anyway.
+/// needs the condition anyway. A watch stays alone, because a copy keeps its version when calls
+/// change it.
 #[expect(
     single_use_lifetimes,
     reason = "an anonymous lifetime is not allowed here"
 )]
 pub(crate) fn batch_length<'a>(jobs: impl Iterator<Item = &'a [Call]> + Clone) -> usize {
+    let jobs = jobs.take_while(|calls| !calls.iter().any(Call::is_watch));
     let is_plain = |call: &Call| matches!(call.writes, Writes::Never | Writes::Increment);
     if !jobs.clone().flatten().all(is_plain) {
         return jobs.count();
     }
     let mut only_read = jobs.map(|calls| calls.iter().all(|call| call.writes == Writes::Never));
     let first = only_read.next();
-    usize::from(first.is_some()) + only_read.take_while(|&next| Some(next) == first).count()
+    1 + only_read.take_while(|&next| Some(next) == first).count()
 }
 
 fn deletes_key(edit: &Edit) -> bool {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Commit, Refusal, Step, Stored, Write, batch_length};
-use crate::commands::{Call, Command};
+use crate::commands::{Call, Command, Look, Watch, run_all};
 use crate::entry::Entry;
 use crate::resp::Reply;
 use starling::wire::{Field, Kind, Requirement, State};
@@ -45,11 +45,7 @@ fn run(commit: &mut Commit<'_>, step: Step) -> Step {
     let Step::Run(mut entry) = step else {
         return step;
     };
-    let replies = commit
-        .calls
-        .iter()
-        .map(|call| call.run(&mut entry))
-        .collect();
+    let replies = run_all(commit.calls, &mut entry).unwrap();
     commit.handle_run(&entry, replies)
 }
 
@@ -195,4 +191,29 @@ fn more_increments_than_a_plain_write_takes_get_a_condition() {
     assert_eq!(step, Step::ReadWhole);
     let write = write_of(read(&mut commit, hash(&[])));
     assert_eq!((write.edits.len(), write.fingerprint), (1_001, Some(7)));
+}
+
+#[test]
+fn a_watched_increment_is_written_only_if_its_key_is_unchanged() {
+    let watch = Watch::new(KEY.clone());
+    watch
+        .call(Look::Begin)
+        .run(&mut Entry::default().with_version(7));
+    let calls = [vec![watch.call(Look::Guard)], calls("DECR k")].concat();
+    let (mut commit, step) = begin(&calls, true);
+    assert_eq!(step, Step::ReadWhole);
+    assert_eq!(write_of(read(&mut commit, hash(&[]))).fingerprint, Some(7));
+
+    let (mut commit, _) = begin(&calls, true);
+    let changed = Stored {
+        fingerprint: 8,
+        ..hash(&[])
+    };
+    assert_eq!(
+        read(&mut commit, changed),
+        Step::Finish(vec![Reply::NilArray; 2])
+    );
+    let others = self::calls("SET k 1");
+    assert_eq!(batch_length([&calls[..], &others].into_iter()), 1);
+    assert_eq!(batch_length([&others[..], &others, &calls].into_iter()), 2);
 }

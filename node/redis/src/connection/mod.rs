@@ -9,6 +9,7 @@ mod introspection;
 mod pipeline;
 mod request;
 mod session;
+mod transaction;
 
 use std::io;
 use std::pin::pin;

@@ -9,6 +9,9 @@ use crate::commands::{Call, Combine, Plan, Writes};
 use crate::resp::Reply;
 use crate::store::Answer;
 
+/// A command: its work on keys, or its reply already.
+pub(super) type Step = Result<Plan, Reply>;
+
 /// A request that is not answered yet.
 #[derive(Default)]
 pub(super) struct Request {
@@ -20,6 +23,8 @@ pub(super) struct Request {
     /// For each command, how many calls it has and how their replies are combined.
     commands: Vec<(usize, Combine)>,
     is_transaction: bool,
+    /// The first command is not the client's, but that of its watch.
+    is_watched: bool,
     request_bytes: usize,
     reply_bytes: usize,
 }
@@ -61,8 +66,7 @@ impl Request {
         }
     }
 
-    /// Each command has work on keys, or its reply already.
-    pub(super) fn of_commands(database: u8, commands: Vec<Result<Plan, Reply>>) -> Self {
+    pub(super) fn of_commands(database: u8, commands: impl IntoIterator<Item = Step>) -> Self {
         let mut request = Self::default();
         let mut parts = HashMap::new();
         for command in commands {
@@ -84,6 +88,16 @@ impl Request {
         }
         request.missing = parts.len();
         request
+    }
+
+    /// The same, behind a look of the connection's watch.
+    pub(super) fn watched(database: u8, look: Option<Call>, commands: Vec<Step>) -> Self {
+        let is_watched = look.is_some();
+        let look = look.map(|call| Ok(call.into()));
+        Self {
+            is_watched,
+            ..Self::of_commands(database, look.into_iter().chain(commands))
+        }
     }
 
     /// Lets it answer with an array of the replies to its commands.
@@ -166,9 +180,15 @@ impl Request {
         let mut replies = self.replies.into_iter();
         let mut combined = (self.commands.into_iter())
             .map(|(count, combine)| combine.apply(replies.by_ref().take(count).collect()));
-        match self.is_transaction {
-            true => Reply::Array(combined.collect()),
-            false => combined.next().unwrap_or(Reply::Nil),
+        let verdict = self.is_watched.then(|| combined.next()).flatten();
+        match verdict.filter(|verdict| *verdict != Reply::OK) {
+            _ if !self.is_transaction => combined.next().unwrap_or(Reply::Nil),
+            // Clients would take nil for a conflict, and try again without end.
+            Some(Reply::Refusal(why)) => {
+                Reply::Refusal(format!("EXECABORT nothing was done: {why}"))
+            }
+            Some(verdict) => verdict,
+            None => Reply::Array(combined.collect()),
         }
     }
 }

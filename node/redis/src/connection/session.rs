@@ -1,17 +1,15 @@
 //! The state of a connection, and the commands that use or change it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use super::request::Request;
+use super::request::{Request, Step};
+use super::transaction::{Transaction, Watched};
 use super::{Front, database, introspection};
-use crate::commands::{
-    Action, Call, Command, Outcome, Plan, Script, ScriptCache, Writes, upper_case,
-};
+use crate::commands::{Action, Call, Command, Outcome, Plan, Script, ScriptCache, upper_case};
 use crate::entry::{Entry, integer};
 use crate::log::ClientInfo;
 use crate::metrics::Metrics;
@@ -28,17 +26,7 @@ pub(super) struct Session {
     is_authenticated: bool,
     database: u8,
     transaction: Option<Transaction>,
-}
-
-/// The commands since `MULTI`.
-#[derive(Default)]
-struct Transaction {
-    /// A reply for those that need no key.
-    steps: Vec<Result<Plan, Reply>>,
-    /// What counts towards its limit.
-    size: usize,
-    memory: usize,
-    has_refused: bool,
+    watched: Watched,
 }
 
 impl Session {
@@ -51,6 +39,7 @@ impl Session {
             is_authenticated: false,
             database: 0,
             transaction: None,
+            watched: Watched::Nothing,
         }
     }
 
@@ -80,9 +69,9 @@ impl Session {
         self.front.log.refusals_in(reply, &self.client);
     }
 
-    /// Returns about how much memory its transaction takes.
+    /// Returns about how much memory its transaction and its watch take.
     pub(super) fn size(&self) -> usize {
-        self.transaction.as_ref().map_or(0, |it| it.memory)
+        self.transaction.as_ref().map_or(0, Transaction::memory) + self.watched.memory()
     }
 
     /// Returns what has to be done for a request.
@@ -93,7 +82,7 @@ impl Session {
             .and_then(|command| self.dispatch(command, words))
             .unwrap_or_else(|refusal| {
                 if let Some(transaction) = &mut self.transaction {
-                    transaction.has_refused = true;
+                    transaction.note_refusal();
                 }
                 Request::answered(refusal)
             })
@@ -114,13 +103,17 @@ impl Session {
                 self.transaction = Some(Transaction::default());
                 Reply::OK
             }
-            "DISCARD" => self
-                .transaction
-                .take()
-                .map(|_| Reply::OK)
-                .ok_or_else(|| Reply::error("DISCARD without MULTI"))?,
-            "EXEC" => return self.exec(),
+            "DISCARD" => self.end_transaction(command).map(|_| Reply::OK)?,
+            "EXEC" => {
+                let (transaction, watched) = self.end_transaction(command)?;
+                return transaction.exec(self.database, &watched);
+            }
             _ if self.transaction.is_some() => self.queue(command, words)?,
+            "WATCH" => return self.watched.add(self.database, arguments),
+            "UNWATCH" => {
+                self.watched = Watched::Nothing;
+                Reply::OK
+            }
             "SELECT" => {
                 let number = u8::try_from(integer(&arguments[0])?)
                     .ok()
@@ -145,14 +138,14 @@ impl Session {
             }
             _ => {
                 let plan = self.plan(command, words);
-                return Ok(Request::of_commands(self.database, vec![plan]));
+                return Ok(self.watched.request(self.database, plan));
             }
         };
         Ok(Request::answered(reply))
     }
 
     /// Returns the work on keys, or the reply of a command that needs none.
-    fn plan(&mut self, command: &Command, words: &[Bytes]) -> Result<Plan, Reply> {
+    fn plan(&mut self, command: &Command, words: &[Bytes]) -> Step {
         let plan = match command.plan(words) {
             Some(plan) => plan?,
             None if command.name.starts_with("EVAL") => self.plan_script(command, words)?,
@@ -189,55 +182,20 @@ impl Session {
     }
 
     fn queue(&mut self, command: &Command, words: &[Bytes]) -> Outcome {
-        if matches!(command.action, Action::Database)
-            || ["SELECT", "SCRIPT"].contains(&command.name)
-        {
-            return Err(not_in_multi(command));
-        }
-        let step = match self.plan(command, words) {
-            // The others must not run without it.
-            Err(refusal) if refusal.is_refusal() => return Err(refusal),
-            step => step,
+        let step = match command.name {
+            _ if matches!(command.action, Action::Database) => Err(not_in_multi(command)),
+            "SELECT" | "SCRIPT" => Err(not_in_multi(command)),
+            "WATCH" => return Err(Reply::error("WATCH inside MULTI is not allowed")),
+            "UNWATCH" => Err(Reply::OK),
+            _ => self.plan(command, words),
         };
-        let transaction = self.transaction.get_or_insert_default();
-        transaction.size += words
-            .iter()
-            .map(|word| word.len() + WORD_OVERHEAD)
-            .sum::<usize>();
-        if transaction.size > Limits::AFTER_AUTH.bytes {
-            transaction.steps.clear();
-            transaction.memory = 0;
-            return Err(Reply::limit("a MULTI has more than 16 MiB"));
-        }
-        transaction.memory += match &step {
-            Ok(plan) => plan.calls.iter().map(Call::size).sum(),
-            Err(reply) => reply.size(),
-        };
-        transaction.steps.push(step);
-        Ok(Reply::Status("QUEUED".into()))
+        self.transaction.get_or_insert_default().queue(step, words)
     }
 
-    fn exec(&mut self) -> Result<Request, Reply> {
-        let transaction = self
-            .transaction
-            .take()
-            .ok_or_else(|| Reply::error("EXEC without MULTI"))?;
-        let calls = || {
-            transaction
-                .steps
-                .iter()
-                .flatten()
-                .flat_map(|plan| &plan.calls)
-        };
-        let has_several_keys = BTreeSet::from_iter(calls().map(|call| &call.key)).len() > 1;
-        if transaction.has_refused {
-            return Err(Reply::Error(
-                "EXECABORT Transaction discarded because of previous errors.".to_owned(),
-            ));
-        } else if has_several_keys && calls().any(|call| call.writes == Writes::Conditional) {
-            return Err(Reply::Refusal(SEVERAL_KEYS.to_owned()));
-        }
-        Ok(Request::of_commands(self.database, transaction.steps).in_transaction())
+    fn end_transaction(&mut self, command: &Command) -> Result<(Transaction, Watched), Reply> {
+        let without = || Reply::error(format_args!("{} without MULTI", command.name));
+        let transaction = self.transaction.take().ok_or_else(without)?;
+        Ok((transaction, std::mem::take(&mut self.watched)))
     }
 
     fn authenticate(&mut self, words: &[Bytes]) -> Outcome {
@@ -348,10 +306,5 @@ fn not_in_multi(command: &Command) -> Reply {
     ))
 }
 
-/// About what a queued word takes beside its bytes.
-const WORD_OVERHEAD: usize = 64;
 const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
                        redis://:TOKEN@host";
-const SEVERAL_KEYS: &str = "EXECABORT a MULTI is atomic only for each key, so a MULTI over \
-    several keys cannot have conditions; nothing was done: send them without MULTI, as redis-py \
-    does with pipeline(transaction=False)";

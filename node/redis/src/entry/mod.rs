@@ -28,6 +28,7 @@ pub(crate) struct Entry {
     default_ttl_ms: Option<i64>,
     /// Since the Unix epoch.
     now_ms: i64,
+    version: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,6 +72,16 @@ impl Entry {
 
     pub(crate) fn now_ms(&self) -> i64 {
         self.now_ms
+    }
+
+    /// Returns a number that differs after every write. It is that of the key as it was read, and
+    /// only if all of it was.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(crate) fn with_version(self, version: u64) -> Self {
+        Self { version, ..self }
     }
 
     pub(crate) fn exists(&self) -> bool {

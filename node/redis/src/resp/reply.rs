@@ -23,6 +23,8 @@ pub(crate) enum Reply {
     Integer(i64),
     Bulk(Bytes),
     Nil,
+    /// In RESP2, the nil that stands for an array.
+    NilArray,
     Array(Vec<Self>),
     Set(Vec<Self>),
     /// Names and values in turn.
@@ -99,7 +101,7 @@ impl Reply {
                 Self::Array(all) | Self::Set(all) | Self::Map(all) => {
                     all.iter().map(Self::size).sum()
                 }
-                Self::Integer(_) | Self::Nil => 0,
+                Self::Integer(_) | Self::Nil | Self::NilArray => 0,
             }
     }
 
@@ -113,7 +115,8 @@ impl Reply {
             (Self::Error(text) | Self::Refusal(text), _) => line('-', &one_line(text)),
             (Self::Integer(number), _) => line(':', number),
             (Self::Nil, Protocol::Resp2) => line('$', &-1),
-            (Self::Nil, Protocol::Resp3) => line('_', &""),
+            (Self::NilArray, Protocol::Resp2) => line('*', &-1),
+            (Self::Nil | Self::NilArray, Protocol::Resp3) => line('_', &""),
             (Self::Bulk(bytes), _) => {
                 line('$', &bytes.len());
                 output.put_slice(bytes);

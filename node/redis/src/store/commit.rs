@@ -175,7 +175,8 @@ impl Batch<'_> {
         let bucket = &self.database.strong;
         let found = bucket.get_with_ttl(&self.key).await;
         let found = found.map_err(Failure::Cluster)?;
-        let missing = Entry::new(milliseconds(wall()), None);
+        let version = found.as_ref().map(|(stored, _)| stored.version);
+        let missing = Entry::new(milliseconds(wall()), None).with_version(version.unwrap_or(0));
         let before = match &found {
             Some((stored, ttl)) => missing.with_whole(&stored.value, ttl.map(milliseconds)),
             None => Some(missing),
@@ -183,7 +184,6 @@ impl Batch<'_> {
         let before = before.ok_or_else(|| Failure::Refused(Reply::refused(FOREIGN)))?;
         let (after, replies) = self.run_calls(before.clone()).await?;
         Growth::between(before.size(self.name), after.size(self.name)).map_err(Failure::Refused)?;
-        let version = found.map(|(stored, _)| stored.version);
         if after == before || (!after.exists() && version.is_none()) {
             return Ok(Some(replies));
         }

@@ -139,7 +139,7 @@ impl Store {
         let jobs = queues.get_mut(name).map(|queue| {
             let waiting = queue.iter().take(JOBS_AT_ONCE);
             let length = batch_length(waiting.map(|job| &job.calls[..]));
-            Vec::from_iter(queue.drain(..length))
+            Vec::from_iter(queue.drain(..length.min(queue.len())))
         });
         let jobs = jobs.unwrap_or_default();
         if jobs.is_empty() {
