@@ -77,8 +77,9 @@ impl Metrics {
     }
 }
 
-const CODES: [&str; 11] = [
+const CODES: [&str; 12] = [
     "EXECABORT",
+    "INCOMPLETE",
     "LIMIT",
     "NOAUTH",
     "NOPERM",

@@ -1,6 +1,6 @@
-//! `WATCH`, beside other clients.
+//! `WATCH` and `RENAME`, beside other clients.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use super::{Connection, Front, start};
 use starling_tests::cluster::until;
@@ -69,6 +69,45 @@ async fn a_multi_that_cannot_honour_its_watch_is_aborted() -> anyhow::Result<()>
     let unwatched =
         "WATCH key other = -UNSUPPORTED; UNWATCH = +OK; MULTI = +OK; INCR key = +QUEUED";
     run(&mut redis, "a", &format!("{unwatched}; EXEC = [:1]")).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rename_loses_no_concurrent_write_and_reports_when_it_is_half_done() -> anyhow::Result<()>
+{
+    let (cluster, first) = start(1).await?;
+    let second = Front::start(&cluster).await?;
+    let (mut own, mut other) = (first.connect().await?, second.connect().await?);
+    let mut half_done = 0;
+    for round in 0.. {
+        ensure!(round < 1_000, "no rename meets a write");
+        own.expect("SET old 1", "+OK").await?;
+        let increments = async {
+            let mut last = String::new();
+            for _ in 0..3 {
+                last = other.ask("INCR old").await?;
+            }
+            anyhow::Ok(last[1..].parse::<u32>()?)
+        };
+        let (renamed, last) = tokio::try_join!(own.ask("RENAME old new"), increments)?;
+        let old = own.ask("GET old").await?.parse().unwrap_or(0);
+        let new: u32 = own.ask("GET new").await?.parse()?;
+        if renamed == "+OK" {
+            ensure!(old + new == 4, "{old} and {new}");
+        } else {
+            ensure!(
+                renamed.starts_with("-INCOMPLETE") && (old, last) == (4, 4),
+                "{renamed}"
+            );
+            half_done += 1;
+        }
+        if half_done > 0 && round > 20 {
+            break;
+        }
+    }
+    let too_large = format!("HSET key a {0} b {0} = :2", "x".repeat(700_000));
+    run(&mut own, "h", &too_large).await?;
+    run(&mut own, "h", "RENAME key lock:key = -LIMIT; HLEN key = :2").await?;
     cluster.finish()
 }
 

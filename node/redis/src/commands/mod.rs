@@ -2,6 +2,7 @@
 
 mod collections;
 mod expiry;
+mod moves;
 mod refused;
 mod scans;
 mod script;
@@ -128,13 +129,9 @@ impl Command {
 
     /// Returns `None` if it has no keys of its own.
     pub(crate) fn plan(&self, words: &[Bytes]) -> Option<Result<Plan, Reply>> {
-        let call = |(reads, writes), function, words: &[Bytes]| Call {
-            key: words[0].clone(),
-            reads,
-            writes,
+        let call = |access, function, words: &[Bytes]| Call {
             is_slow: self.name.ends_with("SCAN"),
-            work: Work::Function(function),
-            words: words[1..].to_vec(),
+            ..Call::new(access, function, words)
         };
         let (calls, combine) = match self.action {
             Action::OneKey(access, function) => {
@@ -188,6 +185,18 @@ impl From<Call> for Plan {
 }
 
 impl Call {
+    /// The first word is its key.
+    fn new((reads, writes): Access, function: Function, words: &[Bytes]) -> Self {
+        Self {
+            key: words[0].clone(),
+            reads,
+            writes,
+            is_slow: false,
+            work: Work::Function(function),
+            words: words[1..].to_vec(),
+        }
+    }
+
     pub(crate) fn run(&self, entry: &mut Entry) -> Reply {
         match &self.work {
             Work::Function(function) => function(entry, &self.words).unwrap_or_else(|error| error),

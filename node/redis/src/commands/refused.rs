@@ -47,7 +47,7 @@ const REFUSED: [(&str, &str); 5] = [
         "floats, bits, HyperLogLogs and geographic indexes are not supported",
     ),
     (
-        "COPY LCS MOVE MSETEX MSETNX RENAME RENAMENX SDIFF SDIFFSTORE SINTER SINTERCARD \
+        "COPY LCS MOVE MSETEX MSETNX RENAMENX SDIFF SDIFFSTORE SINTER SINTERCARD \
          SINTERSTORE SMOVE SUNION SUNIONSTORE SWAPDB ZDIFF ZDIFFSTORE ZINTER ZINTERCARD \
          ZINTERSTORE ZRANGESTORE ZUNION ZUNIONSTORE",
         "a command cannot be atomic over several keys, which are on different nodes",

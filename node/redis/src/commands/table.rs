@@ -3,7 +3,7 @@
 use super::Reads::{Everything, Fields, Members, Nothing, Pairs, Type};
 use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite};
 use super::expiry::{TimeUnit, expire, persist, ttl};
-use super::{Access, Combine, Function, collections, scans, strings};
+use super::{Access, Combine, Function, collections, moves, scans, strings};
 use crate::resp::Reply;
 
 #[derive(Debug)]
@@ -20,8 +20,8 @@ pub(crate) enum Action {
     OneKey(Access, Function),
     /// It works on each argument, or on every second one with the one behind it.
     EachKey(Access, Function, Combine),
-    /// It lists or deletes all keys, so it waits for the commands before it, and those behind it
-    /// wait too.
+    /// It takes several steps, or uses all keys. So it waits for the commands before it, and those
+    /// behind it wait too.
     Database,
     /// The connection carries it out.
     Connection,
@@ -142,18 +142,12 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
     (
         "keys",
         &[
-            keys(
-                "DEL",
-                -2,
-                (Everything, Delete),
-                |entry, _| Ok(entry.delete().into()),
-                Combine::Sum,
-            ),
+            keys("DEL", -2, (Everything, Delete), moves::delete, Combine::Sum),
             keys(
                 "UNLINK",
                 -2,
                 (Everything, Delete),
-                |entry, _| Ok(entry.delete().into()),
+                moves::delete,
                 Combine::Sum,
             ),
             keys(
@@ -166,6 +160,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
             key("TYPE", 2, (Type, Never), |entry, _| {
                 Ok(Reply::Status(entry.type_name().into()))
             }),
+            other("RENAME", 3, Action::Database),
             other("SCAN", -2, Action::Database),
             other("KEYS", 2, Action::Database),
             other("DBSIZE", 1, Action::Database),

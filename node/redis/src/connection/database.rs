@@ -1,4 +1,4 @@
-//! The commands on all keys of a database.
+//! The commands that run alone on their connection.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::resp::Reply;
 use crate::store::Store;
 use listener::Held;
 
-/// Carries out `KEYS`, `SCAN`, `DBSIZE` or `FLUSHDB`.
+/// Carries out `RENAME`, `KEYS`, `SCAN`, `DBSIZE` or `FLUSHDB`.
 pub(super) async fn run(
     store: Arc<Store>,
     database: u8,
@@ -29,6 +29,7 @@ pub(super) async fn run(
         })
     };
     match (name, &words[..]) {
+        ("RENAME", [old, new]) => store.rename(database, old.clone(), new.clone()).await,
         ("FLUSHDB", []) => store.flush(database).await,
         ("FLUSHDB", [mode]) if ["SYNC", "ASYNC"].contains(&&*upper_case(mode)) => {
             store.flush(database).await

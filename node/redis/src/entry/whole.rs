@@ -1,4 +1,4 @@
-//! A strong key as one value: MessagePack of [`Whole`].
+//! A key as one value, as strong keys are stored: MessagePack of [`Whole`].
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,20 @@ enum Whole {
 }
 
 impl Entry {
-    /// Returns this missing key with what is stored. `None` if something else has written it.
+    /// Returns this key with a stored value assigned. `None` if something else has written it.
     pub(crate) fn with_whole(self, stored: &[u8], ttl_ms: Option<i64>) -> Option<Self> {
         let bytes = |buffer: ByteBuf| Bytes::from(buffer.into_vec());
         let value = match rmp_serde::from_slice(stored).ok()? {
-            Whole::String(string) => Value::String(Cell::stored(bytes(string))),
+            Whole::String(string) => Value::String(Cell::assigned(bytes(string))),
             Whole::Hash(hash) => Value::Hash(
                 hash.into_iter()
-                    .map(|(name, value)| (bytes(name), Cell::stored(bytes(value))))
+                    .map(|(name, value)| (bytes(name), Cell::assigned(bytes(value))))
                     .collect(),
             ),
             Whole::Set(members) => Value::Set(
                 members
                     .into_iter()
-                    .map(|member| (bytes(member), false))
+                    .map(|member| (bytes(member), true))
                     .collect(),
             ),
         };

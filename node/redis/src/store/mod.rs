@@ -6,6 +6,7 @@
 mod buckets;
 mod commit;
 mod failure;
+mod rename;
 mod scan;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
