@@ -62,6 +62,12 @@ impl Server {
         self.listener.address()
     }
 
+    /// Returns whether sorted sets, lists and patterns of strong keys are turned on.
+    #[must_use]
+    pub fn is_upgraded(&self) -> bool {
+        self.front.store.is_upgraded()
+    }
+
     /// Serves `/livez`, `/readyz` and `/metrics` at an address, and returns that.
     pub async fn bind_http(&mut self, address: SocketAddr) -> anyhow::Result<SocketAddr> {
         let listener = TcpListener::bind(address)
@@ -89,7 +95,7 @@ impl Server {
     }
 
     /// Serves until `stop` completes, and then answers the commands that have begun. Fails if the
-    /// cluster's strong prefixes change meanwhile.
+    /// cluster's choice of strong keys changes meanwhile.
     pub async fn serve(self, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         let (stopping, mut stopped) = watch::channel(());
         let front = Arc::clone(&self.front);

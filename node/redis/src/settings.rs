@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::glob;
+
 /// The settings of a front.
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -9,6 +11,10 @@ pub struct Settings {
     pub name: String,
     /// Keys that begin with one of these are linearizable.
     pub strong_prefixes: BTreeSet<String>,
+    /// So are keys that match one of these, which are patterns as for `KEYS`.
+    pub strong_patterns: BTreeSet<String>,
+    /// Whether it turns on what fronts of version 0.2.0 would misread, which locks those out.
+    pub finishes_upgrade: bool,
     /// Whether it runs scripts.
     pub runs_scripts: bool,
     /// The bytes of requests and replies that all connections may hold, if not the default.
@@ -20,6 +26,8 @@ impl Default for Settings {
         Self {
             name: "redis".to_owned(),
             strong_prefixes: BTreeSet::new(),
+            strong_patterns: BTreeSet::new(),
+            finishes_upgrade: false,
             runs_scripts: true,
             client_memory: None,
         }
@@ -28,9 +36,14 @@ impl Default for Settings {
 
 impl Settings {
     pub(crate) fn is_strong(&self, key: &[u8]) -> bool {
-        self.strong_prefixes
-            .iter()
-            .any(|prefix| key.starts_with(prefix.as_bytes()))
+        let (mut prefixes, mut patterns) =
+            (self.strong_prefixes.iter(), self.strong_patterns.iter());
+        prefixes.any(|prefix| key.starts_with(prefix.as_bytes()))
+            || patterns.any(|pattern| glob::matches(pattern.as_bytes(), key))
+    }
+
+    pub(crate) fn has_strong_keys(&self) -> bool {
+        !(self.strong_prefixes.is_empty() && self.strong_patterns.is_empty())
     }
 }
 

@@ -3,13 +3,13 @@
 //! | bucket | holds |
 //! |---|---|
 //! | `NAME-0` to `NAME-15` | a database: maps that expire as a whole |
-//! | `NAME-0-strong` and so on | its keys under the strong prefixes |
-//! | `NAME-settings` | those prefixes, so that all fronts look for a key in the same bucket |
+//! | `NAME-0-strong` and so on | its strong keys |
+//! | `NAME-settings` | what [all fronts agree on](super::agreement) |
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 
 use super::{Store, reply_of};
 use crate::commands::Outcome;
@@ -25,21 +25,9 @@ pub(super) struct Database {
 }
 
 impl Store {
-    /// Stores the strong prefixes unless there are some, and opens the first database.
+    /// Agrees with the other fronts, and opens the first database.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
-        let bucket = self.client.bucket(self.settings_bucket());
-        if self.client.topology().bucket(bucket.name()).is_none() {
-            self.client.create_bucket(bucket.name()).await?;
-        }
-        if !self.check_prefixes(Scope::Local).await? {
-            // Of two fronts that start at once, at least one sees the other's.
-            let stored = bucket
-                .put(PREFIXES, self.prefixes_text())
-                .scope(Scope::Each)
-                .await;
-            stored.context("the first front needs all regions, to store its strong prefixes")?;
-            self.check_prefixes(Scope::Each).await?;
-        }
+        self.agree().await?;
         if let Err(error) = self.database(0).await {
             let text = error.error_text().unwrap_or_default();
             bail!("{}", text.split_once(' ').unwrap_or_default().1);
@@ -47,10 +35,10 @@ impl Store {
         Ok(())
     }
 
-    /// Takes over changed defaults, and checks the stored prefixes if the cluster answers.
+    /// Takes over changed defaults, and checks the agreement if the cluster answers.
     ///
     /// # Errors
-    /// If the stored prefixes have changed.
+    /// If other keys have become strong.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         self.has_excerpts.store(true, Ordering::Relaxed);
         let known = Vec::from_iter(lock(&self.databases).keys().copied());
@@ -58,7 +46,7 @@ impl Store {
             // A command reports the error, and the old defaults serve until then.
             self.open(number, Missing::Fail).await.ok();
         }
-        match self.check_prefixes(Scope::Local).await {
+        match self.check_agreement(Scope::Local).await {
             Err(error) if error.is::<Error>() => Ok(()),
             checked => checked.map(drop),
         }
@@ -171,38 +159,11 @@ impl Store {
 
     fn bucket_names(&self, number: u8) -> impl Iterator<Item = String> + use<> {
         let name = format!("{}-{number}", self.settings.name);
-        let strong = (!self.settings.strong_prefixes.is_empty()).then(|| format!("{name}{STRONG}"));
+        let strong = self
+            .settings
+            .has_strong_keys()
+            .then(|| format!("{name}{STRONG}"));
         [name].into_iter().chain(strong)
-    }
-
-    /// Returns whether prefixes are stored. Other ones than those of this front are an error.
-    async fn check_prefixes(&self, scope: Scope) -> anyhow::Result<bool> {
-        let bucket = self.settings_bucket();
-        let read = self
-            .client
-            .bucket(&bucket)
-            .get(PREFIXES)
-            .scope(scope)
-            .await?;
-        let own = self.prefixes_text();
-        if let Some(other) = read.siblings().iter().find(|stored| **stored != own) {
-            bail!(
-                "the cluster has the strong prefixes {}, and this front has {own}. They would look \
-                 for a lock in different places, so this front does not serve. Pass the same \
-                 --strong options; or stop all fronts, and run `starling delete {bucket} \
-                 {PREFIXES}`. Keys whose place changes then are no longer found",
-                String::from_utf8_lossy(other)
-            );
-        }
-        Ok(!read.siblings().is_empty())
-    }
-
-    fn prefixes_text(&self) -> String {
-        serde_json::json!(self.settings.strong_prefixes).to_string()
-    }
-
-    fn settings_bucket(&self) -> String {
-        format!("{}-settings", self.settings.name)
     }
 }
 
@@ -213,4 +174,3 @@ enum Missing {
 }
 
 const STRONG: &str = "-strong";
-const PREFIXES: &str = "strong-prefixes";

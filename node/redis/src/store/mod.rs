@@ -3,6 +3,7 @@
 //! Each key has a queue. The commands that wait in it are committed together, so a hot key takes
 //! one read and one write for many of them, and the connections of one front never conflict.
 
+mod agreement;
 mod buckets;
 mod commit;
 mod failure;
@@ -41,6 +42,8 @@ pub(crate) struct Store {
     queues: Mutex<HashMap<KeyName, VecDeque<Job>>>,
     /// False from a refusal until the next probe: the upgrade of the cluster is not finished.
     has_excerpts: AtomicBool,
+    /// No front of version 0.2.0 serves any longer.
+    is_upgraded: AtomicBool,
     commits: Semaphore,
     script_threads: Semaphore,
 }
@@ -69,6 +72,7 @@ impl Store {
             opening: tokio::sync::Mutex::default(),
             queues: Mutex::default(),
             has_excerpts: AtomicBool::new(true),
+            is_upgraded: AtomicBool::new(false),
             commits: Semaphore::new(COMMITS_AT_ONCE),
             script_threads: Semaphore::new(SCRIPT_THREADS),
         }

@@ -59,7 +59,7 @@ impl Store {
         database: &'a Database,
         partitions: Range<u32>,
     ) -> BoxStream<'a, Result<Key, Error>> {
-        let has_strong_keys = !self.settings.strong_prefixes.is_empty();
+        let has_strong_keys = self.settings.has_strong_keys();
         let listings = partitions.flat_map(move |partition| {
             let strong = has_strong_keys.then(|| (database.strong.keys(), true));
             let buckets = [(database.maps.keys(), false)].into_iter().chain(strong);

@@ -27,6 +27,13 @@ pub(crate) struct RedisOptions {
     /// fronts of one --name need the same prefixes.
     #[arg(long = "strong", value_name = "PREFIX", value_parser = parse_prefix)]
     strong_prefixes: Vec<String>,
+    /// The same for the keys that match this pattern, as KEYS takes it: '*_LOCK'.
+    #[arg(long = "strong-pattern", value_name = "PATTERN", value_parser = parse_pattern)]
+    strong_patterns: Vec<String>,
+    /// Turn on sorted sets, lists and --strong-pattern for all fronts, in an installation of version
+    /// 0.2.0. Fronts of that version then no longer run, and this cannot be undone.
+    #[arg(long)]
+    finish_upgrade: bool,
     /// Run Lua scripts on one key. This is the default.
     #[arg(long)]
     scripts: bool,
@@ -50,7 +57,15 @@ pub(crate) struct RedisOptions {
 /// A pattern would match no key, and the locks would silently be ordinary keys.
 fn parse_prefix(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.contains('*') {
-        return Err("give a prefix of the keys, such as `lock:`; it is not a pattern");
+        return Err("give a prefix such as `lock:`; it is not a pattern, unlike --strong-pattern");
+    }
+    Ok(text.to_owned())
+}
+
+/// A prefix would match only one key, with the same effect.
+fn parse_pattern(text: &str) -> Result<String, &'static str> {
+    if text.len() > 256 || !text.contains(['*', '?', '[']) {
+        return Err("give a pattern of up to 256 bytes, such as '*_LOCK'; --strong takes a prefix");
     }
     Ok(text.to_owned())
 }
@@ -75,13 +90,19 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
     let stop = stop_signal()?;
     start_log()?;
     let client = builder.connect().await?;
-    let locks = match &options.strong_prefixes[..] {
+    let prefixes = options
+        .strong_prefixes
+        .iter()
+        .map(|prefix| format!("{prefix}*"));
+    let locks = match &Vec::from_iter(prefixes.chain(options.strong_patterns.clone()))[..] {
         [] => "no key".to_owned(),
-        prefixes => format!("only keys that begin with {}", prefixes.join(" or ")),
+        patterns => format!("only keys that match {}", patterns.join(" or ")),
     };
     let settings = Settings {
         name: options.name,
         strong_prefixes: options.strong_prefixes.into_iter().collect(),
+        strong_patterns: options.strong_patterns.into_iter().collect(),
+        finishes_upgrade: options.finish_upgrade,
         runs_scripts: !options.no_scripts,
         client_memory: options.exposure.client_memory,
     };
@@ -108,6 +129,12 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
     output.note(format_args!(
         "note: {locks} can be used as a lock; see --strong"
     ));
+    if !server.is_upgraded() {
+        output.note(
+            "note: sorted sets and lists are off. Once all fronts are upgraded, restart one with \
+             --finish-upgrade",
+        );
+    }
     if exposure.is_token_new {
         output.note(format_args!("token: {}", exposure.token));
     }
