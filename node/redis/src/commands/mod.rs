@@ -42,6 +42,10 @@ pub(crate) enum Reads {
     Pairs,
     /// That, and the members that its words name.
     Members,
+    /// The same in a sorted set.
+    Scores,
+    /// The same, but each member has a score before it, and options may come first.
+    ScoredMembers,
     Everything,
 }
 
@@ -135,10 +139,9 @@ impl Command {
         };
         let (calls, combine) = match self.action {
             Action::OneKey(access, function) => {
-                let access = if self.name == "SET" {
-                    strings::access_of_set(&words[3..])
-                } else {
-                    access
+                let access = match self.name {
+                    "SET" => strings::access_of_set(&words[3..]),
+                    _ => access,
                 };
                 (vec![call(access, function, &words[1..])], Combine::Only)
             }
@@ -207,8 +210,12 @@ impl Call {
 
     /// Returns the fields or members that it names, if it [reads](Reads) some.
     pub(crate) fn names(&self) -> impl Iterator<Item = &Bytes> {
-        let step = if self.reads == Reads::Pairs { 2 } else { 1 };
-        self.words.iter().step_by(step)
+        let (first, step) = match self.reads {
+            Reads::Pairs => (0, 2),
+            Reads::ScoredMembers => ((self.words.len() + 1) % 2, 2),
+            _ => (0, 1),
+        };
+        self.words.iter().skip(first).step_by(step)
     }
 
     /// Returns about how much memory it takes until it is answered.

@@ -16,7 +16,7 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, Variad
 
 use super::{Command, Outcome, time};
 use crate::entry::Entry;
-use crate::resp::Reply;
+use crate::resp::{Reply, double_text};
 use views::bytes::hex;
 use views::clock::Stopwatch;
 use views::text::excerpt;
@@ -236,7 +236,8 @@ fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
         Reply::Integer(number) => Value::Number(number as f64),
         Reply::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
         Reply::Nil | Reply::NilArray => Value::Boolean(false),
-        Reply::Array(all) | Reply::Set(all) | Reply::Map(all) => {
+        Reply::Double(number) => Value::String(lua.create_string(double_text(number))?),
+        Reply::Array(all) | Reply::Set(all) | Reply::Map(all) | Reply::Pairs(all) => {
             let table = lua.create_table()?;
             all.into_iter()
                 .try_for_each(|reply| table.raw_push(to_lua(lua, reply)?))?;

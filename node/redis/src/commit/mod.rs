@@ -19,12 +19,12 @@ use bytes::Bytes;
 
 use crate::commands::{Call, MAY_BE_APPLIED, Reads, Writes};
 use crate::entry::{
-    Entry, Fields, pick_of_member, picks_of_field, picks_of_increments, picks_of_type,
-    requirements_of_increments,
+    Entry, Fields, pick_of_member, pick_of_score, picks_of_field, picks_of_increments,
+    picks_of_type, requirements_of_increments,
 };
 use crate::resp::Reply;
 pub(crate) use size::Growth;
-use starling::wire::{Edit, MAX_EDITS, Mutation, Pick, Requirement, State};
+use starling::wire::{Edit, Kind, MAX_EDITS, Mutation, Pick, Requirement, State};
 
 /// One try of some calls on a key that is not strong.
 pub(crate) struct Commit<'a> {
@@ -44,7 +44,7 @@ pub(crate) struct Commit<'a> {
 }
 
 /// What the store has to do next.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum Step {
     ReadWhole,
     ReadExcerpt(Vec<Pick>),
@@ -283,6 +283,9 @@ impl<'a> Commit<'a> {
                     picks.extend(call.names().flat_map(|name| picks_of_field(name)));
                 }
                 Reads::Members => picks.extend(call.names().map(|name| pick_of_member(name))),
+                Reads::Scores | Reads::ScoredMembers => {
+                    picks.extend(call.names().map(|name| pick_of_score(name)));
+                }
                 Reads::Nothing | Reads::Type | Reads::Everything => {}
             }
         }
@@ -324,7 +327,7 @@ fn deletes_key(edit: &Edit) -> bool {
 }
 
 fn removes_all_of_a_type(edit: &Edit) -> bool {
-    edit.mutation == Mutation::Delete && edit.path.len() <= 1
+    edit.mutation == Mutation::Delete && (edit.path.len() <= 1 || edit.kind == Kind::Map)
 }
 
 /// Could a sum of increments be added to any small number without an overflow?

@@ -1,4 +1,4 @@
-//! The limits of a hash or a set. One that outgrew a read could not be listed again.
+//! The limits of a collection. One that outgrew a read could not be listed again.
 
 use crate::resp::Reply;
 use starling::wire::Requirement;
@@ -38,4 +38,5 @@ impl Growth {
 const MAX_ENTRIES: usize = 10_000;
 const MAX_BYTES: usize = 3 << 20;
 const TOO_LARGE: &str = "a hash or a set has at most 10,000 entries and about 3 MiB; nothing was \
-                         written: spread it over several keys";
+                         written: spread it over several keys. The same holds for a sorted set \
+                         or a list";

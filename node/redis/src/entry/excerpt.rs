@@ -7,12 +7,15 @@
 use serde_bytes::ByteBuf;
 
 use super::fields::{COUNTER, HASH, HASH_COUNTERS, MEMBERS, STRING, TOUCHED};
+use super::ordered::{LIST, ORDERED, SORTED_SET, name_of};
 use starling::wire::{Edit, Pick, Requirement};
 
 /// Returns what tells whether a key exists, and its type.
 pub(crate) fn picks_of_type() -> Vec<Pick> {
     let fields = [STRING, COUNTER, HASH, HASH_COUNTERS, MEMBERS, TOUCHED];
-    fields.map(|name| Pick::AnyOther(path(&[name]))).into()
+    let ordered = [SORTED_SET, LIST].map(|name| path(&[ORDERED, name]));
+    let paths = fields.map(|name| path(&[name])).into_iter().chain(ordered);
+    paths.map(Pick::AnyOther).collect()
 }
 
 pub(crate) fn picks_of_field(name: &[u8]) -> [Pick; 2] {
@@ -21,6 +24,10 @@ pub(crate) fn picks_of_field(name: &[u8]) -> [Pick; 2] {
 
 pub(crate) fn pick_of_member(member: &[u8]) -> Pick {
     Pick::Element(path(&[MEMBERS]), ByteBuf::from(member))
+}
+
+pub(crate) fn pick_of_score(member: &[u8]) -> Pick {
+    Pick::Field(path(&[ORDERED, SORTED_SET, &name_of(member)]))
 }
 
 /// Returns the fields of a hash that these edits increment. There are none for a string.
@@ -40,9 +47,9 @@ pub(crate) fn requirements_of_increments(increments: &[Edit]) -> Vec<Requirement
     );
     let other_types = if numbers.is_empty() {
         numbers = vec![path(&[STRING]), path(&[COUNTER])];
-        [HASH, HASH_COUNTERS, MEMBERS]
+        [HASH, HASH_COUNTERS, MEMBERS, ORDERED]
     } else {
-        [STRING, COUNTER, MEMBERS]
+        [STRING, COUNTER, MEMBERS, ORDERED]
     };
     let missing = other_types.map(|name| Requirement::Missing(path(&[name])));
     let numbers = numbers.into_iter().map(Requirement::SmallNumber);

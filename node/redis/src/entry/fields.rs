@@ -6,6 +6,7 @@
 //! | `n` | counter | the increments since it was assigned |
 //! | `h`, `c` | maps of registers, and of counters | the same for each field of a hash |
 //! | `e` | set | the members of a set |
+//! | `o` | map | a [sorted set or a list](super::ordered) |
 //! | `t` | register | nothing. It is written when only the time to live changes |
 //!
 //! A number is its base plus its counter, so increments of all regions add up. The condition of a
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
+use super::ordered::{LIST, ORDERED, Ordered, SORTED_SET};
 use super::{Cell, Entry, Origin, Value, integer};
 use starling::wire::{Edit, Expiry, Field, Kind, MAX_ELEMENTS, Mutation, State};
 
@@ -25,6 +27,7 @@ pub(crate) struct Fields {
     string: StoredCell,
     hash: BTreeMap<Bytes, StoredCell>,
     members: Vec<Bytes>,
+    ordered: Ordered,
     is_touched: bool,
 }
 
@@ -55,6 +58,7 @@ impl Fields {
                 (MEMBERS, State::Set(members)) if kind == Kind::Set => {
                     fields.members = members.into_iter().map(owned).collect();
                 }
+                (ORDERED, State::Map(both)) => fields.ordered = Ordered::of(both),
                 (TOUCHED, _) => fields.is_touched = true,
                 _ => {}
             }
@@ -71,6 +75,7 @@ impl Fields {
             },
             hash: [(Bytes::new(), StoredCell::MISSING)].into(),
             members: vec![Bytes::new()],
+            ordered: Ordered::unread(),
             is_touched: false,
         }
     }
@@ -96,6 +101,10 @@ impl Fields {
                     .map(|member| (member.clone(), false))
                     .collect(),
             )
+        } else if !self.ordered.sorted_set.is_empty() {
+            Value::SortedSet(self.ordered.sorted_set.clone())
+        } else if !self.ordered.list.is_empty() {
+            Value::List(self.ordered.list.clone())
         } else if self.string.base.is_none() && !self.hash.is_empty() {
             hash()
         } else if self.string.exists() {
@@ -152,6 +161,8 @@ impl Fields {
                 edits.extend(in_chunks(&mut removed, Mutation::Remove));
                 edits.extend(in_chunks(&mut added, Mutation::Add));
             }
+            Some(Value::SortedSet(members)) => self.ordered.change_sorted_set(members, &mut edits),
+            Some(Value::List(items)) => self.ordered.change_list(items, &mut edits),
         }
         if !edits.is_empty() {
             self.remove_other_types(entry, &mut edits);
@@ -211,6 +222,14 @@ impl Fields {
         }
         if !matches!(entry.value, Some(Value::Set(_))) && !self.members.is_empty() {
             edits.push(edit(&[MEMBERS], Kind::Set, Mutation::Delete));
+        }
+        let (other, is_empty): (&[&[u8]], _) = match entry.value {
+            Some(Value::SortedSet(_)) => (&[ORDERED, LIST], self.ordered.list.is_empty()),
+            Some(Value::List(_)) => (&[ORDERED, SORTED_SET], self.ordered.sorted_set.is_empty()),
+            _ => (&[ORDERED], self.ordered.is_empty()),
+        };
+        if !is_empty {
+            edits.push(edit(other, Kind::Map, Mutation::Delete));
         }
     }
 }

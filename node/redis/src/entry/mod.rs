@@ -3,6 +3,7 @@
 
 mod excerpt;
 mod fields;
+mod ordered;
 mod whole;
 
 use std::collections::BTreeMap;
@@ -11,13 +12,15 @@ use bytes::Bytes;
 
 use crate::resp::Reply;
 pub(crate) use excerpt::{
-    pick_of_member, picks_of_field, picks_of_increments, picks_of_type, requirements_of_increments,
+    pick_of_member, pick_of_score, picks_of_field, picks_of_increments, picks_of_type,
+    requirements_of_increments,
 };
 pub(crate) use fields::{Fields, MEMBERS};
+pub(crate) use ordered::{Item, LIST, List, MAX_MEMBER, ORDERED, SORTED_SET, Scored, SortedSet};
 use starling::wire::MAX_TTL_MS;
 
 /// A key. Time stands still while commands run on it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Entry {
     value: Option<Value>,
     ttl_ms: Option<i64>,
@@ -31,11 +34,13 @@ pub(crate) struct Entry {
     version: u64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 enum Value {
     String(Cell),
     Hash(Hash),
     Set(Members),
+    SortedSet(SortedSet),
+    List(List),
 }
 
 pub(crate) type Hash = BTreeMap<Bytes, Cell>;
@@ -94,7 +99,13 @@ impl Entry {
             Some(Value::String(_)) => "string",
             Some(Value::Hash(_)) => "hash",
             Some(Value::Set(_)) => "set",
+            Some(Value::SortedSet(_)) => "zset",
+            Some(Value::List(_)) => "list",
         }
+    }
+
+    pub(crate) fn is_ordered(&self) -> bool {
+        matches!(self.value, Some(Value::SortedSet(_) | Value::List(_)))
     }
 
     pub(crate) fn ttl_ms(&self) -> Option<i64> {
@@ -159,6 +170,24 @@ impl Entry {
         }
     }
 
+    pub(crate) fn sorted_set(&self) -> Result<&SortedSet, Reply> {
+        static EMPTY: SortedSet = SortedSet::new();
+        match &self.value {
+            None => Ok(&EMPTY),
+            Some(Value::SortedSet(members)) => Ok(members),
+            Some(_) => Err(wrong_type()),
+        }
+    }
+
+    pub(crate) fn list(&self) -> Result<&List, Reply> {
+        static EMPTY: List = List::new();
+        match &self.value {
+            None => Ok(&EMPTY),
+            Some(Value::List(items)) => Ok(items),
+            Some(_) => Err(wrong_type()),
+        }
+    }
+
     /// Replaces a value of any type, and keeps its time to live.
     pub(crate) fn assign(&mut self, bytes: Bytes) {
         let cell = Cell::assigned(bytes);
@@ -176,33 +205,43 @@ impl Entry {
         &mut self,
         change: impl FnOnce(&mut Hash) -> T,
     ) -> Result<T, Reply> {
-        let before = self.exists();
-        let Value::Hash(hash) = self.value_or(|| Value::Hash(Hash::new())) else {
-            return Err(wrong_type());
-        };
-        let result = change(hash);
-        if hash.is_empty() {
-            self.drop_empty(before);
-        }
-        Ok(result)
+        self.change(Value::Hash(Hash::new()), |value| match value {
+            Value::Hash(all) => Some((change(all), all.is_empty())),
+            _ => None,
+        })
     }
 
     pub(crate) fn change_members<T>(
         &mut self,
         change: impl FnOnce(&mut Members) -> T,
     ) -> Result<T, Reply> {
-        let before = self.exists();
-        let Value::Set(members) = self.value_or(|| Value::Set(Members::new())) else {
-            return Err(wrong_type());
-        };
-        let result = change(members);
-        if members.is_empty() {
-            self.drop_empty(before);
-        }
-        Ok(result)
+        self.change(Value::Set(Members::new()), |value| match value {
+            Value::Set(all) => Some((change(all), all.is_empty())),
+            _ => None,
+        })
     }
 
-    /// Returns the number of its fields or members, and about how many bytes their rows have.
+    pub(crate) fn change_sorted_set<T>(
+        &mut self,
+        change: impl FnOnce(&mut SortedSet) -> T,
+    ) -> Result<T, Reply> {
+        self.change(Value::SortedSet(SortedSet::new()), |value| match value {
+            Value::SortedSet(all) => Some((change(all), all.is_empty())),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn change_list<T>(
+        &mut self,
+        change: impl FnOnce(&mut List) -> T,
+    ) -> Result<T, Reply> {
+        self.change(Value::List(List::new()), |value| match value {
+            Value::List(all) => Some((change(all), all.is_empty())),
+            _ => None,
+        })
+    }
+
+    /// Returns the number of its entries, and about how many bytes their rows have.
     pub(crate) fn size(&self, key: &[u8]) -> (usize, usize) {
         let (count, bytes) = match &self.value {
             None | Some(Value::String(_)) => (0, 0),
@@ -213,6 +252,10 @@ impl Entry {
                     .sum(),
             ),
             Some(Value::Set(members)) => (members.len(), members.keys().map(Bytes::len).sum()),
+            Some(Value::SortedSet(members)) => {
+                (members.len(), members.keys().map(Bytes::len).sum())
+            }
+            Some(Value::List(items)) => (items.len(), items.iter().map(|it| it.bytes.len()).sum()),
         };
         (count, bytes + count * (key.len() + ROW_OVERHEAD))
     }
@@ -224,12 +267,20 @@ impl Entry {
         self.value.get_or_insert_with(new)
     }
 
-    fn drop_empty(&mut self, has_existed: bool) {
-        if has_existed {
+    /// `change` also returns whether the collection is empty then, or `None` for another type.
+    fn change<T>(
+        &mut self,
+        empty: Value,
+        change: impl FnOnce(&mut Value) -> Option<(T, bool)>,
+    ) -> Result<T, Reply> {
+        let has_existed = self.exists();
+        let (result, is_empty) = change(self.value_or(|| empty)).ok_or_else(wrong_type)?;
+        if is_empty && has_existed {
             self.delete();
+        } else if is_empty {
+            (self.value, self.ttl_ms) = (None, None);
         }
-        self.value = None;
-        self.ttl_ms = None;
+        Ok(result)
     }
 }
 

@@ -6,13 +6,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{Cell, Entry, Value};
+use super::{Cell, Entry, Item, Scored, Value};
 
 #[derive(Serialize, Deserialize)]
 enum Whole {
     String(ByteBuf),
     Hash(BTreeMap<ByteBuf, ByteBuf>),
     Set(Vec<ByteBuf>),
+    SortedSet(BTreeMap<ByteBuf, f64>),
+    List(Vec<ByteBuf>),
 }
 
 impl Entry {
@@ -32,6 +34,15 @@ impl Entry {
                     .map(|member| (bytes(member), true))
                     .collect(),
             ),
+            Whole::SortedSet(members) => Value::SortedSet(
+                members
+                    .into_iter()
+                    .map(|(member, score)| (bytes(member), Scored::assigned(score)))
+                    .collect(),
+            ),
+            Whole::List(items) => {
+                Value::List(items.into_iter().map(bytes).map(Item::pushed).collect())
+            }
         };
         Some(Self {
             value: Some(value),
@@ -51,6 +62,13 @@ impl Entry {
                     .collect(),
             ),
             Value::Set(members) => Whole::Set(members.keys().map(buffer).collect()),
+            Value::SortedSet(members) => Whole::SortedSet(
+                members
+                    .iter()
+                    .map(|(member, scored)| (buffer(member), scored.score))
+                    .collect(),
+            ),
+            Value::List(items) => Whole::List(items.iter().map(|it| buffer(&it.bytes)).collect()),
         };
         Some(rmp_serde::to_vec(&whole).unwrap_or_default())
     }

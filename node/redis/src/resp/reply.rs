@@ -5,6 +5,8 @@ use std::fmt::{Display, Write};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::double_text;
+
 /// The version of RESP that a connection has chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -12,7 +14,7 @@ pub(crate) enum Protocol {
     Resp3 = 3,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Reply {
     Status(Cow<'static, str>),
     /// Its first word is a code, such as `ERR` or `WRONGTYPE`.
@@ -21,6 +23,7 @@ pub(crate) enum Reply {
     /// `ERR`, which phpredis and others turn into `false`, as if that were the answer.
     Refusal(String),
     Integer(i64),
+    Double(f64),
     Bulk(Bytes),
     Nil,
     /// In RESP2, the nil that stands for an array.
@@ -29,6 +32,8 @@ pub(crate) enum Reply {
     Set(Vec<Self>),
     /// Names and values in turn.
     Map(Vec<Self>),
+    /// Members and scores in turn. RESP3 puts each pair into an array.
+    Pairs(Vec<Self>),
 }
 
 impl Reply {
@@ -98,10 +103,10 @@ impl Reply {
                 Self::Bulk(bytes) => bytes.len(),
                 Self::Status(text) => text.len(),
                 Self::Error(text) | Self::Refusal(text) => text.len(),
-                Self::Array(all) | Self::Set(all) | Self::Map(all) => {
+                Self::Array(all) | Self::Set(all) | Self::Map(all) | Self::Pairs(all) => {
                     all.iter().map(Self::size).sum()
                 }
-                Self::Integer(_) | Self::Nil | Self::NilArray => 0,
+                Self::Integer(_) | Self::Double(_) | Self::Nil | Self::NilArray => 0,
             }
     }
 
@@ -114,6 +119,10 @@ impl Reply {
             (Self::Status(text), _) => line('+', &one_line(text)),
             (Self::Error(text) | Self::Refusal(text), _) => line('-', &one_line(text)),
             (Self::Integer(number), _) => line(':', number),
+            (Self::Double(number), Protocol::Resp2) => {
+                Self::text(double_text(*number)).encode(protocol, output);
+            }
+            (Self::Double(number), Protocol::Resp3) => line(',', &double_text(*number)),
             (Self::Nil, Protocol::Resp2) => line('$', &-1),
             (Self::NilArray, Protocol::Resp2) => line('*', &-1),
             (Self::Nil | Self::NilArray, Protocol::Resp3) => line('_', &""),
@@ -122,7 +131,13 @@ impl Reply {
                 output.put_slice(bytes);
                 output.put_slice(b"\r\n");
             }
-            (Self::Array(all) | Self::Set(all) | Self::Map(all), _) => {
+            (Self::Pairs(all), Protocol::Resp3) => {
+                line('*', &(all.len() / 2));
+                for pair in all.chunks(2) {
+                    Self::Array(pair.to_vec()).encode(protocol, output);
+                }
+            }
+            (Self::Array(all) | Self::Set(all) | Self::Map(all) | Self::Pairs(all), _) => {
                 match (self, protocol) {
                     (Self::Set(_), Protocol::Resp3) => line('~', &all.len()),
                     (Self::Map(_), Protocol::Resp3) => line('%', &(all.len() / 2)),

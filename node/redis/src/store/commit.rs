@@ -213,13 +213,19 @@ impl Batch<'_> {
 
     async fn run_calls(&self, mut entry: Entry) -> Result<(Entry, Vec<Reply>), Failure> {
         let calls = Arc::clone(&self.calls);
+        let may_be_ordered = self.store.is_upgraded() || entry.is_ordered();
         let is_slow = calls.len() > MAX_QUICK_CALLS || calls.iter().any(|call| call.is_slow);
         let run = move || run_all(&calls, &mut entry).map(|replies| (entry, replies));
         let ran = match is_slow {
             true => self.store.compute(run).await.flatten(),
             false => run(),
         };
-        ran.map_err(Failure::Refused)
+        match ran.map_err(Failure::Refused)? {
+            (entry, _) if entry.is_ordered() && !may_be_ordered => {
+                Err(Failure::Refused(Reply::unsupported(NOT_UPGRADED)))
+            }
+            ran => Ok(ran),
+        }
     }
 
     fn missing(&self) -> Entry {
@@ -255,3 +261,5 @@ const CONTENDED: &str =
     "TRYAGAIN other fronts kept changing the key for 5 seconds; nothing was written";
 const FOREIGN: &str =
     "another program has written this strong key: remove it with `starling delete`";
+const NOT_UPGRADED: &str = "sorted sets and lists are off, because fronts of version 0.2.0 cannot \
+    read them; nothing was written: once all fronts are upgraded, restart one with --finish-upgrade";

@@ -13,9 +13,9 @@ use futures_util::{StreamExt, TryStreamExt};
 use super::Store;
 use super::buckets::Database;
 use crate::commands::ScanOptions;
-use crate::entry::{Entry, Fields, MEMBERS, picks_of_type};
+use crate::entry::{Entry, Fields, LIST, MEMBERS, ORDERED, SORTED_SET, picks_of_type};
 use crate::resp::Reply;
-use starling::{Error, ErrorKind, Key, Kind};
+use starling::{Error, ErrorKind, Key, Kind, Map};
 
 impl Store {
     /// Lists partitions from `cursor` on, until it has looked at as many keys as the options ask
@@ -98,9 +98,8 @@ impl Store {
             None => match database.maps.state(&key, Kind::Map).await {
                 // One key that cannot be read must not fail the listing of the others.
                 Err(error) if error.kind() == ErrorKind::TooLarge => {
-                    let members = database.maps.map(&key).set(MEMBERS);
-                    let is_set = members.approximate_len().await? > 0;
-                    return Ok((key, if is_set { "set" } else { "hash" }));
+                    let type_name = type_of_large(&database.maps.map(&key)).await?;
+                    return Ok((key, type_name));
                 }
                 found => found?,
             },
@@ -108,6 +107,18 @@ impl Store {
         let entry = Fields::of(found.into_value()).show(Entry::default(), None);
         Ok((key, entry.type_name()))
     }
+}
+
+async fn type_of_large(key: &Map) -> Result<&'static str, Error> {
+    if key.set(MEMBERS).approximate_len().await? > 0 {
+        return Ok("set");
+    }
+    for (name, type_name) in [(SORTED_SET, "zset"), (LIST, "list")] {
+        if key.map(ORDERED).map(name).approximate_len().await? > 0 {
+            return Ok(type_name);
+        }
+    }
+    Ok("hash")
 }
 
 const LISTINGS_AT_ONCE: usize = 32;

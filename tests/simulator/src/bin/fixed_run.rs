@@ -140,6 +140,7 @@ fn redis_set(number: u64) -> WriteRequest {
         edit("h", Kind::Map, Mutation::Delete),
         edit("c", Kind::Map, Mutation::Delete),
         edit("e", Kind::Set, Mutation::Delete),
+        edit("o", Kind::Map, Mutation::Delete),
         Edit::of_expiry(Expiry::Never),
     ];
     write
@@ -155,7 +156,7 @@ fn redis_incr(number: u64) -> WriteRequest {
     item.requirements
         .extend(["s", "n"].map(field).map(Requirement::SmallNumber));
     item.requirements
-        .extend(["h", "c", "e"].map(field).map(Requirement::Missing));
+        .extend(["h", "c", "e", "o"].map(field).map(Requirement::Missing));
     item.requirements.push(Requirement::NotAlone(field("t")));
     write
 }
