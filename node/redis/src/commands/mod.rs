@@ -2,10 +2,13 @@
 
 mod collections;
 mod expiry;
+mod lists;
 mod moves;
+mod ranges;
 mod refused;
 mod scans;
 mod script;
+mod sorted_sets;
 mod strings;
 mod table;
 mod watch;
@@ -141,6 +144,9 @@ impl Command {
             Action::OneKey(access, function) => {
                 let access = match self.name {
                     "SET" => strings::access_of_set(&words[3..]),
+                    "ZADD" if sorted_sets::has_condition(&words[2..]) => {
+                        (access.0, Writes::Conditional)
+                    }
                     _ => access,
                 };
                 (vec![call(access, function, &words[1..])], Combine::Only)

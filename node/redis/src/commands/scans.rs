@@ -5,10 +5,11 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
+use super::ranges::in_order;
 use super::{Outcome, upper_case};
 use crate::entry::{Entry, integer};
 use crate::glob;
-use crate::resp::Reply;
+use crate::resp::{Reply, double_text};
 
 #[derive(Debug)]
 pub(crate) struct ScanOptions {
@@ -70,6 +71,12 @@ pub(super) fn sscan(entry: &mut Entry, words: &[Bytes]) -> Outcome {
         words,
         None,
     )
+}
+
+pub(super) fn zscan(entry: &mut Entry, words: &[Bytes]) -> Outcome {
+    let members = in_order(entry.sorted_set()?).into_iter();
+    let members = members.map(|(member, score)| (member, Some(double_text(score).into())));
+    scan(members, words, Some("NOSCORES"))
 }
 
 pub(crate) fn scan_reply(cursor: u32, found: Vec<Reply>) -> Reply {

@@ -1,9 +1,11 @@
 //! The closed list of commands.
 
-use super::Reads::{Everything, Fields, Members, Nothing, Pairs, Type};
+use super::Reads::{Everything, Fields, Members, Nothing, Pairs, ScoredMembers, Scores, Type};
 use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite};
 use super::expiry::{TimeUnit, expire, persist, ttl};
-use super::{Access, Combine, Function, collections, moves, scans, strings};
+use super::ranges::Order::{Ascending, Descending};
+use super::ranges::{self, By, range};
+use super::{Access, Combine, Function, collections, lists, moves, scans, sorted_sets, strings};
 use crate::resp::Reply;
 
 #[derive(Debug)]
@@ -57,7 +59,7 @@ const fn other(name: &'static str, arity: i8, action: Action) -> Command {
     }
 }
 
-pub(super) const GROUPS: [(&str, &[Command]); 8] = [
+pub(super) const GROUPS: [(&str, &[Command]); 10] = [
     (
         "strings",
         &[
@@ -137,6 +139,73 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
                 Ok(Reply::count(entry.members()?.len()))
             }),
             key("SSCAN", -3, (Everything, Never), scans::sscan),
+        ],
+    ),
+    (
+        "sorted sets",
+        &[
+            key("ZADD", -4, (ScoredMembers, Change), sorted_sets::zadd),
+            key("ZREM", -3, (Scores, Change), sorted_sets::zrem),
+            key("ZSCORE", 3, (Scores, Never), sorted_sets::zscore),
+            key("ZMSCORE", -3, (Scores, Never), sorted_sets::zmscore),
+            key("ZCARD", 2, (Everything, Never), sorted_sets::zcard),
+            key("ZCOUNT", 4, (Everything, Never), |entry, words| {
+                ranges::count(entry, words, By::Score)
+            }),
+            key("ZLEXCOUNT", 4, (Everything, Never), |entry, words| {
+                ranges::count(entry, words, By::Lex)
+            }),
+            key("ZRANK", -3, (Everything, Never), sorted_sets::zrank),
+            key("ZREVRANK", -3, (Everything, Never), sorted_sets::zrevrank),
+            key("ZRANGE", -4, (Everything, Never), |entry, words| {
+                range(entry, words, None)
+            }),
+            key("ZREVRANGE", -4, (Everything, Never), |entry, words| {
+                range(entry, words, Some((By::Rank, Descending)))
+            }),
+            key("ZRANGEBYSCORE", -4, (Everything, Never), |entry, words| {
+                range(entry, words, Some((By::Score, Ascending)))
+            }),
+            key(
+                "ZREVRANGEBYSCORE",
+                -4,
+                (Everything, Never),
+                |entry, words| range(entry, words, Some((By::Score, Descending))),
+            ),
+            key("ZRANGEBYLEX", -4, (Everything, Never), |entry, words| {
+                range(entry, words, Some((By::Lex, Ascending)))
+            }),
+            key("ZREVRANGEBYLEX", -4, (Everything, Never), |entry, words| {
+                range(entry, words, Some((By::Lex, Descending)))
+            }),
+            key(
+                "ZREMRANGEBYRANK",
+                4,
+                (Everything, Change),
+                |entry, words| ranges::remove(entry, words, By::Rank),
+            ),
+            key(
+                "ZREMRANGEBYSCORE",
+                4,
+                (Everything, Change),
+                |entry, words| ranges::remove(entry, words, By::Score),
+            ),
+            key("ZREMRANGEBYLEX", 4, (Everything, Change), |entry, words| {
+                ranges::remove(entry, words, By::Lex)
+            }),
+            key("ZSCAN", -3, (Everything, Never), scans::zscan),
+        ],
+    ),
+    (
+        "lists",
+        &[
+            key("LPUSH", -3, (Everything, Change), lists::lpush),
+            key("RPUSH", -3, (Everything, Change), lists::rpush),
+            key("LTRIM", 4, (Everything, Change), lists::ltrim),
+            key("LREM", 4, (Everything, Change), lists::lrem),
+            key("LRANGE", 4, (Everything, Never), lists::lrange),
+            key("LINDEX", 3, (Everything, Never), lists::lindex),
+            key("LLEN", 2, (Everything, Never), lists::llen),
         ],
     ),
     (

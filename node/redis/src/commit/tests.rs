@@ -87,6 +87,7 @@ fn commands_read_no_more_than_they_declare() {
         ),
         ("HGET k a; HSET k b 1; EXPIRE k 9", "excerpt", "whole"),
         ("SISMEMBER k a; TTL k; TYPE k; EXISTS k", "excerpt", "whole"),
+        ("ZADD k NX 1 a; ZSCORE k a; ZREM k b", "excerpt", "whole"),
         ("HGET k a; HLEN k", "whole", "whole"),
         ("DEL k", "whole", "whole"),
     ] {
