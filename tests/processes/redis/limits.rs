@@ -97,9 +97,11 @@ async fn a_script_reaches_only_its_key_and_ends_at_its_limits() -> anyhow::Resul
     let forbidden = "io os debug package require dofile loadfile load loadstring getfenv setfenv \
                      getmetatable coroutine newproxy string.dump";
     for name in forbidden.split(' ') {
+        let reply = eval(&format!("return type({name})")).await?;
+        let is_missing = ["nonexistent global", "a script cannot use"].map(|it| reply.contains(it));
         ensure!(
-            eval(&format!("return type({name})")).await? == "nil",
-            "{name}"
+            reply == "nil" || is_missing.contains(&true),
+            "{name}: {reply}"
         );
     }
     for endless in [
@@ -132,6 +134,10 @@ async fn a_script_reaches_only_its_key_and_ends_at_its_limits() -> anyhow::Resul
         ),
         ("\u{1b}Lua", "-ERR"),
         ("local function f() return 1 + f() end return f()", "-ERR"),
+        (
+            "redis.call('set', KEYS[1], 1) redis.pcall('publish', 'news', 1) return 1",
+            "-UNSUPPORTED unknown command 'PUBLISH'",
+        ),
         ("string.left = 1 return redis.call('exists', KEYS[1])", ":0"),
         ("return type(string.left)", "nil"),
     ] {

@@ -25,6 +25,11 @@ pub(crate) enum Reply {
     Integer(i64),
     Double(f64),
     Bulk(Bytes),
+    /// Only scripts return these three.
+    Boolean(bool),
+    BigNumber(String),
+    /// Text with its format, such as `txt`.
+    Verbatim([u8; 3], Bytes),
     Nil,
     /// In RESP2, the nil that stands for an array.
     NilArray,
@@ -100,13 +105,17 @@ impl Reply {
     pub(crate) fn size(&self) -> usize {
         size_of::<Self>()
             + match self {
-                Self::Bulk(bytes) => bytes.len(),
+                Self::Bulk(bytes) | Self::Verbatim(_, bytes) => bytes.len(),
                 Self::Status(text) => text.len(),
-                Self::Error(text) | Self::Refusal(text) => text.len(),
+                Self::Error(text) | Self::Refusal(text) | Self::BigNumber(text) => text.len(),
                 Self::Array(all) | Self::Set(all) | Self::Map(all) | Self::Pairs(all) => {
                     all.iter().map(Self::size).sum()
                 }
-                Self::Integer(_) | Self::Double(_) | Self::Nil | Self::NilArray => 0,
+                Self::Integer(_)
+                | Self::Boolean(_)
+                | Self::Double(_)
+                | Self::Nil
+                | Self::NilArray => 0,
             }
     }
 
@@ -126,7 +135,17 @@ impl Reply {
             (Self::Nil, Protocol::Resp2) => line('$', &-1),
             (Self::NilArray, Protocol::Resp2) => line('*', &-1),
             (Self::Nil | Self::NilArray, Protocol::Resp3) => line('_', &""),
-            (Self::Bulk(bytes), _) => {
+            (Self::Boolean(is_so), Protocol::Resp2) => line(':', &u8::from(*is_so)),
+            (Self::Boolean(is_so), Protocol::Resp3) => line('#', if *is_so { &'t' } else { &'f' }),
+            (Self::BigNumber(digits), Protocol::Resp2) => {
+                Self::text(digits).encode(protocol, output);
+            }
+            (Self::BigNumber(digits), Protocol::Resp3) => line('(', &one_line(digits)),
+            (Self::Verbatim(format, bytes), Protocol::Resp3) => {
+                line('=', &(bytes.len() + 4));
+                output.put_slice(&[&format[..], b":", bytes, b"\r\n"].concat());
+            }
+            (Self::Bulk(bytes) | Self::Verbatim(_, bytes), _) => {
                 line('$', &bytes.len());
                 output.put_slice(bytes);
                 output.put_slice(b"\r\n");
