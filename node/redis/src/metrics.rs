@@ -1,5 +1,7 @@
 //! What a front counts.
 
+use std::time::Duration;
+
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -13,6 +15,7 @@ type ByLabel = Family<[(&'static str, &'static str); 1], Counter>;
 #[derive(Debug)]
 pub(crate) struct Metrics {
     commands: ByLabel,
+    microseconds: ByLabel,
     errors: ByLabel,
     pub(crate) connections: Gauge,
     pub(crate) conflicts: Counter,
@@ -24,6 +27,7 @@ impl Metrics {
     pub(crate) fn new() -> Self {
         let mut metrics = Self {
             commands: Family::default(),
+            microseconds: Family::default(),
             errors: Family::default(),
             connections: Gauge::default(),
             conflicts: Counter::default(),
@@ -32,6 +36,11 @@ impl Metrics {
         };
         let registry = &mut metrics.registry;
         registry.register("commands", "Commands by name", metrics.commands.clone());
+        registry.register(
+            "command_microseconds",
+            "The time until commands were answered, by name",
+            metrics.microseconds.clone(),
+        );
         registry.register(
             "errors",
             "Error replies by their first word",
@@ -55,11 +64,11 @@ impl Metrics {
         metrics
     }
 
-    pub(crate) fn count_command(&self, name: &'static str) {
-        self.commands.get_or_create(&[("command", name)]).inc();
-    }
-
-    pub(crate) fn count_reply(&self, reply: &Reply) {
+    pub(crate) fn count(&self, command: &'static str, took: Duration, reply: &Reply) {
+        let label = [("command", command)];
+        self.commands.get_or_create(&label).inc();
+        let took = took.as_micros().try_into().unwrap_or_default();
+        self.microseconds.get_or_create(&label).inc_by(took);
         if let Some(text) = reply.error_text() {
             // Scripts can invent other codes.
             let code = CODES
@@ -68,6 +77,18 @@ impl Metrics {
                 .unwrap_or("ERR");
             self.errors.get_or_create(&[("code", code)]).inc();
         }
+    }
+
+    /// Returns how often a command was answered, and after how many microseconds in all.
+    pub(crate) fn of_command(&self, name: &'static str) -> (u64, u64) {
+        let read = |family: &ByLabel| family.get(&[("command", name)]).map_or(0, |it| it.get());
+        (read(&self.commands), read(&self.microseconds))
+    }
+
+    pub(crate) fn errors(&self) -> u64 {
+        let codes = CODES.into_iter().chain(["ERR"]);
+        let counts = codes.filter_map(|code| Some(self.errors.get(&[("code", code)])?.get()));
+        counts.sum()
     }
 
     pub(crate) fn encode(&self) -> String {

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::connection::{Front, PATIENCE};
+use crate::connection::{Front, MAX_CONNECTIONS, PATIENCE};
 use crate::settings::Settings;
 use crate::store::Store;
 use listener::{DEFAULT_MEMORY, Limits, Listener, Readiness};
@@ -26,7 +26,6 @@ use starling::Client;
 pub struct Server {
     listener: Listener,
     front: Arc<Front>,
-    readiness: Arc<Readiness>,
     http: JoinSet<std::io::Result<()>>,
 }
 
@@ -48,10 +47,10 @@ impl Server {
             .with_context(|| format!("the front cannot listen on {address}"))?;
         let store = Store::new(client, settings);
         store.prepare().await.context("the front was not started")?;
+        let readiness = Readiness::new(store.has_quorums().await);
         Ok(Self {
             listener,
-            readiness: Arc::new(Readiness::new(store.has_quorums().await)),
-            front: Arc::new(Front::new(store, token)),
+            front: Arc::new(Front::new(store, readiness, token)),
             http: JoinSet::new(),
         })
     }
@@ -74,9 +73,9 @@ impl Server {
             .await
             .with_context(|| format!("the front cannot serve HTTP on {address}"))?;
         let address = listener.local_addr()?;
-        let readiness = Arc::clone(&self.readiness);
+        let front = Arc::clone(&self.front);
         let store = Arc::clone(&self.front.store);
-        let readiness = async move |RawQuery(query)| match readiness.check(query.as_deref()) {
+        let readiness = async move |RawQuery(query)| match front.readiness.check(query.as_deref()) {
             Ok(()) => (StatusCode::OK, "ready\n"),
             Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
         };
@@ -107,11 +106,11 @@ impl Server {
         let stop = async {
             tokio::select! {
                 () = stop => Ok(()),
-                result = probe(&self.front.store, &self.readiness) => result,
+                result = probe(&self.front.store, &self.front.readiness) => result,
             }
         };
         let (result, connections) = self.listener.serve(stop, serve).await;
-        self.readiness.stop();
+        self.front.readiness.stop();
         drop(stopping);
         timeout(PATIENCE, connections.join_all()).await.ok();
         result
@@ -143,7 +142,6 @@ async fn probe(store: &Store, readiness: &Readiness) -> anyhow::Result<()> {
     }
 }
 
-const MAX_CONNECTIONS: usize = 10_000;
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

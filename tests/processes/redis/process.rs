@@ -36,6 +36,23 @@ async fn it_refuses_other_prefixes_and_reports_its_health() -> anyhow::Result<()
     ] {
         ensure!(metrics.contains(sample), "{metrics}");
     }
+    redis.expect("MSET lock:a 1 b 2", "+OK").await?;
+    let info = redis
+        .ask("INFO clients stats commandstats KEYSPACE persistence")
+        .await?;
+    for line in [
+        "connected_clients:1\r",
+        "total_commands_processed:4\r",
+        "cmdstat_set:calls=1,",
+        "aof_last_write_status:ok",
+    ] {
+        ensure!(info.contains(line) && !info.contains("# Server"), "{info}");
+    }
+    until("INFO shows the keys", async || {
+        let info = front.connect().await.ok()?.ask("INFO").await.ok()?;
+        info.contains("db0:keys=3,").then_some(())
+    })
+    .await?;
     let http = front.http;
     let until_readiness = async |status| {
         until("its readiness changes", async || {
@@ -48,6 +65,12 @@ async fn it_refuses_other_prefixes_and_reports_its_health() -> anyhow::Result<()
     };
     cluster.node(0).kill()?;
     until_readiness(503).await?;
+    ensure!(
+        redis
+            .ask("INFO")
+            .await?
+            .contains("aof_last_write_status:err")
+    );
     cluster.node(0).start()?;
     until_readiness(200).await?;
 

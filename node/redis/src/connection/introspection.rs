@@ -4,11 +4,10 @@ use bytes::Bytes;
 
 use crate::commands::{Action, Combine, Command, Writes, time, upper_case};
 use crate::log::ClientInfo;
-use crate::metrics::Metrics;
 use crate::resp::{Protocol, Reply};
 
 /// Answers a command that needs neither keys nor the state of its connection.
-pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> Reply {
+pub(super) fn answer(command: &Command, words: &[Bytes]) -> Reply {
     let first = words
         .first()
         .map(|word| upper_case(word))
@@ -19,7 +18,6 @@ pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> R
         ("TIME", ..) => time(),
         // It concerns only the replicas of a Redis cluster, but `valkey-cli` sends it anywhere.
         ("READONLY", ..) => Reply::OK,
-        ("INFO", ..) => info(metrics),
         ("COMMAND", _, []) | ("COMMAND", "INFO", [_]) => {
             Reply::Array(Command::all().map(describe).collect())
         }
@@ -78,18 +76,6 @@ pub(super) fn hello(protocol: Protocol) -> Reply {
     )
 }
 
-fn info(metrics: &Metrics) -> Reply {
-    let lines = format!(
-        "# Server\nredis_version:{REDIS_VERSION}\nserver_name:starling\nstarling_version:{}\n\
-         redis_mode:standalone\n\n# Clients\nconnected_clients:{}\n\n# Memory\n\
-         maxmemory_policy:noeviction\n\n# Persistence\nloading:0\n\n# Replication\nrole:master\n\n\
-         # Cluster\ncluster_enabled:0\n",
-        env!("CARGO_PKG_VERSION"),
-        metrics.connections.get()
-    );
-    Reply::text(lines.replace('\n', "\r\n"))
-}
-
 /// Returns its name, arity and flags, and its first key, last key and the step between them.
 fn describe(command: &Command) -> Reply {
     let (access, keys) = match command.action {
@@ -124,4 +110,4 @@ fn describe(command: &Command) -> Reply {
 }
 
 /// Libraries choose their commands by it. `EXPIRE NX` needs version 7.
-const REDIS_VERSION: &str = "7.2.4";
+pub(super) const REDIS_VERSION: &str = "7.2.4";

@@ -5,6 +5,7 @@
 //! takes no replies, its input is read ahead, as far as the budget of memory allows.
 
 mod database;
+mod info;
 mod introspection;
 mod pipeline;
 mod request;
@@ -25,7 +26,7 @@ use crate::commands::{Command, ScriptCache};
 use crate::log::Log;
 use crate::resp::{Parser, Protocol, ProtocolError, Reply};
 use crate::store::Store;
-use listener::{Account, Held, Stream, linger};
+use listener::{Account, Held, Readiness, Stream, linger};
 use pipeline::Pipeline;
 use request::Request;
 use session::Session;
@@ -35,6 +36,8 @@ use views::clock::Stopwatch;
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(crate) store: Arc<Store>,
+    pub(crate) readiness: Readiness,
+    started: Stopwatch,
     /// Only hashes are compared, so the time of a comparison tells nothing.
     token_hash: Vec<u8>,
     scripts: Mutex<ScriptCache>,
@@ -61,9 +64,11 @@ struct Connection {
 }
 
 impl Front {
-    pub(crate) fn new(store: Store, token: &str) -> Self {
+    pub(crate) fn new(store: Store, readiness: Readiness, token: &str) -> Self {
         Self {
             store: Arc::new(store),
+            readiness,
+            started: Stopwatch::start(),
             token_hash: session::hash(token.as_bytes()),
             scripts: Mutex::default(),
             log: Log::default(),
@@ -174,9 +179,10 @@ impl Connection {
                 Ok(Some(words)) => {
                     self.awaited.take_if(|_| self.session.is_authenticated());
                     let command = Command::of(&words);
-                    self.is_closing = command.as_ref().is_ok_and(|it| it.name == "QUIT");
+                    let name = command.as_ref().map_or(UNKNOWN, |command| command.name);
+                    self.is_closing = name == "QUIT";
                     let request = self.session.handle(command, &words);
-                    self.pipeline.push(request, self.session.protocol());
+                    self.pipeline.push(request, name, self.session.protocol());
                 }
                 Ok(None) if self.has_ended => self.is_closing = true,
                 Ok(None) => {
@@ -195,9 +201,9 @@ impl Connection {
     }
 
     fn collect_replies(&mut self) {
-        while let Some((reply, protocol)) = self.pipeline.pop() {
-            self.session.note_reply(&reply);
-            reply.encode(protocol, &mut self.output);
+        while let Some((reply, asked)) = self.pipeline.pop() {
+            self.session.note_reply(&asked, &reply);
+            reply.encode(asked.protocol, &mut self.output);
         }
     }
 
@@ -220,7 +226,7 @@ impl Connection {
             false => Reply::error(message),
         };
         self.pipeline
-            .push(Request::answered(reply), Protocol::Resp2);
+            .push(Request::answered(reply), UNKNOWN, Protocol::Resp2);
         self.is_closing = true;
     }
 
@@ -242,6 +248,9 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), output: &mut BytesMut) ->
     Ok(())
 }
 
+pub(crate) const MAX_CONNECTIONS: usize = 10_000;
+/// The name under which other commands are counted.
+const UNKNOWN: &str = "unknown";
 /// How long a client may take for its token or a request, or not read.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// A client that takes no replies for this long may be waiting to send.

@@ -15,14 +15,22 @@ use super::Front;
 use super::request::{Part, Places, Request, Work};
 use crate::resp::{Protocol, Reply};
 use crate::store::Answer;
+use views::clock::Stopwatch;
 
 /// The number of a request, and what one of its parts has brought.
 type Ended = (usize, Places, Answer);
 
+/// How and when a request was made.
+pub(super) struct Asked {
+    pub(super) command: &'static str,
+    pub(super) protocol: Protocol,
+    pub(super) since: Stopwatch,
+}
+
 pub(super) struct Pipeline {
     front: Arc<Front>,
     /// Only the last one can have parts that have not begun.
-    requests: VecDeque<(Request, Protocol)>,
+    requests: VecDeque<(Request, Asked)>,
     /// The number of the first one.
     first: usize,
     running: FuturesUnordered<BoxFuture<'static, Ended>>,
@@ -63,10 +71,18 @@ impl Pipeline {
             && self.bytes < MAX_BYTES
     }
 
-    pub(super) fn push(&mut self, request: Request, protocol: Protocol) {
+    pub(super) fn push(&mut self, request: Request, command: &'static str, protocol: Protocol) {
+        let since = Stopwatch::start();
         self.is_alone = matches!(request.next_part(), Some(Work::Alone(_)));
         self.bytes += request.size();
-        self.requests.push_back((request, protocol));
+        self.requests.push_back((
+            request,
+            Asked {
+                command,
+                protocol,
+                since,
+            },
+        ));
     }
 
     /// Begins as many parts as it is this connection's turn to.
@@ -109,11 +125,11 @@ impl Pipeline {
     }
 
     /// Returns the next reply, once it is complete.
-    pub(super) fn pop(&mut self) -> Option<(Reply, Protocol)> {
-        let (request, protocol) = self.requests.pop_front_if(|(it, _)| it.is_answered())?;
+    pub(super) fn pop(&mut self) -> Option<(Reply, Asked)> {
+        let (request, asked) = self.requests.pop_front_if(|(it, _)| it.is_answered())?;
         self.first += 1;
         self.bytes -= request.size();
-        Some((request.into_reply(), protocol))
+        Some((request.into_reply(), asked))
     }
 
     /// Completes the writes that have begun for a client that is gone, so that no `MSET` or `MULTI`

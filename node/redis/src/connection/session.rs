@@ -6,13 +6,14 @@ use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
+use super::info::info;
+use super::pipeline::Asked;
 use super::request::{Request, Step};
 use super::transaction::{Transaction, Watched};
 use super::{Front, database, introspection};
 use crate::commands::{Action, Call, Command, Outcome, Plan, Script, ScriptCache, upper_case};
 use crate::entry::{Entry, integer};
 use crate::log::ClientInfo;
-use crate::metrics::Metrics;
 use crate::mutex::lock;
 use crate::resp::{Limits, Protocol, Reply};
 use crate::settings::DATABASES;
@@ -59,13 +60,12 @@ impl Session {
         }
     }
 
-    fn metrics(&self) -> &Metrics {
-        &self.front.store.metrics
-    }
-
-    /// Counts and logs a reply that is an error.
-    pub(super) fn note_reply(&self, reply: &Reply) {
-        self.metrics().count_reply(reply);
+    /// Counts a command that is answered, and logs its refusal.
+    pub(super) fn note_reply(&self, asked: &Asked, reply: &Reply) {
+        self.front
+            .store
+            .metrics
+            .count(asked.command, asked.since.elapsed(), reply);
         self.front.log.refusals_in(reply, &self.client);
     }
 
@@ -76,8 +76,6 @@ impl Session {
 
     /// Returns what has to be done for a request.
     pub(super) fn handle(&mut self, command: Result<&Command, Reply>, words: &[Bytes]) -> Request {
-        self.metrics()
-            .count_command(command.as_ref().map_or("unknown", |command| command.name));
         command
             .and_then(|command| self.dispatch(command, words))
             .unwrap_or_else(|refusal| {
@@ -122,6 +120,14 @@ impl Session {
                 Reply::OK
             }
             "SCRIPT" => self.script_command(arguments)?,
+            "INFO" => {
+                let (front, names) = (Arc::clone(&self.front), arguments.to_vec());
+                let work = async move {
+                    front.store.update_key_counts().await;
+                    info(&front, &names)
+                };
+                return Ok(Request::alone(work.boxed()));
+            }
             "EVAL" | "EVALSHA" if arguments[1] == "0" => {
                 return self.eval_without_key(command, arguments);
             }
@@ -152,7 +158,8 @@ impl Session {
             None if command.name == "CLIENT" => {
                 return Err(introspection::client(&words[1..], &mut self.client));
             }
-            None => return Err(introspection::answer(command, &words[1..], self.metrics())),
+            None if command.name == "INFO" => return Err(info(&self.front, &words[1..])),
+            None => return Err(introspection::answer(command, &words[1..])),
         };
         let (log, settings) = (&self.front.log, &self.front.store.settings);
         let is_weak_lock = |call: &Call| call.looks_like_lock() && !settings.is_strong(&call.key);

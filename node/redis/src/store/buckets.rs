@@ -157,7 +157,7 @@ impl Store {
         Ok(database)
     }
 
-    fn bucket_names(&self, number: u8) -> impl Iterator<Item = String> + use<> {
+    pub(super) fn bucket_names(&self, number: u8) -> impl Iterator<Item = String> + use<> {
         let name = format!("{}-{number}", self.settings.name);
         let strong = self
             .settings

@@ -9,6 +9,7 @@ mod commit;
 mod failure;
 mod rename;
 mod scan;
+mod sizes;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +27,7 @@ use crate::resp::Reply;
 use crate::settings::Settings;
 use buckets::Database;
 use failure::{refusal_of, reply_of};
+use sizes::Sizes;
 use starling::{Client, Error};
 use views::clock::Stopwatch;
 
@@ -44,6 +46,7 @@ pub(crate) struct Store {
     has_excerpts: AtomicBool,
     /// No front of version 0.2.0 serves any longer.
     is_upgraded: AtomicBool,
+    sizes: Mutex<Sizes>,
     commits: Semaphore,
     script_threads: Semaphore,
 }
@@ -73,6 +76,7 @@ impl Store {
             queues: Mutex::default(),
             has_excerpts: AtomicBool::new(true),
             is_upgraded: AtomicBool::new(false),
+            sizes: Mutex::default(),
             commits: Semaphore::new(COMMITS_AT_ONCE),
             script_threads: Semaphore::new(SCRIPT_THREADS),
         }
