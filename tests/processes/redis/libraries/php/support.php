@@ -16,13 +16,13 @@ function same(mixed $expected, mixed $actual, string $what): void
     }
 }
 
-/** Asserts that the action throws one of Starling's own refusals. */
+/** Asserts that the action throws one of Starling's own refusals, or wraps it in an exception. */
 function throwsRefusal(callable $action): void
 {
     try {
         $action();
     } catch (Exception $error) {
-        isRefusal($error);
+        isRefusal($error->getPrevious() ?? $error);
         return;
     }
     throw new AssertionError('no exception was thrown');
