@@ -71,7 +71,7 @@ impl Connection {
         };
         Ok(
             match (char::from(line.as_bytes()[0]), line[1..].parse::<usize>()) {
-                ('$', Ok(length)) => {
+                ('$' | '=', Ok(length)) => {
                     let mut bytes = vec![0; length + 2];
                     self.0.read_exact(&mut bytes).await?;
                     Reply::Bulk(String::from_utf8_lossy(&bytes[..length]).into_owned())

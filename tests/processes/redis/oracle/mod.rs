@@ -2,6 +2,9 @@
 //!
 //! `STARLING_REDIS_SEED` chooses other commands.
 
+mod forms;
+mod scripts;
+
 use std::collections::BTreeSet;
 use std::process::Stdio;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,6 +14,7 @@ use fastrand::Rng;
 use tokio::process::Command;
 
 use super::{Connection, Reply, start};
+use forms::{ANY_KEYS, EQUAL_SCORES, LISTS, ONE_KEY, SCRIPTS, SORTED_SETS, UNORDERED};
 use starling_tests::cluster::{Port, outside_program, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,6 +42,11 @@ async fn random_commands_get_the_replies_of_valkey() -> anyhow::Result<()> {
     for round in 0..ROUNDS {
         let commands = match round {
             _ if round == ROUNDS / 2 => vec![words("HELLO 3")],
+            _ if round % (ROUNDS / 2) == 1 => Vec::from_iter(
+                scripts::SCRIPTS
+                    .iter()
+                    .map(|script| ["EVAL", script, "1", "script"].map(str::to_owned).to_vec()),
+            ),
             _ if round % 500 == 499 => vec![words("FLUSHDB")],
             _ => generator.pipeline(),
         };
@@ -66,10 +75,19 @@ async fn random_commands_get_the_replies_of_valkey() -> anyhow::Result<()> {
 
 #[test]
 fn the_oracle_gets_every_command_on_keys() {
-    let all = [ONE_KEY, UNORDERED, ANY_KEYS].concat().join(" ");
+    let all = [
+        ONE_KEY,
+        SORTED_SETS,
+        EQUAL_SCORES,
+        LISTS,
+        UNORDERED,
+        ANY_KEYS,
+    ]
+    .concat()
+    .join(" ");
     let known = BTreeSet::from_iter(all.split(' ').chain(["SCAN", "FLUSHDB"]));
     // The last two rows are the groups, and the commands of a connection.
-    for row in redis_front::command_table().lines().rev().skip(2).take(6) {
+    for row in redis_front::command_table().lines().rev().skip(2).take(8) {
         for name in row.split('|').nth(2).unwrap().split(',') {
             assert!(known.contains(name.trim()), "{name}");
         }
@@ -78,14 +96,13 @@ fn the_oracle_gets_every_command_on_keys() {
 
 /// Clients take `ERR` for an answer of Redis. Only what they try when they connect may get it.
 async fn refuses_the_other_commands([front, valkey]: &mut [Connection; 2]) -> anyhow::Result<()> {
-    let own = front.ask("COMMAND LIST").await?;
-    let all = valkey.ask("COMMAND LIST").await?;
-    let names = |list: &'_ str| {
+    let names = |list: String| {
         let names = list.trim_matches(['[', ']']).split(' ');
         BTreeSet::from_iter(names.filter(|name| !name.contains('|')).map(str::to_owned))
     };
+    let own = names(front.ask("COMMAND LIST").await?);
     let mut with_err = Vec::new();
-    for name in names(&all).difference(&names(&own)) {
+    for name in names(valkey.ask("COMMAND LIST").await?).difference(&own) {
         if !front.ask(name).await?.starts_with("-UNSUPPORTED ") {
             with_err.push(name.clone());
         }
@@ -134,13 +151,20 @@ fn agree(command: &str, own: &Reply, expected: &Reply) -> bool {
             own.split(' ').next() == expected.split(' ').next()
         }
         (Reply::Line(own), Reply::Line(expected))
-            if command.ends_with("TTL") && own != expected =>
+            if (command.ends_with("TTL") || command.ends_with("TIME")) && own != expected =>
         {
-            let margin = if command == "TTL" { SLOT } else { SLOT * 1_000 };
+            let margin = if command.starts_with('P') {
+                SLOT * 1_000
+            } else {
+                SLOT
+            };
             let time = |line: &str| line[1..].parse::<u64>().ok();
             time(own)
                 .zip(time(expected))
                 .is_some_and(|(a, b)| a.abs_diff(b) < margin / 2)
+        }
+        (Reply::Many(_, own), Reply::Many(_, expected)) if command.ends_with("SCAN") => {
+            own[0] == expected[0] && agree("KEYS", &own[1], &expected[1])
         }
         (Reply::Many(mark, own), Reply::Many(expected_mark, expected)) => {
             let sorted = |all: &[Reply]| {
@@ -179,24 +203,46 @@ impl Generator {
 
     fn pipeline(&mut self) -> Vec<Vec<String>> {
         let count = self.random.usize(1..5);
-        let key = self.pick(KEYS);
+        let (exact, keys) = self.pick(&[
+            (ONE_KEY, KEYS),
+            (ONE_KEY, KEYS),
+            (ONE_KEY, KEYS),
+            (SORTED_SETS, &["a", "scores", "scores", "lock:scores"]),
+            (EQUAL_SCORES, &["names"]),
+            (LISTS, &["b", "list", "list", "lock:list"]),
+        ]);
+        let key = self.pick(keys);
         match self.random.u8(..10) {
             0 => {
-                let inside = Vec::from_iter((0..count).map(|_| self.command(ONE_KEY, key)));
+                let inside = Vec::from_iter((0..count).map(|_| self.command(exact, key)));
                 let end = self.pick(&["EXEC", "EXEC", "EXEC", "DISCARD"]);
-                [vec![words("MULTI")], inside, vec![words(end)]].concat()
+                let watch = self.pick(&["WATCH key", "WATCH key", "UNWATCH", "PING"]);
+                let between = self.pick(&["EXISTS key", "UNWATCH", "DEL key", "GETDEL key"]);
+                let before = [watch, between].map(|form| self.command(&[form], key));
+                [
+                    before.to_vec(),
+                    vec![words("MULTI")],
+                    inside,
+                    vec![words(end)],
+                ]
+                .concat()
             }
             1 => {
                 let head = ["EVAL", self.pick(SCRIPTS), "1", key].map(str::to_owned);
-                let mut inner = self.command(ONE_KEY, key);
+                let mut inner = self.command(exact, key);
                 inner.drain(1..inner.len().min(2));
                 vec![[head.to_vec(), inner].concat()]
             }
             _ => (0..count)
                 .map(|_| {
-                    let forms = self.pick(&[ONE_KEY, ONE_KEY, ONE_KEY, UNORDERED, ANY_KEYS]);
-                    let other = self.pick(KEYS);
-                    let key = self.pick(&[key, key, other]);
+                    let forms = self.pick(&[exact, exact, exact, exact, UNORDERED, ANY_KEYS]);
+                    // Nothing may be renamed to the key whose scores are equal.
+                    let other = self.pick(if exact == EQUAL_SCORES { KEYS } else { keys });
+                    let key = match (forms == ANY_KEYS, exact == EQUAL_SCORES) {
+                        (true, true) => other,
+                        (false, true) => key,
+                        (_, false) => self.pick(&[key, key, other]),
+                    };
                     self.command(forms, key)
                 })
                 .collect(),
@@ -220,6 +266,20 @@ impl Generator {
             "value" if self.random.bool() => &["", "tea", "01", "1.5", " 1", "a\r\nb"],
             "value" | "number" => NUMBERS,
             "name" => &["a", "b", "c", "\u{e9} \0"],
+            "index" => &["0", "1", "2", "5", "-1", "-2", "-9", "9223372036854775807"],
+            "score" | "end" if self.random.u8(..20) == 0 => &["x", "nan", "1 "],
+            "end" if self.random.bool() => &["(1", "(2.5", "-inf", "+inf", "(-inf", "(inf"],
+            "score" | "end" => &[
+                "1",
+                "1",
+                "2.5",
+                "-0",
+                "-3",
+                "1e30",
+                "1798673028144669",
+                "inf",
+            ],
+            "lex" => &["-", "+", "[a", "(a", "[c", "(1", "[", "b"],
             "if" => &["NX", "XX", "nx", "GET", "KEEPTTL"],
             "when" => &["NX", "XX", "GT", "lt"],
             "pattern" => &["*", "[ab]", "l?ck:*", "[^a]", "\\a", "*:[a-c]"],
@@ -254,7 +314,7 @@ fn now() -> u64 {
         .as_secs()
 }
 
-const ROUNDS: usize = 2_000;
+const ROUNDS: usize = 3_000;
 /// The seconds between two deadlines.
 const SLOT: u64 = 20;
 const KEYS: &[&str] = &["a", "b", "c", "lock:a"];
@@ -265,89 +325,4 @@ const NUMBERS: &[&str] = &[
     "40",
     "-9223372036854775808",
     "9223372036854775807",
-];
-/// Their replies are exact, so they can stand in a `MULTI` or a script.
-const ONE_KEY: &[&str] = &[
-    "GET key",
-    "SET key value",
-    "SET key value if",
-    "SET key value if if",
-    "SET key value EX s",
-    "SET key value PX ms if",
-    "SET key value if EXAT at",
-    "SET key value PXAT mat",
-    "SETNX key value",
-    "SETEX key s value",
-    "PSETEX key ms value",
-    "GETSET key value",
-    "GETDEL key",
-    "GETEX key",
-    "GETEX key EX s",
-    "GETEX key PXAT mat",
-    "GETEX key PERSIST",
-    "STRLEN key",
-    "INCR key",
-    "INCRBY key value",
-    "DECR key",
-    "DECRBY key number",
-    "HGET key name",
-    "HSET key name value",
-    "HSET key name value name value",
-    "HSETNX key name value",
-    "HMSET key name value",
-    "HMGET key name name",
-    "HDEL key name name",
-    "HEXISTS key name",
-    "HLEN key",
-    "HINCRBY key name number",
-    "HINCRBY key name value",
-    "SADD key name",
-    "SADD key name value",
-    "SREM key name name",
-    "SISMEMBER key name",
-    "SMISMEMBER key name name",
-    "SCARD key",
-    "DEL key",
-    "UNLINK key",
-    "TYPE key",
-    "EXPIRE key s",
-    "EXPIRE key s when",
-    "PEXPIRE key ms when when",
-    "EXPIREAT key at when",
-    "PEXPIREAT key mat",
-    "PERSIST key",
-];
-const UNORDERED: &[&str] = &[
-    "HGETALL key",
-    "HKEYS key",
-    "HVALS key",
-    "SMEMBERS key",
-    "TTL key",
-    "PTTL key",
-    "GET key",
-];
-const ANY_KEYS: &[&str] = &[
-    "MGET key any any",
-    "MSET key value any value",
-    "DEL key any",
-    "EXISTS key any any",
-    "TTL any",
-    "KEYS pattern",
-    "PING",
-    "PING value",
-    "ECHO value",
-    "EXEC",
-    "DISCARD",
-    "SELECT 16",
-    "NOTHING",
-];
-/// Each gets a command without its key.
-const SCRIPTS: &[&str] = &[
-    // Valkey turns a number from 2^63 on into a negative one.
-    "local reply = redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2)) \
-     return type(reply) == 'number' and math.min(reply, 2^53) or reply",
-    "local reply = redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, 2)) \
-     return {type(reply), type(reply) == 'table' and reply.err ~= nil, \
-     redis.call('type', KEYS[1])}",
-    "redis.call('set', KEYS[1], 0, 'NX') return {redis.call('incrby', KEYS[1], 2) % 8, 1.9, 'x'}",
 ];
