@@ -45,12 +45,16 @@ async fn run() -> anyhow::Result<()> {
     for line in [
         "SET session ada EX 1000",
         "HSET cart tea 1",
+        "ZADD window 1 old 2 renewed",
+        "RPUSH recent old",
         "SET visits 40",
     ] {
         east.connect().await?.ask(line).await?;
     }
     until_reply(&west, "MGET session visits", "[ada 40]").await?;
     until_reply(&west, "HLEN cart", ":1").await?;
+    until_reply(&west, "ZCARD window", ":2").await?;
+    until_reply(&west, "LLEN recent", ":1").await?;
     let load = Arc::<Load>::default();
     let mut tasks = JoinSet::new();
     load.start(east.address, &mut tasks);
@@ -68,7 +72,14 @@ async fn run() -> anyhow::Result<()> {
         .await?
         .expect("DEL session cart visits", ":3")
         .await?;
+    let mut near = east.connect().await?;
+    near.expect("ZADD window 3 east", ":1").await?;
+    near.expect("ZREMRANGEBYSCORE window 0 2", ":2").await?;
+    near.expect("LPUSH recent east", ":2").await?;
+    near.expect("LTRIM recent 0 0", "+OK").await?;
     let mut far = west.connect().await?;
+    far.expect("ZADD window 0 west 2 renewed", ":1").await?;
+    far.expect("RPUSH recent west", ":2").await?;
     far.expect("EXPIRE session 5000", ":1").await?;
     far.expect("HSET cart cups 2", ":1").await?;
     far.expect("INCR visits", ":41").await?;
@@ -84,6 +95,8 @@ async fn run() -> anyhow::Result<()> {
     for front in [&east, &west] {
         until_reply(front, "MGET session visits", "[nil 1]").await?;
         until_reply(front, "HGETALL cart", "[cups 2]").await?;
+        until_reply(front, "ZRANGE window 0 -1", "[west renewed east]").await?;
+        until_reply(front, "LRANGE recent 0 -1", "[east west]").await?;
         until_reply(front, "KEYS s*", "[]").await?;
     }
     load.check([&east, &west]).await?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 
+use super::transactions::run;
 use super::{Connection, Front, start};
 use starling_tests::cluster::{Cluster, Options, until};
 
@@ -293,6 +294,32 @@ async fn a_hash_takes_10_000_fields_at_once_and_no_more_one_by_one() -> anyhow::
         ("HLEN h", ":8976"),
     ] {
         redis.expect(line, expected).await?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sorted_set_and_a_list_take_10_000_entries_and_no_more() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let front = Front::start_with(&cluster, "&timeout=30s", "--strong lock:").await?;
+    let mut redis = front.connect().await?;
+    let pairs: String = (0..10_000).map(|at| format!(" {at} m{at}")).collect();
+    let items: String = (0..10_000).map(|at| format!(" {at}")).collect();
+    let long = "m".repeat(4_096);
+    let dialogue = format!(
+        "ZADD key{pairs} = :10000; ZADD key 1 new = -LIMIT; ZADD key 0.5 m7 = :0; \
+         ZRANK key m7 = :1; ZREMRANGEBYSCORE key 2 +inf = :9997; ZADD key 1 {long} = :1; \
+         ZADD key 1 {long}m = -LIMIT; ZADD key INCR 1 m7 = -UNSUPPORTED; DEL key = :1; \
+         RPUSH key{items} = :10000; LPUSH key new = -LIMIT; MULTI = +OK; LPUSH key new = +QUEUED; \
+         LTRIM key 0 9999 = +QUEUED; EXEC = [:10001 +OK]; LINDEX key -1 = 9998; \
+         SET key tea = +OK; TYPE key = +string"
+    );
+    for key in ["many", "lock:many"] {
+        run(&mut redis, key, &dialogue).await?;
     }
     cluster.finish()
 }
