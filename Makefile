@@ -200,7 +200,7 @@ chart: test-programs ## Checks the Helm chart against the schemas of Kubernetes.
 gateway: setup test-programs ## Tests the gateway behind nginx, with a browser and a generated client.
 	$(call step,gateway,deploy/check_gateway.sh)
 
-redis: setup ## Runs Django, Express and other libraries against the Redis front.
+redis: setup ## Runs the Redis libraries of six languages against the front.
 	$(call step,Redis libraries,deploy/check_redis.sh)
 
 instructions: setup ## Fails if an operation takes 5 % more instructions than recorded.
@@ -214,7 +214,8 @@ upgrade: $(RELEASES:%=upgrade-from-%) ## Rolling upgrades from earlier releases 
 upgrade-from-%: setup
 	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \
 		&& export STARLING_PREDECESSOR \
-		&& cargo test --workspace --locked --test processes upgrade:: -- --ignored --nocapture)
+		&& cargo test --workspace --locked --test processes -- upgrade:: redis::versions:: \
+		--ignored --nocapture)
 
 fix: setup ## Applies what clippy and rustfmt can repair.
 	$(call step,fix lints,cargo clippy --fix --allow-dirty --allow-staged --workspace \

@@ -8,6 +8,7 @@ mod neighbours;
 mod oracle;
 mod process;
 mod transactions;
+mod versions;
 
 use std::fs;
 use std::net::SocketAddr;
