@@ -69,7 +69,7 @@ enum Command {
     /// Serve Redis's protocol, for sessions, rate limits, caches and locks.
     ///
     /// It is a client of the cluster. Its token is the password, and carries all rights of its
-    /// certificate. There are no lists, sorted sets or pub/sub.
+    /// certificate. There are no queues or pub/sub.
     Redis(redis::RedisOptions),
     /// Form a cluster from running nodes.
     ///
