@@ -239,7 +239,7 @@ fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// Enough for the largest value in hexadecimal digits.
 const MAX_BODY: usize = 4 << 20;
-const PROBES: [&str; 2] = ["/livez", "/readyz"];
+const PROBES: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 const HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",

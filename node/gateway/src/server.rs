@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::extract::{DefaultBodyLimit, RawQuery, State};
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::Redirect;
 use axum::routing::get;
 use axum::{Router, middleware};
@@ -26,6 +27,7 @@ use crate::secrets::Secrets;
 use crate::state::{Gateway, Settings, Shared};
 use crate::{api, dashboard, guard};
 use listener::{Connection, DEFAULT_MEMORY, Limits, Listener, Readiness, linger};
+use process::{OPEN_METRICS, metrics_text};
 use starling::Client;
 
 /// A gateway that listens.
@@ -115,6 +117,10 @@ fn router(gateway: &Arc<Gateway>) -> Router {
         .merge(dashboard::router(gateway.settings.demo.is_some()))
         .route("/livez", get(async || "alive\n"))
         .route("/readyz", get(readiness))
+        .route(
+            "/metrics",
+            get(async || ([(CONTENT_TYPE, OPEN_METRICS)], metrics_text())),
+        )
         .layer(DefaultBodyLimit::disable())
         .layer(middleware::from_fn_with_state(
             Arc::clone(gateway),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -93,8 +94,8 @@ impl Metrics {
 
     pub(crate) fn encode(&self) -> String {
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &self.registry).unwrap_or_default();
-        text
+        encode_registry(&mut text, &self.registry).unwrap_or_default();
+        text + &process::metrics_text()
     }
 }
 

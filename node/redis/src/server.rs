@@ -19,6 +19,7 @@ use crate::connection::{Front, MAX_CONNECTIONS, PATIENCE};
 use crate::settings::Settings;
 use crate::store::Store;
 use listener::{DEFAULT_MEMORY, Limits, Listener, Readiness};
+use process::OPEN_METRICS;
 use starling::Client;
 
 /// A front that listens.
@@ -144,4 +145,3 @@ async fn probe(store: &Store, readiness: &Readiness) -> anyhow::Result<()> {
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -33,6 +33,7 @@ async fn it_refuses_other_prefixes_and_reports_its_health() -> anyhow::Result<()
     for sample in [
         "commands_total{command=\"SET\"} 1",
         "errors_total{code=\"ERR\"} 1",
+        "process_resident_memory_bytes ",
     ] {
         ensure!(metrics.contains(sample), "{metrics}");
     }

@@ -39,5 +39,6 @@ const INTRODUCTION: &str = "\
 
 `GET /metrics` on the HTTP port of a node (`listen.http`) returns its metrics as OpenMetrics \
 text, for Prometheus. Metrics that end in `_total` are counters. They are reset when the \
-node restarts. The Redis front has [its own metrics](redis.md#health-and-metrics).
+node restarts. The Redis front has [its own metrics](redis.md#health-and-metrics). It and the \
+gateway also have those of [the process](#the-process).
 ";

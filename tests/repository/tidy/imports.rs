@@ -87,6 +87,7 @@ const FAMILY: &[&str] = &[
     "common",
     "protocol",
     "atomic_file",
+    "process",
     "store",
     "runtime",
     "backup",

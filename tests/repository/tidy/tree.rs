@@ -191,9 +191,18 @@ const CRATES: &[(&str, Names, Names)] = &[
     ),
     (
         "node/runtime",
-        &["ring", "crdt", "wire", "transport", "protocol", "store"],
+        &[
+            "ring",
+            "crdt",
+            "wire",
+            "transport",
+            "protocol",
+            "process",
+            "store",
+        ],
         &["rocksdb"],
     ),
+    ("node/process", &[], &["tokio"]),
     ("node/backup", &["ring", "starling"], &["rocksdb", "axum"]),
     (
         "node/views",
@@ -216,12 +225,12 @@ const CRATES: &[(&str, Names, Names)] = &[
     ("node/listener", &[], &["rocksdb", "axum"]),
     (
         "node/gateway",
-        &["ring", "starling", "common", "views", "listener"],
+        &["ring", "starling", "common", "process", "views", "listener"],
         &["rocksdb"],
     ),
     (
         "node/redis",
-        &["starling", "views", "listener"],
+        &["starling", "process", "views", "listener"],
         &["rocksdb"],
     ),
     (
@@ -283,6 +292,7 @@ const FAMILY: &[&str] = &[
     "common",
     "protocol",
     "atomic_file",
+    "process",
     "store",
     "runtime",
     "backup",

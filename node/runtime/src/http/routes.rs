@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use super::health::SharedHealth;
 use super::listener::BoundedListener;
 use super::metrics::Metrics;
+use process::OPEN_METRICS;
 
 type Shared = State<(Arc<SharedHealth>, Arc<Metrics>)>;
 
@@ -42,5 +43,3 @@ async fn exposition(State((health, metrics)): Shared) -> impl IntoResponse {
     metrics.show_readiness(readiness.is_ready, &readiness.problems);
     ([(header::CONTENT_TYPE, OPEN_METRICS)], metrics.encode())
 }
-
-const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

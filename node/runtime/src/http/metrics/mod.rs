@@ -131,7 +131,8 @@ impl Metrics {
 
     /// Returns the text of `/metrics`.
     pub(crate) fn encode(&self) -> String {
-        text_of(self.groups().into_iter().map(|(_, registry)| registry))
+        let own = self.groups().into_iter().map(|(_, registry)| registry);
+        text_of(own.chain([process::metrics()]))
     }
 }
 
@@ -169,6 +170,7 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     }]);
     let groups = metrics.groups().into_iter();
     groups
+        .chain([("The process", process::metrics())])
         .map(|(heading, registry)| (heading, text_of([registry])))
         .collect()
 }
