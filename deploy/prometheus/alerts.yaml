@@ -62,6 +62,15 @@ groups:
         annotations:
           summary: "More than 1 % of the requests at {{ $labels.instance }} fail."
           runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingRequestsSlow
+        expr: |-
+          histogram_quantile(0.99, sum by (instance, le) (
+          rate(starling_operation_seconds_bucket{kind=~"read|write"}[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1 % of the requests at {{ $labels.instance }} take over 250 ms."
+          runbook_url: docs/observe.md#who-causes-the-load
       - alert: StarlingDiskFull
         expr: starling_disk_full > 0
         for: 1m

@@ -243,3 +243,20 @@ tests:
             exp_annotations:
               summary: Region west lacks old writes of a.
               runbook_url: docs/regions.md#see-how-far-a-region-is-behind
+  - interval: 1m
+    input_series:
+      - series: 'starling_operation_seconds_bucket{instance="a",kind="read",le="0.1"}'
+        values: 0+100x20 2000+90x60
+      - series: 'starling_operation_seconds_bucket{instance="a",kind="read",le="1"}'
+        values: 0+100x20 2000+100x60
+      - series: 'starling_operation_seconds_bucket{instance="a",kind="read",le="+Inf"}'
+        values: 0+100x20 2000+100x60
+    alert_rule_test:
+      - {alertname: StarlingRequestsSlow, eval_time: 20m}
+      - alertname: StarlingRequestsSlow
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: More than 1 % of the requests at a take over 250 ms.
+              runbook_url: docs/observe.md#who-causes-the-load
