@@ -283,7 +283,9 @@ impl Harm {
                  --accept-fewer-copies"
             }
             Self::FullDisk { .. } => "Free space on that disk, or repair it, first",
-            Self::DrainedOwners { .. } => "End the drain first, with `starling node drain --undo`",
+            Self::DrainedOwners { .. } => {
+                "End the drain first, with `starling node drain NODE --undo`"
+            }
             Self::Outage { .. } => "Bring another owner back first, or add --accept-outage",
         }
     }

@@ -90,7 +90,10 @@ fn reason_advice(cluster: &ClusterReport, member: &MemberStatus, reason: &Reason
         code, what, next, ..
     } = reason;
     let replacement = replacement_advice(cluster, member).filter(|_| code == codes::GUEST);
-    let next = replacement.as_ref().unwrap_or(next);
+    // A node does not put its own name into its advice.
+    let next = (replacement.as_ref().unwrap_or(next))
+        .replace("NODE", &member.name)
+        .replace("cert node NAME", &format!("cert node {}", member.name));
     format!("→ {}: {what}.\n  Next: {next}", member.name)
 }
 
