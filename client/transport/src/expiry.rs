@@ -70,6 +70,16 @@ impl Expiry {
         format!("{certificate} {when}; {effect}")
     }
 
+    /// Returns the [remedy](Self::remedy), with the name of a client in its command.
+    pub fn advice(&self) -> String {
+        match &self.certificate {
+            ChainPart::Leaf(Role::Client(name) | Role::Admin(name)) => {
+                self.remedy().replace("NAME", name)
+            }
+            _ => self.remedy().to_owned(),
+        }
+    }
+
     /// Says how to replace the certificate.
     pub fn remedy(&self) -> &'static str {
         match self.certificate {
@@ -130,6 +140,24 @@ impl Chain {
         verify(&self.certificates, self.usage, roots, now)
     }
 
+    /// Returns whether several authorities are trusted, and the chain does not lead to the newest.
+    /// Of two that began in the same second, the first in the file is the newer one.
+    pub(super) fn has_old_authority(&self, roots: &TrustRoots, now: UnixTime) -> bool {
+        let all @ [_, _, ..] = roots.certificates() else {
+            return false;
+        };
+        let beginning = |root: &&CertificateDer<'static>| {
+            let parsed = x509_parser::parse_x509_certificate(root).ok();
+            parsed.map(|(_, root)| root.validity().not_before.timestamp())
+        };
+        let newest = all.iter().rev().max_by_key(beginning);
+        !newest.is_some_and(|root| self.leads_to(root, now))
+    }
+
+    fn leads_to(&self, root: &CertificateDer<'static>, now: UnixTime) -> bool {
+        TrustRoots::of(vec![root.clone()]).is_ok_and(|alone| self.verify(&alone, now).is_ok())
+    }
+
     fn first_needed_intermediate(
         &self,
         roots: &TrustRoots,
@@ -149,11 +177,9 @@ impl Chain {
     /// Of several authorities that the chain leads to, the one that lasts longest counts.
     fn authority(&self, roots: &TrustRoots, now: UnixTime) -> Option<Expiry> {
         let all = roots.certificates();
-        let leads_to = |root: &&CertificateDer<'static>| {
-            let is_enough = |alone: TrustRoots| self.verify(&alone, now).is_ok();
-            all.len() == 1 || TrustRoots::of(vec![(*root).clone()]).is_ok_and(is_enough)
-        };
-        let signers = all.iter().filter(leads_to);
+        let signers = all
+            .iter()
+            .filter(|root| all.len() == 1 || self.leads_to(root, now));
         signers
             .filter_map(|root| expiry(root, ChainPart::Authority))
             .max()

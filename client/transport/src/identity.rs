@@ -104,12 +104,20 @@ impl Identity {
     /// Returns the expiries of the certificates that this identity depends on, the earliest first:
     /// its own, an intermediate that expires before it, and the authority among `roots`.
     pub fn expiries(&self, roots: &TrustRoots) -> Vec<Expiry> {
-        let chain = Chain {
+        self.as_presented().expiries(roots, clock::wall())
+    }
+
+    /// Returns whether `roots` has a newer authority than the one that has signed this identity.
+    pub fn has_old_authority(&self, roots: &TrustRoots) -> bool {
+        self.as_presented().has_old_authority(roots, clock::wall())
+    }
+
+    fn as_presented(&self) -> Chain {
+        Chain {
             certificates: self.chain(),
             holder: self.principal.role.clone(),
             usage: Usage::Connecting,
-        };
-        chain.expiries(roots, clock::wall())
+        }
     }
 
     /// Returns the id of the public key.

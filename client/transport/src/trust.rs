@@ -43,8 +43,12 @@ pub(super) type RevocationObserver = Box<dyn Fn(&Role, SocketAddr) + Send + Sync
 #[derive(Debug, Clone, Default)]
 pub struct ClientExpiries {
     /// How many open connections depend on each certificate.
-    connections: Arc<Mutex<BTreeMap<Expiry, usize>>>,
+    connections: Counts<Expiry>,
+    /// How many of each client's do not depend on the newest authority.
+    with_old_authority: Counts<Role>,
 }
+
+type Counts<T> = Arc<Mutex<BTreeMap<T, usize>>>;
 
 /// A peer whose chain was valid when it was last verified.
 #[derive(Debug)]
@@ -55,6 +59,8 @@ pub(super) struct TrustedPeer {
     roots: watch::Receiver<TrustRoots>,
     revoked: watch::Receiver<Revoked>,
     expiries: Vec<Expiry>,
+    /// Its holder, unless the newest authority has signed it.
+    with_old_authority: Option<Role>,
     /// Where the expiries are listed, if the peer is a client.
     listed: Option<ClientExpiries>,
 }
@@ -100,6 +106,7 @@ impl Trust {
             roots: self.roots.subscribe(),
             revoked: self.revoked.subscribe(),
             expiries: Vec::new(),
+            with_old_authority: None,
             listed,
         };
         if peer.is_revoked() {
@@ -120,16 +127,22 @@ impl ClientExpiries {
         connections.keys().take(count).cloned().collect()
     }
 
-    fn replace(&self, old: &[Expiry], new: &[Expiry]) {
-        let mut connections = lock(&self.connections);
-        for expiry in new {
-            *connections.entry(expiry.clone()).or_default() += 1;
-        }
-        for expiry in old {
-            match connections.get_mut(expiry) {
-                Some(count) if *count > 1 => *count -= 1,
-                _ => drop(connections.remove(expiry)),
-            }
+    /// Returns the clients whose certificates are not from the newest authority, at most `count`.
+    pub fn with_old_authority(&self, count: usize) -> Vec<Role> {
+        let clients = lock(&self.with_old_authority);
+        clients.keys().take(count).cloned().collect()
+    }
+}
+
+fn recount<T: Ord + Clone>(counts: &Counts<T>, old: &[T], new: &[T]) {
+    let mut counts = lock(counts);
+    for item in new {
+        *counts.entry(item.clone()).or_default() += 1;
+    }
+    for item in old {
+        match counts.get_mut(item) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(counts.remove(item)),
         }
     }
 }
@@ -178,14 +191,19 @@ impl TrustedPeer {
             let holder = &self.chain.holder;
             format!("the certificate of {holder} is no longer accepted: {why}")
         })?;
-        self.set_expiries(self.chain.expiries(&roots, now));
+        let is_old = self.listed.is_some() && self.chain.has_old_authority(&roots, now);
+        let holder = is_old.then(|| self.chain.holder.clone());
+        self.list(self.chain.expiries(&roots, now), holder);
         Ok(())
     }
 
-    fn set_expiries(&mut self, expiries: Vec<Expiry>) {
+    fn list(&mut self, expiries: Vec<Expiry>, with_old_authority: Option<Role>) {
         if let Some(listed) = &self.listed {
-            listed.replace(&self.expiries, &expiries);
+            recount(&listed.connections, &self.expiries, &expiries);
+            let (old, new) = (&self.with_old_authority, &with_old_authority);
+            recount(&listed.with_old_authority, old.as_slice(), new.as_slice());
         }
+        self.with_old_authority = with_old_authority;
         self.expiries = expiries;
     }
 
@@ -208,6 +226,6 @@ impl fmt::Debug for Revoked {
 
 impl Drop for TrustedPeer {
     fn drop(&mut self) {
-        self.set_expiries(Vec::new());
+        self.list(Vec::new(), None);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ForeignNode, Status};
+use super::{ForeignNode, Role, Status};
 
 /// What a node knows without asking others. It answers at once, even if other nodes are down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +59,24 @@ pub struct Vitals {
     /// many milliseconds the node's clock is ahead of it.
     #[serde(default)]
     pub clock_dispute: Option<(String, i64)>,
+    /// What its process uses. `None` from older nodes.
+    #[serde(default)]
+    pub process: Option<Box<ProcessUsage>>,
+    /// The node itself and some of its clients, if their certificates are not from the newest
+    /// authority that it trusts.
+    #[serde(default)]
+    pub with_old_authority: Vec<Role>,
+}
+
+/// What the process of a node uses of its machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessUsage {
+    /// Its CPU time since it started, in milliseconds.
+    pub cpu_ms: u64,
+    /// Its resident memory.
+    pub memory_bytes: u64,
+    /// How long it has been running, in milliseconds.
+    pub uptime_ms: u64,
 }
 
 /// How much of its limit a bucket uses, as one node estimates it.

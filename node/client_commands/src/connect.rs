@@ -188,7 +188,7 @@ impl GlobalOptions {
         let now = clock::wall();
         for expiry in expiries.iter().filter(|expiry| expiry.is_near(now)) {
             let what = expiry.describe(now);
-            let next = expiry.remedy();
+            let next = expiry.advice();
             self.output()
                 .note(format_args!("warning: {what}. Next: {next}"));
         }

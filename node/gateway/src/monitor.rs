@@ -47,6 +47,8 @@ pub(crate) struct Sample {
     pub(crate) median: Option<f64>,
     pub(crate) p99: Option<f64>,
     pub(crate) phi: BTreeMap<u64, f64>,
+    /// For each node, in percent of one core.
+    pub(crate) cpu: BTreeMap<u64, f64>,
 }
 
 impl View {
@@ -110,6 +112,7 @@ impl Monitor {
 impl Sample {
     fn between(before: &Summary, after: &Summary, elapsed: Duration) -> Self {
         let mut counts = [0; 3];
+        let mut cpu = BTreeMap::new();
         let mut latencies = [0; Vitals::BUCKETS];
         for new in after
             .members
@@ -126,7 +129,9 @@ impl Sample {
             // The counters of a node that has restarted begin again.
             counts[0] += new.status.reads.saturating_sub(old.status.reads);
             counts[1] += new.status.writes.saturating_sub(old.status.writes);
+            let node = new.status.node;
             if let Some((old, new)) = old.vitals.as_ref().zip(new.vitals.as_ref()) {
+                cpu.extend(cpu_percent(old, new).map(|percent| (node, percent)));
                 counts[2] += new.failures.saturating_sub(old.failures);
                 for (sum, (old, new)) in latencies
                     .iter_mut()
@@ -150,8 +155,15 @@ impl Sample {
             median: percentile(&latencies, 50),
             p99: percentile(&latencies, 99),
             phi: phi.collect(),
+            cpu,
         }
     }
+}
+
+fn cpu_percent(old: &Vitals, new: &Vitals) -> Option<f64> {
+    let (old, new) = old.process.as_ref().zip(new.process.as_ref())?;
+    let elapsed = new.uptime_ms.checked_sub(old.uptime_ms)?;
+    Some(100.0 * new.cpu_ms.checked_sub(old.cpu_ms)? as f64 / elapsed.max(1) as f64)
 }
 
 fn percentile(buckets: &[u64], percent: u64) -> Option<f64> {

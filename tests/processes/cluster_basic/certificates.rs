@@ -95,9 +95,25 @@ async fn an_open_connection_with_a_leaked_key_ends_with_its_authority() -> anyho
         stolen.put(key.to_string(), "before").await?;
     }
 
+    let old = "certificate of an old authority: admin/test";
+    let status = cluster.run_line("status").await?;
+    ensure!(
+        status.out.contains(&format!("{old}, n1, n2, n3")),
+        "{}",
+        status.out
+    );
+
     cert(&cluster, "node n1 n2 n3 --renew").await?;
     cert(&cluster, "client test --renew").await?;
     reload(2).await?;
+    until(
+        "only the client that is still connected is named",
+        async || {
+            let doctor = cluster.run_line("doctor").await.ok()?;
+            doctor.out.contains(&format!("{old}\n")).then_some(())
+        },
+    )
+    .await?;
     let users = cluster.client().await?.bucket("users");
     let both = fs::read_to_string(&authority)?;
     let second = both.rfind("-----BEGIN").context("a certificate")?;

@@ -126,7 +126,9 @@ async fn shows_faults(browser: &Browser, url: &str, client: &Client) -> anyhow::
     browser.press("#add", "\n").await?;
     browser.shows("h1", "healthy, with 4 nodes").await?;
     browser.open(&format!("{url}/nodes")).await?;
-    browser.shows(".certificates", " days").await?;
+    for fact in [" days", "% of a core", "Memory", "Uptime"] {
+        browser.shows(".facts", fact).await?;
+    }
     let node = client.owners("notes", "ada")[0].node.0;
     let leave = starling::wire::RoleChange::Leave { node };
     client

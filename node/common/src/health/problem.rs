@@ -17,7 +17,7 @@ pub enum Problem {
         /// Which one, and when.
         what: String,
         /// How to replace it.
-        next: &'static str,
+        next: String,
     },
     /// The node belongs to no cluster.
     NoCluster,
@@ -72,7 +72,7 @@ pub enum Problem {
         /// Which one, and when.
         what: String,
         /// How to replace it.
-        next: &'static str,
+        next: String,
     },
 }
 
@@ -174,7 +174,7 @@ impl Problem {
     }
 
     /// Returns what to do about it.
-    fn next(&self) -> &'static str {
+    fn next(&self) -> &str {
         match self {
             Self::Stopping => "restart it, or run `starling node drain NODE --undo`",
             Self::Duplicate => {
@@ -196,8 +196,8 @@ impl Problem {
             }
             Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
             Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
-            Self::Guest => "give it a share with `starling ring join NODE`",
-            Self::Left => "stop it, or give it a new share with `starling ring join NODE`",
+            Self::Guest => "give it a share with `starling ring join NODE --apply`",
+            Self::Left => "stop it, or give it a new share with `starling ring join NODE --apply`",
             Self::Removed => {
                 "stop it; to use the machine again, give it a new certificate and an empty data \
                  directory"

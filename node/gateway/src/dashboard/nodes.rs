@@ -13,7 +13,7 @@ use ring::detector::DetectorConfig;
 use views::Style;
 use views::clock::wall;
 use views::status::MemberSummary;
-use views::text::group_digits;
+use views::text::{format_age, group_digits};
 
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();
@@ -48,6 +48,14 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
                 dt { "Lacks" } dd { (group_digits(member.lag)) " writes" }
                 dt { "Vnodes" } dd { (status.vnodes) }
                 @if status.reachable {
+                    @let cpu = view.samples.back().and_then(|it| it.cpu.get(&status.node));
+                    @if let Some(percent) = cpu {
+                        dt { "CPU" } dd { (format!("{percent:.0}")) " % of a core" }
+                    }
+                    @for process in member.vitals.iter().flat_map(|vitals| &vitals.process) {
+                        dt { "Memory" } dd { (ByteSize(process.memory_bytes)) }
+                        dt { "Uptime" } dd { (format_age(process.uptime_ms)) }
+                    }
                     dt { "Rows" } dd { (group_digits(status.rows)) }
                     dt { "Disk" }
                     dd {
@@ -60,13 +68,10 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
                     dt { "Version" }
                     dd { (member.vitals.as_ref().map_or("older", |vitals| &vitals.version)) }
                 }
-            }
-            @if let Some(vitals) = &member.vitals {
-                h3 { "Certificates" }
-                dl.facts.certificates {
-                    @for (name, ends) in &vitals.certificates {
-                        dt { (name) } dd { (days_left(*ends)) }
-                    }
+                // An authority matters only when it expires before the node's own certificate.
+                @let certificates = member.vitals.iter().flat_map(|it| &it.certificates);
+                @if let Some(ends) = certificates.map(|(_, ends)| *ends).min() {
+                    dt { "Certificate" } dd { (days_left(ends)) }
                 }
             }
         }

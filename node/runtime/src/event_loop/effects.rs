@@ -1,10 +1,12 @@
 //! Carries out the effects that concern the whole node.
 
+use std::time::Duration;
+
 use super::EventLoop;
 use crate::shard::{LoopEvent, ServerEffect};
 use protocol::control::{self, Control, Update};
 use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice};
-use wire::Vitals;
+use wire::{ProcessUsage, Vitals};
 
 impl EventLoop {
     /// Carries out effects until there are none left.
@@ -84,6 +86,7 @@ impl EventLoop {
     fn measure(&self) -> Measurements {
         let certificates = self.health.certificates();
         let requests = self.metrics.requests();
+        let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         Measurements {
             statistics: self.health.statistics(),
             links: self.handler.peers.links(),
@@ -95,6 +98,14 @@ impl EventLoop {
                 failures: requests.failures(),
                 latencies: requests.latencies(),
                 settings: self.config.borrow().shared_settings(),
+                process: process::Usage::read().map(|usage| {
+                    Box::new(ProcessUsage {
+                        cpu_ms: milliseconds(usage.cpu),
+                        memory_bytes: usage.memory,
+                        uptime_ms: milliseconds(usage.uptime),
+                    })
+                }),
+                with_old_authority: certificates.with_old_authority(),
                 ..Vitals::default()
             },
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protocol::health::Problem;
-use transport::{ClientExpiries, Expiry};
+use transport::{ClientExpiries, Expiry, Role};
 
 /// What a node knows about the certificates that its connections depend on.
 #[derive(Clone, Debug, Default)]
@@ -12,6 +12,8 @@ pub(crate) struct CertificateState {
     pub(crate) now: Duration,
     /// The node's own certificate, and those that it depends on.
     pub(crate) own: Vec<Expiry>,
+    /// The node, if its certificate is not from the newest authority.
+    pub(crate) own_with_old_authority: Option<Role>,
     /// The same for the connected clients. Other nodes report their own.
     pub(crate) clients: ClientExpiries,
     /// Why the certificate files cannot be loaded.
@@ -26,12 +28,19 @@ impl CertificateState {
             .collect()
     }
 
+    /// Returns who still depends on an authority that is being replaced.
+    pub(crate) fn with_old_authority(&self) -> Vec<Role> {
+        let own = self.own_with_old_authority.iter().cloned();
+        own.chain(self.clients.with_old_authority(MOST_NAMES))
+            .collect()
+    }
+
     /// Returns the problems with certificates.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let now = self.now;
         let own = self.own.iter().filter(|own| own.is_near(now)).map(|own| {
             let what = own.describe(now);
-            let next = own.remedy();
+            let next = own.advice();
             if own.has_passed(now) && own.ends_connections() {
                 Problem::CertificateExpired { what, next }
             } else {
@@ -45,7 +54,7 @@ impl CertificateState {
             .take(MOST_CLIENTS)
             .map(|client| Problem::CertificateEnds {
                 what: format!("a client is connected, and {}", client.describe(now)),
-                next: client.remedy(),
+                next: client.advice(),
             });
         let refusal = self.refusal.clone().map(Problem::RenewalRefused);
         own.chain(refusal).chain(clients).collect()
@@ -54,6 +63,8 @@ impl CertificateState {
 
 /// How many certificates of clients are reported. Later ones follow when these are renewed.
 const MOST_CLIENTS: usize = 5;
+/// The same for the clients with an old authority.
+const MOST_NAMES: usize = 100;
 
 #[cfg(test)]
 mod tests {

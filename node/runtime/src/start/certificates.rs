@@ -89,10 +89,10 @@ impl CertificateWatch {
     /// Reads the files regularly, and at once when `reload` is notified. Ends with the runtime.
     pub(super) async fn run(mut self, reload: Arc<Notify>) {
         let mut state = CertificateState {
-            own: self.expiries(),
             clients: self.endpoint.client_expiries(),
             ..CertificateState::default()
         };
+        self.describe_own(&mut state);
         let mut reported = Vec::new();
         loop {
             state.now = Duration::from_millis(self.clock.now().wall_ms);
@@ -105,7 +105,7 @@ impl CertificateWatch {
             match renewed {
                 Ok(true) => {
                     tracing::info!("the renewed certificates are in use");
-                    state.own = self.expiries();
+                    self.describe_own(&mut state);
                 }
                 Ok(false) if is_asked || state.refusal.is_some() => {
                     tracing::info!("the certificate files have not changed");
@@ -154,9 +154,11 @@ impl CertificateWatch {
         Ok(true)
     }
 
-    fn expiries(&self) -> Vec<Expiry> {
-        let own = self.settings.identity.as_ref();
-        own.map_or_else(Vec::new, |own| own.expiries(&self.settings.roots))
+    fn describe_own(&self, state: &mut CertificateState) {
+        let (own, roots) = (self.settings.identity.as_ref(), &self.settings.roots);
+        state.own = own.map_or_else(Vec::new, |own| own.expiries(roots));
+        let old = own.filter(|own| own.has_old_authority(roots));
+        state.own_with_old_authority = old.map(|own| own.principal().role.clone());
     }
 }
 

@@ -1,8 +1,11 @@
-//! What the nodes report of formats and access rules. Neither changes the verdict.
+//! What the nodes report of formats, access rules and authorities. None changes the verdict.
+
+use std::collections::BTreeSet;
 
 use super::ClusterReport;
 use common::gate::{Feature, Gate};
-use starling::wire::Formats;
+use ring::NodeId;
+use starling::wire::{Formats, Role};
 
 impl ClusterReport {
     /// Returns the formats of a node. `None` if it has not answered.
@@ -75,6 +78,26 @@ impl ClusterReport {
         Some(format!(
             "the cluster is open: every client may do everything; {next}"
         ))
+    }
+
+    /// Returns the nodes and connected clients whose certificates are from an old authority.
+    pub(crate) fn with_old_authority(&self) -> Vec<String> {
+        let vitals = self.reports.values().flat_map(|report| &report.vitals);
+        let name = |role: &Role| {
+            let mut members = self.members().iter();
+            let member = members.find(|member| *role == Role::Node(NodeId(member.node)));
+            member.map_or_else(|| role.to_string(), |member| member.name.clone())
+        };
+        let names = vitals
+            .flat_map(|vitals| &vitals.with_old_authority)
+            .map(name);
+        BTreeSet::from_iter(names).into_iter().collect()
+    }
+
+    pub(super) fn authority_note(&self) -> Option<String> {
+        let names = self.with_old_authority().join(", ");
+        (!names.is_empty())
+            .then(|| format!("still with a certificate of an old authority: {names}"))
     }
 
     fn names(&self, includes: impl Fn(u64) -> bool) -> String {

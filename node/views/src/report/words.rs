@@ -10,9 +10,13 @@ use starling::wire::{MemberStatus, MemberView, Reason};
 impl ClusterReport {
     /// Returns what is worth knowing, and is no problem.
     pub fn notes(&self) -> Vec<String> {
-        let settings = [self.upgrade_note(), self.access_note()]
-            .into_iter()
-            .flatten();
+        let settings = [
+            self.upgrade_note(),
+            self.access_note(),
+            self.authority_note(),
+        ]
+        .into_iter()
+        .flatten();
         let buckets = bucket_notes(&self.health).chain(size_notes(&self.reports));
         settings.chain(buckets).collect()
     }

@@ -42,6 +42,8 @@ pub struct Summary {
     pub advice: Vec<String>,
     /// What is worth knowing, and is no problem.
     pub notes: Vec<String>,
+    /// The nodes and connected clients whose certificates are from an old authority.
+    pub with_old_authority: Vec<String>,
     /// The members by their names.
     pub members: Vec<MemberSummary>,
     /// The regions, if there are several.
@@ -124,6 +126,7 @@ impl Summary {
         Self {
             advice: cluster.advice(),
             notes: cluster.notes(),
+            with_old_authority: cluster.with_old_authority(),
             regions: cluster.regions(),
             status: ClusterStatus::of(&cluster),
             has_plan,

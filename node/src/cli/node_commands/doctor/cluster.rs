@@ -48,6 +48,7 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
     report.add("UDP ports", udp_ports(&client, members).await);
     report.add("clocks", members.iter().filter_map(wrong_clock));
     report.add("certificates", members.iter().flat_map(certificates));
+    report.add("authority", old_authority(&summary));
     report.add("space", members.iter().filter_map(space));
     report.add("versions", versions(&client, members).await);
     report.add("settings", settings(members));
@@ -131,6 +132,16 @@ fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
                 ),
             )
         })
+}
+
+fn old_authority(summary: &Summary) -> Option<Finding> {
+    let names = summary.with_old_authority.join(", ");
+    (!names.is_empty()).then(|| {
+        Finding::new(
+            format!("these still have a certificate of an old authority: {names}"),
+            "renew and install them before you remove that authority from ca.pem",
+        )
+    })
 }
 
 fn space(member: &MemberSummary) -> Option<Finding> {
