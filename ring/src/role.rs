@@ -38,6 +38,11 @@ impl NodeRole {
         chosen && self.weight > 0
     }
 
+    /// Returns whether the node has passed its place and its weight on to a new one.
+    pub fn is_replaced(&self) -> bool {
+        matches!(self.state, NodeState::Draining | NodeState::Removed) && self.weight == 0
+    }
+
     /// Joins `other` into this role. Returns whether anything changed.
     ///
     /// Two different roles with the same stamp are a mistake of their author. They are ordered by

@@ -37,6 +37,18 @@ async fn running_nodes_hand_over_their_data_before_they_are_removed() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_two_nodes_is_healthy_after_one_is_replaced() -> anyhow::Result<()> {
+    let mut cluster = start(2, &[3]).await?;
+    add(&mut cluster, "n3").await?;
+    run(&cluster, "ring replace n2 n3 --apply", 0).await?;
+    run(&cluster, SETTLE, 0).await?;
+    cluster.node(1).kill()?;
+    wait_for_status(&cluster, 0).await?;
+    expect_keys(&cluster, &[3]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_copy_of_a_key_is_neither_drained_nor_removed_by_mistake() -> anyhow::Result<()> {
     let mut cluster = start(4, &[1, 3]).await?;
     let refused = run(&cluster, "node drain n4", 1).await?;

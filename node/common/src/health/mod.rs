@@ -167,7 +167,8 @@ impl BucketHealth {
 /// the nodes that it has. One that has shrunk is not, while it tolerates less than n promises.
 fn wanted_copies(ring: &RingState, n: ReplicaCount) -> usize {
     // A node whose first role gives it no share has never had one.
-    let has_left = |role: &NodeRole| !role.may_own() && role.stamp.counter > 1;
+    let has_left =
+        |role: &NodeRole| !role.may_own() && role.stamp.counter > 1 && !role.is_replaced();
     let regions = ring.roles().regions();
     let mut roles = ring.roles().iter();
     if roles.any(|(_, role)| has_left(role) && regions.contains(role.zone.region())) {

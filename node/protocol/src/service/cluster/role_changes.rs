@@ -220,6 +220,17 @@ fn check_owners(wanted: &Roles, staged: &Roles) -> Result<(), RingError> {
     }
 }
 
+/// Returns the role of a node that goes without a successor. A weight of 0 would say that it is
+/// [replaced](NodeRole::is_replaced).
+fn ended(role: NodeRole, state: NodeState) -> NodeRole {
+    let weight = role.weight.max(1);
+    NodeRole {
+        state,
+        weight,
+        ..role
+    }
+}
+
 /// A plan that gets changes.
 struct Staging<'a> {
     wanted: &'a Roles,
@@ -240,27 +251,29 @@ impl Staging<'_> {
                 self.check_region(node, &role)?;
                 (node, role)
             }
-            RoleChange::Leave { node } => (
-                NodeId(*node),
-                NodeRole {
-                    state: NodeState::Draining,
-                    ..self.role(NodeId(*node))?
-                },
-            ),
+            RoleChange::Leave { node } => {
+                let node = NodeId(*node);
+                (node, ended(self.role(node)?, NodeState::Draining))
+            }
             RoleChange::Remove { node } => (NodeId(*node), self.removed(NodeId(*node))?),
             RoleChange::Replace { lost, new } => {
                 let lost = NodeId(*lost);
                 let new = NodeId(*new);
-                let place = self.role(lost)?;
+                let place = self.role(lost).and_then(|_| self.new_role(lost))?;
                 if self.pending(new).is_some_and(|role| role.may_own()) {
                     return Err(RingError::HasRole { node: new });
                 }
                 self.new_role(new)?;
                 self.check_region(new, &place)?;
                 let removed = self.removed(lost)?;
-                self.stage(lost, removed);
-                let state = NodeState::Normal;
-                (new, NodeRole { state, ..place })
+                self.stage(
+                    lost,
+                    NodeRole {
+                        weight: 0,
+                        ..removed
+                    },
+                );
+                (new, place)
             }
             RoleChange::Weight { node, weight } => (
                 NodeId(*node),
@@ -309,10 +322,16 @@ impl Staging<'_> {
             return Err(RingError::Removed { node });
         }
         let state = NodeState::Normal;
-        if let Some(role) = self.pending(node) {
-            return Ok(NodeRole { state, ..role });
-        }
         let member = self.asked.members.member(node);
+        if let Some(role) = self.pending(node) {
+            let configured = member.filter(|_| role.is_replaced());
+            let weight = configured.map_or(role.weight, |member| member.weight);
+            return Ok(NodeRole {
+                state,
+                weight,
+                ..role
+            });
+        }
         let member = member.ok_or(RingError::Unknown { node })?;
         Ok(NodeRole {
             stamp: RoleStamp {
@@ -326,8 +345,7 @@ impl Staging<'_> {
     }
 
     fn removed(&self, node: NodeId) -> Result<NodeRole, RingError> {
-        let state = NodeState::Removed;
-        self.new_role(node).map(|role| NodeRole { state, ..role })
+        Ok(ended(self.new_role(node)?, NodeState::Removed))
     }
 
     /// Refuses a role in another region than the node's: its data and its clients would be far
