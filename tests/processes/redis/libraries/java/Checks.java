@@ -154,6 +154,7 @@ public final class Checks {
         expect(second.findById(newId), null);
     }
 
+    /** Taking a lock uses one key and succeeds. Releasing it uses three, and must throw. */
     private static void redissonLockIsRefused() {
         var config = new Config();
         config.useSingleServer().setAddress(urls.get(0));

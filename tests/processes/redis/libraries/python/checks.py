@@ -176,7 +176,7 @@ def flask_sessions():
 
 
 def celery_is_refused():
-    """A worker needs pub/sub and blocking pops. At Valkey, it runs the task."""
+    """Sending a task succeeds, but a worker must exit. At Valkey, it runs the task."""
     celery = [sys.executable, "-m", "celery", "--app", "tasks"]
     options = {
         "cwd": Path(__file__).parent,
