@@ -1,15 +1,34 @@
 //! Checks the log of slow requests.
 
+use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
 use super::in_memory;
-use starling_tests::cluster::{Cluster, Signal, until};
+use starling_tests::cluster::{Cluster, Node, Signal, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_delayed_by_a_frozen_node_is_logged_with_the_nodes_name() -> anyhow::Result<()> {
+    let line = slow_request(|_| Ok(())).await?;
+    ensure!(!line.contains("ada"), "{line}");
+    let line = slow_request(|node| {
+        let config = fs::read_to_string(node.config_file())?;
+        let (before, after) = config.split_once("[log]\n").unwrap_or((&config, ""));
+        fs::write(
+            node.config_file(),
+            format!("{before}[log]\nkey_names = true\n{after}"),
+        )?;
+        node.signal(Signal::Hangup)
+    });
+    ensure!(line.await?.contains("ada\\"));
+    Ok(())
+}
+
+/// Returns its line in the log, after each node was prepared.
+async fn slow_request(prepare: fn(&Node) -> anyhow::Result<()>) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(in_memory()).await?;
+    cluster.nodes().iter().try_for_each(prepare)?;
     let client = cluster.client().await?;
     client.create_bucket("users").await?;
     let frozen = client.owners("users", "ada\n")[2].clone();
@@ -36,7 +55,6 @@ async fn a_request_delayed_by_a_frozen_node_is_logged_with_the_nodes_name() -> a
     for part in [
         "request=\"write\"",
         "bucket=users",
-        "ada\\",
         "queue_ms=",
         "store_ms=",
         &silent,
@@ -44,5 +62,5 @@ async fn a_request_delayed_by_a_frozen_node_is_logged_with_the_nodes_name() -> a
         ensure!(line.contains(part), "{part} is missing from {line}");
     }
     cluster.node(place).signal(Signal::Continue)?;
-    cluster.finish()
+    cluster.finish().map(|()| line)
 }

@@ -201,6 +201,8 @@ pub struct LogSection {
     /// Client requests that take at least this long are logged, with the time spent in each step; 0
     /// logs none.
     pub slow_request: TimeSpan,
+    /// Whether a slow request is logged with the name of its key.
+    pub key_names: bool,
 }
 
 /// The severity of a log entry.
@@ -350,6 +352,7 @@ impl Default for LogSection {
             level: LogLevel::default(),
             format: LogFormat::default(),
             slow_request: TimeSpan::of_milliseconds(500),
+            key_names: false,
         }
     }
 }

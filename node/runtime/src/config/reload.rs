@@ -13,6 +13,7 @@ impl Config {
         config.limits.drain = new.limits.drain;
         config.log.level = new.log.level;
         config.log.slow_request = new.log.slow_request;
+        config.log.key_names = new.log.key_names;
         config
     }
 

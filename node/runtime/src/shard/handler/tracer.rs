@@ -189,10 +189,11 @@ impl RequestHandler {
         if least.is_zero() || took < least || !self.tracer.slow_log.admits(now) {
             return;
         }
+        let key = (self.config.borrow().log.key_names).then(|| trace.summary.key());
         tracing::warn!(
             request = trace.summary.operation,
             bucket = %trace.summary.bucket,
-            key = %trace.summary.key(),
+            key = key.map(tracing::field::display),
             outcome = outcome(response),
             took_ms = milliseconds(took),
             queue_ms = milliseconds(trace.begun.since(trace.arrived)),
