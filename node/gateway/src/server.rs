@@ -96,11 +96,13 @@ impl Server {
         let Self { listener, gateway } = self;
         let (router, shared) = (router(&gateway), Arc::clone(&gateway));
         let serve = move |connection| answer(connection, router, shared.stopping());
+        let client = &gateway.client;
+        let probe = (gateway.readiness).probe(|| client.refresh(), || client.has_quorums(|_| true));
         let stop = async {
             tokio::select! {
                 () = stop => {}
                 () = gateway.monitor.run(&gateway.client) => {}
-                () = probe(&gateway) => {}
+                never = probe => match never {},
             }
         };
         let ((), connections) = listener.serve(stop, serve).await;
@@ -149,20 +151,6 @@ async fn readiness(
     }
 }
 
-/// Never returns.
-async fn probe(
-    Gateway {
-        client, readiness, ..
-    }: &Gateway,
-) {
-    loop {
-        tokio::time::sleep(PROBE_EVERY).await;
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, client.refresh());
-        let (answer, has_quorums) = tokio::join!(answer, client.has_quorums(|_| true));
-        readiness.update(matches!(answer, Ok(Ok(()))), has_quorums);
-    }
-}
-
 /// Answers the requests of a connection. Its failure concerns only its client, which knows of it.
 async fn answer(connection: Connection, router: Router, stopped: impl Future<Output = ()>) {
     let Connection { stream, account } = connection;
@@ -198,8 +186,6 @@ async fn answer(connection: Connection, router: Router, stopped: impl Future<Out
     }
 }
 
-const PROBE_EVERY: Duration = Duration::from_secs(2);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for the body of a request, and then for its answer.
 const LONGEST_STOP: Duration = guard::PATIENCE.saturating_add(Duration::from_secs(15));
 const TOO_MANY_CLIENTS: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\

@@ -6,7 +6,9 @@
 mod accept;
 mod memory;
 mod readiness;
+mod throttle;
 
 pub use accept::{Connection, Limits, Listener, Stream, linger};
 pub use memory::{Account, DEFAULT_MEMORY, Held};
-pub use readiness::{NotReady, Readiness};
+pub use readiness::{NotReady, PROBE_EVERY, PROBE_TIMEOUT, Readiness};
+pub use throttle::Throttle;

@@ -1,6 +1,13 @@
 //! What `/readyz` answers. It needs no token, so it shows the last probe and causes no requests.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::Throttle;
 
 /// What a server has last found out about its cluster.
 #[derive(Debug)]
@@ -8,6 +15,7 @@ pub struct Readiness {
     reaches_node: AtomicBool,
     has_quorums: AtomicBool,
     is_stopping: AtomicBool,
+    failures: Throttle,
 }
 
 /// Why a server is not ready, as a line for the body of the answer.
@@ -21,13 +29,56 @@ impl Readiness {
             reaches_node: AtomicBool::new(true),
             has_quorums: AtomicBool::new(has_quorums),
             is_stopping: AtomicBool::new(false),
+            failures: Throttle::new(Duration::from_secs(60)),
         }
     }
 
-    /// Notes the result of a probe.
-    pub fn update(&self, reaches_node: bool, has_quorums: bool) {
-        self.reaches_node.store(reaches_node, Relaxed);
-        self.has_quorums.store(has_quorums, Relaxed);
+    /// Asks the cluster again and again, and never returns. `reach` asks any node, and
+    /// `has_quorums` tells whether most keys can be served.
+    pub async fn probe<E: Display, Reached, Served>(
+        &self,
+        reach: impl Fn() -> Reached,
+        has_quorums: impl Fn() -> Served,
+    ) -> Infallible
+    where
+        Reached: Future<Output = Result<(), E>>,
+        Served: Future<Output = bool>,
+    {
+        loop {
+            sleep(PROBE_EVERY).await;
+            let (reached, has_quorums) =
+                tokio::join!(timeout(PROBE_TIMEOUT, reach()), has_quorums());
+            let failure = match reached {
+                Ok(reached) => reached.err().map(|error| error.to_string()),
+                Err(_) => Some("none has answered in time".to_owned()),
+            };
+            self.update(failure, has_quorums);
+        }
+    }
+
+    /// Logs what has changed. `failure` is why no node has answered.
+    fn update(&self, failure: Option<String>, has_quorums: bool) {
+        let has_reached = self.reaches_node.swap(failure.is_none(), Relaxed);
+        let had_quorums = self.has_quorums.swap(has_quorums, Relaxed);
+        match failure {
+            // The first failure is often a lost connection, and only the next one names the cause.
+            Some(why) => {
+                let kind = why
+                    .chars()
+                    .filter(|letter| letter.is_alphabetic())
+                    .take(KIND_WIDTH);
+                if self.failures.admit(kind.collect()).is_some() {
+                    tracing::error!("no node accepts this server, so all requests fail: {why}");
+                }
+            }
+            None if has_quorums && !(has_reached && had_quorums) => {
+                tracing::info!("the cluster serves again");
+            }
+            None if !has_quorums && (had_quorums || !has_reached) => {
+                tracing::warn!("{}", NO_QUORUMS.trim_end());
+            }
+            None => {}
+        }
     }
 
     /// Notes that the server stops.
@@ -54,6 +105,11 @@ impl Readiness {
     }
 }
 
+/// How often the cluster is asked.
+pub const PROBE_EVERY: Duration = Duration::from_secs(2);
+/// Longer than a client tries, so that its error arrives.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
+const KIND_WIDTH: usize = 40;
 const NO_NODE: &str = "not ready: no node answers. Next: check the nodes, and whether this \
                        server's certificate has expired or was revoked\n";
 const NO_QUORUMS: &str = "not ready: most keys have too few owners within reach to be read and \

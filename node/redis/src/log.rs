@@ -1,26 +1,19 @@
 //! What a front logs about its clients. It logs no key, because keys hold session ids.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::mutex::lock;
 use crate::resp::Reply;
-use views::clock::Stopwatch;
+use listener::Throttle;
 use views::text::excerpt;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Log {
-    /// By their kind.
-    refusals: Mutex<BTreeMap<String, Logged>>,
+    refusals: Throttle,
     has_warned_of_lock: AtomicBool,
 }
-
-/// When something was last logged, and how often it has occurred since.
-type Logged = (Stopwatch, u64);
 
 /// What a client has said about itself.
 #[derive(Debug)]
@@ -32,17 +25,23 @@ pub(crate) struct ClientInfo {
 }
 
 impl Log {
+    pub(crate) fn new() -> Self {
+        Self {
+            refusals: Throttle::new(Duration::from_secs(60)),
+            has_warned_of_lock: AtomicBool::new(false),
+        }
+    }
+
     /// Logs the refusals in a reply. A library may hide them from its program.
     pub(crate) fn refusals_in(&self, reply: &Reply, client: &ClientInfo) {
         match reply {
             Reply::Array(all) => all.iter().for_each(|reply| self.refusals_in(reply, client)),
-            Reply::Refusal(text) => match self.count(text) {
-                Some(0) => tracing::warn!("refused a command of {client}: {text}"),
-                Some(more) => tracing::warn!(
-                    "refused a command of {client}, and {more} like it since the last time: {text}"
-                ),
-                None => {}
-            },
+            Reply::Refusal(text) => {
+                let kind = text.chars().filter(|letter| !letter.is_ascii_digit());
+                if let Some(more) = self.refusals.admit(kind.take(KIND_WIDTH).collect()) {
+                    tracing::warn!("refused a command of {client}: {text}{more}");
+                }
+            }
             _ => {}
         }
     }
@@ -59,27 +58,6 @@ impl Log {
                  key with --strong or --strong-pattern. This is logged only once"
             );
         }
-    }
-
-    /// Returns how many of its kind were left out, if it is time to log this one.
-    fn count(&self, text: &str) -> Option<u64> {
-        let kind = text.chars().filter(|letter| !letter.is_ascii_digit());
-        let kind = String::from_iter(kind.take(KIND_WIDTH));
-        let mut refusals = lock(&self.refusals);
-        if let Some((logged, left_out)) = refusals.get_mut(&kind)
-            && logged.elapsed() < PERIOD
-        {
-            *left_out += 1;
-            return None;
-        }
-        let left_out = refusals.remove(&kind).map_or(0, |(_, left_out)| left_out);
-        if refusals.len() >= MAX_KINDS {
-            refusals.retain(|_, (logged, _)| logged.elapsed() < PERIOD);
-        }
-        (refusals.len() < MAX_KINDS).then(|| {
-            refusals.insert(kind, (Stopwatch::start(), 0));
-            left_out
-        })
     }
 }
 
@@ -117,22 +95,5 @@ impl fmt::Display for ClientInfo {
     }
 }
 
-const PERIOD: Duration = Duration::from_secs(60);
-/// Further kinds are not logged within a period.
-const MAX_KINDS: usize = 100;
 const KIND_WIDTH: usize = 64;
 const NAME_WIDTH: usize = 64;
-
-#[cfg(test)]
-mod tests {
-    use super::{Log, MAX_KINDS};
-
-    #[test]
-    fn each_kind_of_refusal_is_logged_once_in_a_period_and_kinds_are_limited() {
-        let log = Log::default();
-        assert_eq!(log.count("LIMIT it has 4097 bytes"), Some(0));
-        assert_eq!(log.count("LIMIT it has 50000 bytes"), None);
-        let invented = ('\u{100}'..'\u{400}').filter_map(|name| log.count(&name.to_string()));
-        assert_eq!(invented.count(), MAX_KINDS - 1);
-    }
-}

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
@@ -18,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::connection::{Front, MAX_CONNECTIONS, PATIENCE};
 use crate::settings::Settings;
 use crate::store::Store;
-use listener::{DEFAULT_MEMORY, Limits, Listener, Readiness};
+use listener::{DEFAULT_MEMORY, Limits, Listener, PROBE_EVERY, PROBE_TIMEOUT, Readiness};
 use process::OPEN_METRICS;
 use starling::Client;
 
@@ -129,19 +128,9 @@ async fn probe(store: &Store, readiness: &Readiness) -> anyhow::Result<()> {
         }
     };
     // Without a quorum the settings take long to fail, which must not delay this.
-    let nodes = async {
-        loop {
-            sleep(PROBE_EVERY).await;
-            let answer = timeout(PROBE_TIMEOUT, store.reaches_node());
-            let (answer, has_quorums) = tokio::join!(answer, store.has_quorums());
-            readiness.update(answer.unwrap_or(false), has_quorums);
-        }
-    };
+    let nodes = readiness.probe(|| store.reach_node(), || store.has_quorums());
     tokio::select! {
         result = settings => result,
-        result = nodes => result,
+        never = nodes => match never {},
     }
 }
-
-const PROBE_EVERY: Duration = Duration::from_secs(2);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -222,7 +222,7 @@ const CRATES: &[(&str, Names, Names)] = &[
         ],
         &["rocksdb", "axum"],
     ),
-    ("node/listener", &[], &["rocksdb", "axum"]),
+    ("node/listener", &["views"], &["rocksdb", "axum"]),
     (
         "node/gateway",
         &["ring", "starling", "common", "process", "views", "listener"],

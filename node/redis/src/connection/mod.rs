@@ -71,7 +71,7 @@ impl Front {
             started: Stopwatch::start(),
             token_hash: session::hash(token.as_bytes()),
             scripts: Mutex::default(),
-            log: Log::default(),
+            log: Log::new(),
             busy_connections: AtomicUsize::new(0),
         }
     }

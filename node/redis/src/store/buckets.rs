@@ -52,9 +52,9 @@ impl Store {
         }
     }
 
-    /// Returns whether any node answers. That needs no quorum.
-    pub(crate) async fn reaches_node(&self) -> bool {
-        self.client.refresh().await.is_ok()
+    /// Asks any node. That needs no quorum.
+    pub(crate) async fn reach_node(&self) -> Result<(), Error> {
+        self.client.refresh().await
     }
 
     /// Returns whether most keys of the databases in use can be read and written.

@@ -1,7 +1,7 @@
 //! The functions in Rust from which `sandbox.lua` builds the globals of a script.
 
 use std::rc::Rc;
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use mlua::chunk::ChunkMode;
@@ -10,9 +10,8 @@ use mlua::{FromLuaMulti, IntoLuaMulti, Lua, LuaString, Table, Value, Variadic};
 use super::values::{one_line, to_lua, to_word};
 use super::{Run, libraries, pattern, sha1_hex};
 use crate::commands::{Command, Outcome, Writes, time};
-use crate::mutex::lock;
 use crate::resp::{Protocol, Reply};
-use views::clock::Stopwatch;
+use listener::Throttle;
 
 /// Collects functions that know their run.
 struct Functions<'a> {
@@ -114,11 +113,9 @@ fn call(run: &Run, values: &[Value]) -> Outcome {
 
 /// Logs at most a line a second, for all scripts together.
 fn log(text: &[u8]) {
-    static LAST: Mutex<Option<Stopwatch>> = Mutex::new(None);
-    let mut last = lock(&LAST);
-    if last.is_none_or(|last| last.elapsed() >= Duration::from_secs(1)) {
-        *last = Some(Stopwatch::start());
-        tracing::info!("a script says: {}", one_line(text));
+    static LINES: Throttle = Throttle::new(Duration::from_secs(1));
+    if let Some(more) = LINES.admit(String::new()) {
+        tracing::info!("a script says: {}{more}", one_line(text));
     }
 }
 
