@@ -1,29 +1,39 @@
 //! What every request passes: who may ask, from where, and with how large a body.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use percent_encoding::percent_decode_str;
 
 use crate::dashboard;
 use crate::problem::Problem;
+use crate::rights::{Needs, login_of_bearer, login_of_session};
 use crate::state::{Gateway, Shared};
 use crate::trace::run_in_trace;
-use listener::{Account, Held};
+use listener::{Account, Held, Login, User};
+
+/// Who has asked, and what that needs.
+type Allowed = (Login, Needs);
+type Admitted = (Request, Option<Allowed>);
 
 pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) -> Response {
     let is_change = is_change(request.method(), request.uri().path());
     let account = request.extensions().get::<Account>().cloned();
     let mut held = account.map(|account| account.hold(0));
     let mut response = match admit(&gateway, request, held.as_mut()).await {
-        Ok(request) => Problem::of_rejection(run_in_trace(request, next).await).await,
+        Ok((request, allowed)) => {
+            let response = Problem::of_rejection(run_in_trace(request, next).await).await;
+            allowed.into_iter().fold(response, end_when_lapsed)
+        }
         Err(refusal) => *refusal,
     };
     if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
@@ -39,6 +49,15 @@ pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) 
         Some(held) => hold_until_sent(response, held).await,
         None => response,
     }
+}
+
+/// Ends a stream when its password is removed, or its user loses a right that it needs.
+fn end_when_lapsed(response: Response, (mut login, needs): Allowed) -> Response {
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let lapses = async move { login.lapses(|user| needs.check(user).is_ok()).await };
+    response.map(|body| Body::from_stream(body.into_data_stream().take_until(lapses)))
 }
 
 /// Counts an answer for its connection until it is sent. A stream is made only as it is read.
@@ -67,10 +86,10 @@ async fn admit(
     gateway: &Gateway,
     request: Request,
     mut held: Option<&mut Held>,
-) -> Result<Request, Box<Response>> {
+) -> Result<Admitted, Box<Response>> {
     let refuse =
         |status, kind, detail: &str| Box::new(Problem::new(status, kind, detail).into_response());
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let path = head.uri.path();
     let headers = &head.headers;
     let is_change = is_change(&head.method, path);
@@ -90,11 +109,12 @@ async fn admit(
     };
     if is_foreign {
         return Err(refuse(StatusCode::FORBIDDEN, "foreign_origin", FOREIGN));
-    } else if is_api && !has_token(gateway, headers) {
-        return Err(refuse(StatusCode::UNAUTHORIZED, "no_token", NO_TOKEN));
-    } else if !is_api && !is_public(path) && !has_session(gateway, headers) {
-        return Err(Box::new(dashboard::login_page(None)));
-    } else if is_change && gateway.settings.is_read_only && path != "/login" {
+    }
+    let allowed = match is_public(path) {
+        true => None,
+        false => Some(authorise(gateway, &head, is_change).await?),
+    };
+    if is_change && gateway.settings.is_read_only && path != "/login" {
         return Err(refuse(StatusCode::FORBIDDEN, "read_only", READ_ONLY));
     }
     // The parser of parameters would replace such bytes, and make two keys one.
@@ -111,6 +131,10 @@ async fn admit(
     let limit = if is_api { MAX_BODY } else { 8 << 10 };
     // Before the body is read, which answers `Expect: 100-continue`.
     check_body_headers(headers, limit).map_err(|problem| Box::new(problem.into_response()))?;
+    let allowed = allowed.map(|(user, allowed)| {
+        head.extensions.insert(user);
+        allowed
+    });
     let read = async {
         let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(chunk) = chunks.try_next().await.ok()? {
@@ -120,7 +144,7 @@ async fn admit(
         Some(bytes)
     };
     match tokio::time::timeout(PATIENCE, read).await {
-        Ok(Some(bytes)) => Ok(Request::from_parts(head, Body::from(bytes))),
+        Ok(Some(bytes)) => Ok((Request::from_parts(head, Body::from(bytes)), allowed)),
         Ok(None) => Err(refuse(
             StatusCode::PAYLOAD_TOO_LARGE,
             "too_large",
@@ -132,6 +156,27 @@ async fn admit(
             TOO_SLOW,
         )),
     }
+}
+
+async fn authorise(
+    gateway: &Gateway,
+    request: &Parts,
+    is_change: bool,
+) -> Result<(Arc<User>, Allowed), Box<Response>> {
+    let is_api = request.uri.path().starts_with("/v1/");
+    let login = match is_api {
+        true => login_of_bearer(gateway, request).await,
+        false => login_of_session(gateway, &request.headers),
+    };
+    let Some((user, login)) = login.and_then(|login| Some((login.user()?, login))) else {
+        return Err(Box::new(match is_api {
+            true => Problem::new(StatusCode::UNAUTHORIZED, "no_token", NO_TOKEN).into_response(),
+            false => dashboard::login_page(None),
+        }));
+    };
+    let needs = Needs::of(request, is_change);
+    needs.check(&user).map_err(IntoResponse::into_response)?;
+    Ok((user, (login, needs)))
 }
 
 /// A read of many keys is a `POST` only because it has a body.
@@ -209,26 +254,6 @@ fn is_own_name(header: &str, names: &[String]) -> bool {
 
 fn is_public(path: &str) -> bool {
     path == "/login" || PROBES.contains(&path) || path.starts_with("/assets/")
-}
-
-fn has_token(gateway: &Gateway, headers: &HeaderMap) -> bool {
-    let credentials = text(headers, header::AUTHORIZATION).and_then(|value| value.split_once(' '));
-    credentials.is_some_and(|(scheme, token)| {
-        scheme.eq_ignore_ascii_case("bearer") && gateway.secrets.is_token(token.trim())
-    })
-}
-
-/// A session opens only the dashboard: other servers on this host get the cookie too.
-fn has_session(gateway: &Gateway, headers: &HeaderMap) -> bool {
-    let lines = headers
-        .get_all(header::COOKIE)
-        .iter()
-        .filter_map(|value| value.to_str().ok());
-    let mut cookies = lines
-        .flat_map(|line| line.split(';'))
-        .filter_map(|cookie| cookie.trim().split_once('='));
-    let own = gateway.secrets.cookie_name();
-    cookies.any(|(name, id)| name == own && gateway.secrets.is_session(id))
 }
 
 fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {

@@ -23,10 +23,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio_io_timeout::TimeoutStream;
 
 use crate::monitor::Monitor;
-use crate::secrets::Secrets;
+use crate::secrets::Link;
 use crate::state::{Gateway, Settings, Shared};
 use crate::{api, dashboard, guard};
-use listener::{Connection, DEFAULT_MEMORY, Limits, Listener, Readiness, linger};
+use listener::{Connection, Credentials, DEFAULT_MEMORY, Limits, Listener, Readiness, linger};
 use process::{OPEN_METRICS, metrics_text};
 use starling::Client;
 
@@ -43,7 +43,7 @@ impl Server {
         address: SocketAddr,
         tls: Option<ServerConfig>,
         client: Client,
-        token: &str,
+        credentials: impl Into<Credentials>,
         settings: Settings,
     ) -> anyhow::Result<Self> {
         let limits = Limits {
@@ -60,7 +60,8 @@ impl Server {
             client,
             settings,
             uses_tls,
-            secrets: Secrets::new(token),
+            credentials: credentials.into(),
+            link: Link::default(),
             monitor: Monitor::default(),
             watches: Arc::new(Semaphore::new(MAX_CONNECTIONS / 2)),
             waiters: Semaphore::new(MAX_CONNECTIONS / 4),
@@ -87,7 +88,7 @@ impl Server {
         Ok(format!(
             "{}/login?code={}",
             self.url(),
-            self.gateway.secrets.new_link()?
+            self.gateway.link.renew()?
         ))
     }
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::monitor::Monitor;
-use crate::secrets::Secrets;
-use listener::Readiness;
+use crate::secrets::Link;
+use listener::{Credentials, Readiness};
 use starling::{BucketProperties, Client};
 use views::bucket::BucketView;
 use views::clock::Stopwatch;
@@ -56,7 +56,8 @@ pub(crate) struct Gateway {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) uses_tls: bool,
-    pub(crate) secrets: Secrets,
+    pub(crate) credentials: Credentials,
+    pub(crate) link: Link,
     pub(crate) monitor: Monitor,
     pub(crate) watches: Arc<Semaphore>,
     /// For the requests that wait for a lease.

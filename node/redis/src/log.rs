@@ -19,6 +19,7 @@ pub(crate) struct Log {
 #[derive(Debug)]
 pub(crate) struct ClientInfo {
     address: SocketAddr,
+    pub(crate) user: Option<String>,
     name: Option<String>,
     library: Option<String>,
     version: Option<String>,
@@ -65,6 +66,7 @@ impl ClientInfo {
     pub(crate) fn new(address: SocketAddr) -> Self {
         Self {
             address,
+            user: None,
             name: None,
             library: None,
             version: None,
@@ -87,7 +89,12 @@ impl fmt::Display for ClientInfo {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.name.as_deref().unwrap_or("unnamed");
         let library = self.library.as_deref().unwrap_or("unknown library");
-        write!(formatter, "client {} ({name}, {library}", self.address)?;
+        let user = self.user.as_deref().unwrap_or("none");
+        write!(
+            formatter,
+            "user {user} at {} ({name}, {library}",
+            self.address
+        )?;
         if let Some(version) = &self.version {
             write!(formatter, " {version}")?;
         }

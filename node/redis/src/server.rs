@@ -17,7 +17,9 @@ use tokio::time::{sleep, timeout};
 use crate::connection::{Front, MAX_CONNECTIONS, PATIENCE};
 use crate::settings::Settings;
 use crate::store::Store;
-use listener::{DEFAULT_MEMORY, Limits, Listener, PROBE_EVERY, PROBE_TIMEOUT, Readiness};
+use listener::{
+    Credentials, DEFAULT_MEMORY, Limits, Listener, PROBE_EVERY, PROBE_TIMEOUT, Readiness,
+};
 use process::OPEN_METRICS;
 use starling::Client;
 
@@ -35,7 +37,7 @@ impl Server {
         address: SocketAddr,
         tls: Option<ServerConfig>,
         client: Client,
-        token: &str,
+        credentials: impl Into<Credentials>,
         settings: Settings,
     ) -> anyhow::Result<Self> {
         let limits = Limits {
@@ -50,7 +52,7 @@ impl Server {
         let readiness = Readiness::new(store.has_quorums().await);
         Ok(Self {
             listener,
-            front: Arc::new(Front::new(store, readiness, token)),
+            front: Arc::new(Front::new(store, readiness, credentials.into())),
             http: JoinSet::new(),
         })
     }

@@ -46,6 +46,3 @@ impl Settings {
         !(self.strong_prefixes.is_empty() && self.strong_patterns.is_empty())
     }
 }
-
-/// As many as Redis has by default.
-pub(crate) const DATABASES: u8 = 16;

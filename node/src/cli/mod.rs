@@ -63,13 +63,13 @@ enum Command {
     Server(server::ServerOptions),
     /// Serve an HTTP API and a dashboard.
     ///
-    /// It is a client of the cluster, and its token carries all rights of its certificate. The API
-    /// is described at /v1/openapi.json.
+    /// It is a client of the cluster, and a single token carries all rights of its certificate.
+    /// The API is described at /v1/openapi.json.
     Gateway(gateway::GatewayOptions),
     /// Serve Redis's protocol, for sessions, rate limits, caches and locks.
     ///
-    /// It is a client of the cluster. Its token is the password, and carries all rights of its
-    /// certificate. There are no queues or pub/sub.
+    /// It is a client of the cluster. A single token is the password, and carries all rights of
+    /// its certificate. There are no queues or pub/sub.
     Redis(redis::RedisOptions),
     /// Form a cluster from running nodes.
     ///

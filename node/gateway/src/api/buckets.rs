@@ -10,7 +10,9 @@ use super::BucketPath;
 use super::schema::{BucketKind, KeyExpiry, Valid};
 use super::writing::Durability;
 use crate::problem::Problem;
+use crate::rights::Asker;
 use crate::state::Shared;
+use listener::Access;
 use starling::{BucketSetting, BucketTtl};
 use views::bucket::BucketView;
 use views::status::{ClusterStatus, Summary};
@@ -79,8 +81,12 @@ pub(super) async fn get_status(State(gateway): Shared) -> Result<Json<Status>, P
     path = "/v1/buckets",
     responses((status = 200, description = "All.", body = Buckets)),
 )]
-pub(super) async fn list_buckets(State(gateway): Shared) -> Result<Json<Buckets>, Problem> {
-    let buckets = gateway.buckets().await?;
+pub(super) async fn list_buckets(
+    State(gateway): Shared,
+    user: Asker,
+) -> Result<Json<Buckets>, Problem> {
+    let mut buckets = gateway.buckets().await?;
+    buckets.retain(|bucket| user.has_bucket(&bucket.name, Access::Read));
     Ok(Json(Buckets { buckets }))
 }
 

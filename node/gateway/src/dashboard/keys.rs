@@ -10,7 +10,9 @@ use super::layout::{self, prose};
 use crate::api::list_keys;
 use crate::forms::Encoding;
 use crate::problem::Problem;
+use crate::rights::{Asker, check_bucket};
 use crate::state::{Gateway, Shared};
+use listener::Access;
 use starling::{ClusterMap, Key};
 use views::bucket::BucketKind;
 use views::bytes::hex;
@@ -67,14 +69,20 @@ impl Choice {
     }
 }
 
-pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -> Response {
+pub(super) async fn page(
+    State(gateway): Shared,
+    user: Asker,
+    Query(choice): Query<Choice>,
+) -> Response {
     if choice.bucket.is_none() {
         // Without an answer, the buckets that are known will do.
         gateway.client.refresh().await.ok();
     }
     let map = gateway.client.topology();
     let is_text = choice.encoding != Some(Encoding::Hex);
-    let shown = match (&choice.bucket, choice.key()) {
+    let mut chosen = choice.bucket.iter();
+    let allowed = chosen.try_for_each(|bucket| check_bucket(&user, bucket, Access::Read));
+    let shown = match (&choice.bucket, allowed.and_then(|()| choice.key())) {
         (None, _) => buckets(&map),
         (Some(_), Err(problem)) => failure(&problem),
         (Some(_), Ok(None)) if choice.sort.as_ref().is_some_and(|sort| !sort.is_empty()) => {

@@ -6,12 +6,20 @@ use maud::{Markup, html};
 
 use super::keys::Choice;
 use super::layout::{self, failure, prose};
+use crate::rights::Asker;
 use crate::state::Shared;
+use listener::Access;
 use views::traffic::{KeyLoad, Load, Rates, Traffic};
 
-pub(super) async fn page(State(gateway): Shared) -> Response {
+pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
     let tables = match Traffic::collect(&gateway.client, ROWS).await {
-        Ok(traffic) => tables(&traffic),
+        Ok(mut traffic) => {
+            let keys = traffic.keys.iter_mut();
+            for hidden in keys.filter(|hot| !user.has_bucket(&hot.bucket, Access::Read)) {
+                (hidden.key, hidden.sort) = (None, None);
+            }
+            tables(&traffic)
+        }
         Err(error) => failure(&format!("Cannot get the load: {error}")),
     };
     let main = html! {

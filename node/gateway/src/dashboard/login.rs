@@ -2,46 +2,60 @@
 
 use axum::Form;
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 
 use super::layout::document;
+use crate::rights::{log_in, viewers};
+use crate::secrets::{cookie_name, new_session};
 use crate::state::{Gateway, Shared};
+use listener::{Access, Login};
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Login {
+pub(super) struct Proof {
     code: Option<String>,
     token: Option<String>,
 }
 
 pub(super) async fn follow_link(
     State(gateway): Shared,
-    Query(login): Query<Login>,
+    Query(proof): Query<Proof>,
     headers: HeaderMap,
 ) -> Response {
-    match login.code {
-        Some(code) if gateway.secrets.use_link(&code) => begin_session(&gateway, &headers),
-        code => login_page(code.map(|_| "This link was used before, or has expired.")),
+    let redeemed = proof.code.as_ref().filter(|code| gateway.link.redeem(code));
+    // The link is printed for the operator, so it opens as much as any password does.
+    let reads_all = |login: &Login| {
+        login
+            .user()
+            .is_some_and(|it| it.has_bucket("*", Access::Read))
+    };
+    match redeemed.and_then(|_| viewers(&gateway).max_by_key(reads_all)) {
+        Some(viewer) => begin_session(&gateway, &viewer, &headers),
+        None => login_page(
+            proof
+                .code
+                .map(|_| "This link was used before, or has expired."),
+        ),
     }
 }
 
 pub(super) async fn submit_token(
     State(gateway): Shared,
     headers: HeaderMap,
-    Form(login): Form<Login>,
+    extensions: Extensions,
+    Form(form): Form<Proof>,
 ) -> Response {
-    if login
-        .token
-        .is_some_and(|token| gateway.secrets.is_token(token.trim()))
-    {
-        return begin_session(&gateway, &headers);
+    let login = log_in(&gateway, &form.token.unwrap_or_default(), &extensions).await;
+    match login.and_then(|login| Some((login.user()?.sees_dashboard(), login))) {
+        Some((true, login)) => begin_session(&gateway, &login, &headers),
+        Some((false, _)) => login_page(Some("This password does not open the dashboard.")),
+        None => login_page(Some("This is not the token of the gateway.")),
     }
-    login_page(Some("This is not the token of the gateway."))
 }
 
-fn begin_session(gateway: &Gateway, headers: &HeaderMap) -> Response {
+fn begin_session(gateway: &Gateway, login: &Login, headers: &HeaderMap) -> Response {
     // A proxy may have ended TLS.
     let says_https = |name| {
         headers
@@ -52,8 +66,8 @@ fn begin_session(gateway: &Gateway, headers: &HeaderMap) -> Response {
     // Without `Path`, the browser uses the directory in which it sees the dashboard.
     let cookie = format!(
         "{}={}; HttpOnly; SameSite=Strict{}",
-        gateway.secrets.cookie_name(),
-        gateway.secrets.new_session(),
+        cookie_name(login),
+        new_session(login),
         if is_secure { "; Secure" } else { "" }
     );
     ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
@@ -64,7 +78,9 @@ pub(crate) fn login_page(error: Option<&str>) -> Response {
         section.card.narrow {
             h1 { "Sign in" }
             @if let Some(error) = error { p.banner role="alert" { (error) } }
-            p.muted { "Open the link that the gateway has printed, or enter its token." }
+            p.muted {
+                "Open the link that the gateway has printed, or enter its token or your password."
+            }
             form.fields method="post" action="login" {
                 label.grow { "Token" input name="token" type="password" required autofocus; }
                 button.primary { "Sign in" }

@@ -175,7 +175,11 @@ impl Plan {
         let call = Call {
             key,
             reads: Reads::Everything,
-            writes: Writes::Conditional,
+            writes: if script.may_write {
+                Writes::Conditional
+            } else {
+                Writes::Never
+            },
             is_slow: true,
             work: Work::Script(script),
             words,

@@ -9,23 +9,24 @@ use super::introspection::REDIS_VERSION;
 use super::{Front, MAX_CONNECTIONS};
 use crate::commands::Command;
 use crate::resp::Reply;
+use listener::{Access, User};
 
 /// Returns the sections with these names, or all.
-pub(super) fn info(front: &Front, names: &[Bytes]) -> Reply {
+pub(super) fn info(front: &Front, user: &User, names: &[Bytes]) -> Reply {
     let is_named = |name: &str| {
         names
             .iter()
             .any(|it| it.eq_ignore_ascii_case(name.as_bytes()))
     };
     let has_all = names.is_empty() || ["default", "all", "everything"].into_iter().any(is_named);
-    let sections = sections(front)
+    let sections = sections(front, user)
         .into_iter()
         .filter(|(name, _)| has_all || is_named(name));
     let texts = Vec::from_iter(sections.map(|(name, lines)| format!("# {name}\n{lines}")));
     Reply::text(texts.join("\n").replace('\n', "\r\n"))
 }
 
-fn sections(front: &Front) -> [(&'static str, String); 9] {
+fn sections(front: &Front, user: &User) -> [(&'static str, String); 9] {
     let metrics = &front.store.metrics;
     let (mut commands, mut processed) = (String::new(), 0);
     for command in Command::all() {
@@ -56,6 +57,7 @@ fn sections(front: &Front) -> [(&'static str, String); 9] {
     );
     // Exporters skip a line without `expires`, which is not known.
     let keys = front.store.key_counts().into_iter();
+    let keys = keys.filter(|&(number, _)| user.has_database(number, Access::Read));
     let keys = keys.map(|(number, keys)| format!("db{number}:keys={keys},expires=nan\n"));
     [
         ("Server", server),

@@ -7,6 +7,7 @@
 mod database;
 mod info;
 mod introspection;
+mod login;
 mod pipeline;
 mod request;
 mod session;
@@ -26,7 +27,7 @@ use crate::commands::{Command, ScriptCache};
 use crate::log::Log;
 use crate::resp::{Parser, Protocol, ProtocolError, Reply};
 use crate::store::Store;
-use listener::{Account, Held, Readiness, Stream, linger};
+use listener::{Account, Credentials, Held, Readiness, Stream, linger};
 use pipeline::Pipeline;
 use request::Request;
 use session::Session;
@@ -38,8 +39,7 @@ pub(crate) struct Front {
     pub(crate) store: Arc<Store>,
     pub(crate) readiness: Readiness,
     started: Stopwatch,
-    /// Only hashes are compared, so the time of a comparison tells nothing.
-    token_hash: Vec<u8>,
+    credentials: Credentials,
     scripts: Mutex<ScriptCache>,
     log: Log,
     /// Those that have keys at the store.
@@ -64,12 +64,12 @@ struct Connection {
 }
 
 impl Front {
-    pub(crate) fn new(store: Store, readiness: Readiness, token: &str) -> Self {
+    pub(crate) fn new(store: Store, readiness: Readiness, credentials: Credentials) -> Self {
         Self {
             store: Arc::new(store),
             readiness,
             started: Stopwatch::start(),
-            token_hash: session::hash(token.as_bytes()),
+            credentials,
             scripts: Mutex::default(),
             log: Log::new(),
             busy_connections: AtomicUsize::new(0),
@@ -142,6 +142,7 @@ impl Connection {
                 biased;
                 () = &mut evicted => return Err(io::ErrorKind::OutOfMemory.into()),
                 () = &mut stop, if !self.is_closing => self.is_closing = true,
+                () = self.session.lapses(), if !self.is_closing => self.is_closing = true,
                 written = timeout(STALL, write(&mut writer, &mut self.output)), if needs_flush => {
                     needs_flush = written.ok().transpose()?.is_none();
                     let since = self.stalled.unwrap_or_else(Stopwatch::start);

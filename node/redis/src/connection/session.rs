@@ -2,29 +2,30 @@
 
 use std::sync::Arc;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::info::info;
+use super::login::{self, check, user_of};
 use super::pipeline::Asked;
 use super::request::{Request, Step};
 use super::transaction::{Transaction, Watched};
 use super::{Front, database, introspection};
-use crate::commands::{Action, Call, Command, Outcome, Plan, Script, ScriptCache, upper_case};
+use crate::commands::{
+    Action, Call, Command, Outcome, Plan, Script, ScriptCache, Writes, upper_case,
+};
 use crate::entry::{Entry, integer};
 use crate::log::ClientInfo;
 use crate::mutex::lock;
 use crate::resp::{Limits, Protocol, Reply};
-use crate::settings::DATABASES;
-use listener::Account;
+use listener::{Access, Account, DATABASES, Login, User};
 
 pub(super) struct Session {
     front: Arc<Front>,
     account: Account,
     client: ClientInfo,
     protocol: Protocol,
-    is_authenticated: bool,
+    login: Option<Login>,
     database: u8,
     transaction: Option<Transaction>,
     watched: Watched,
@@ -37,7 +38,7 @@ impl Session {
             client: ClientInfo::new(account.peer()),
             account,
             protocol: Protocol::Resp2,
-            is_authenticated: false,
+            login: None,
             database: 0,
             transaction: None,
             watched: Watched::Nothing,
@@ -49,11 +50,23 @@ impl Session {
     }
 
     pub(super) fn is_authenticated(&self) -> bool {
-        self.is_authenticated
+        self.login.is_some()
+    }
+
+    /// Completes when its password is removed.
+    pub(super) async fn lapses(&mut self) {
+        match &mut self.login {
+            Some(login) => login.lapses(|_| true).await,
+            None => std::future::pending().await,
+        }
+        tracing::info!(
+            "the password of {} was removed, so its connection ends",
+            self.client
+        );
     }
 
     pub(super) fn limits(&self) -> Limits {
-        if self.is_authenticated {
+        if self.is_authenticated() {
             Limits::AFTER_AUTH
         } else {
             Limits::BEFORE_AUTH
@@ -88,12 +101,24 @@ impl Session {
 
     fn dispatch(&mut self, command: &Command, words: &[Bytes]) -> Result<Request, Reply> {
         let arguments = &words[1..];
+        match command.name {
+            "QUIT" => Ok(Request::answered(Reply::OK)),
+            "AUTH" | "HELLO" if self.transaction.is_some() => Err(not_in_multi(command)),
+            "AUTH" if self.log_in(login::claim(arguments)?) => Ok(Request::answered(Reply::OK)),
+            "AUTH" => Ok(login::wrong_password()),
+            "HELLO" => self.hello(arguments),
+            _ => self.dispatch_for(&user_of(self.login.as_ref())?, command, words),
+        }
+    }
+
+    fn dispatch_for(
+        &mut self,
+        user: &Arc<User>,
+        command: &Command,
+        words: &[Bytes],
+    ) -> Result<Request, Reply> {
+        let arguments = &words[1..];
         let reply = match command.name {
-            "QUIT" => Reply::OK,
-            "AUTH" | "HELLO" if self.transaction.is_some() => return Err(not_in_multi(command)),
-            "AUTH" => self.authenticate(arguments)?,
-            "HELLO" => self.hello(arguments)?,
-            _ if !self.is_authenticated => return Err(Reply::Error(NO_AUTH.to_owned())),
             "MULTI" if self.transaction.is_some() => {
                 return Err(Reply::error("MULTI calls can not be nested"));
             }
@@ -106,8 +131,11 @@ impl Session {
                 let (transaction, watched) = self.end_transaction(command)?;
                 return transaction.exec(self.database, &watched);
             }
-            _ if self.transaction.is_some() => self.queue(command, words)?,
-            "WATCH" => return self.watched.add(self.database, arguments),
+            _ if self.transaction.is_some() => self.queue(user, command, words)?,
+            "WATCH" => {
+                check(user, self.database, Access::Read)?;
+                return self.watched.add(self.database, arguments);
+            }
             "UNWATCH" => {
                 self.watched = Watched::Nothing;
                 Reply::OK
@@ -116,15 +144,21 @@ impl Session {
                 let number = u8::try_from(integer(&arguments[0])?)
                     .ok()
                     .filter(|&number| number < DATABASES);
-                self.database = number.ok_or_else(|| Reply::error("DB index is out of range"))?;
+                let number = number.ok_or_else(|| Reply::error("DB index is out of range"))?;
+                // Every connection begins in database 0, and some libraries select it anyway.
+                if number != 0 {
+                    check(user, number, Access::Read)?;
+                }
+                self.database = number;
                 Reply::OK
             }
-            "SCRIPT" => self.script_command(arguments)?,
+            "SCRIPT" => self.script_command(user, arguments)?,
             "INFO" => {
                 let (front, names) = (Arc::clone(&self.front), arguments.to_vec());
+                let user = Arc::clone(user);
                 let work = async move {
                     front.store.update_key_counts().await;
-                    info(&front, &names)
+                    info(&front, &user, &names)
                 };
                 return Ok(Request::alone(work.boxed()));
             }
@@ -132,6 +166,15 @@ impl Session {
                 return self.eval_without_key(command, arguments);
             }
             _ if matches!(command.action, Action::Database) => {
+                let access = match command.name {
+                    "FLUSHDB" => Access::Flush,
+                    "RENAME" => Access::Write,
+                    _ => Access::Read,
+                };
+                check(user, self.database, access)?;
+                if access == Access::Flush {
+                    tracing::warn!("{} flushes database {}", self.client, self.database);
+                }
                 let work = database::run(
                     Arc::clone(&self.front.store),
                     self.database,
@@ -143,7 +186,7 @@ impl Session {
                 return Ok(Request::alone(work.boxed()));
             }
             _ => {
-                let plan = self.plan(command, words);
+                let plan = self.plan(user, command, words);
                 return Ok(self.watched.request(self.database, plan));
             }
         };
@@ -151,16 +194,26 @@ impl Session {
     }
 
     /// Returns the work on keys, or the reply of a command that needs none.
-    fn plan(&mut self, command: &Command, words: &[Bytes]) -> Step {
+    fn plan(&mut self, user: &User, command: &Command, words: &[Bytes]) -> Step {
         let plan = match command.plan(words) {
             Some(plan) => plan?,
             None if command.name.starts_with("EVAL") => self.plan_script(command, words)?,
             None if command.name == "CLIENT" => {
                 return Err(introspection::client(&words[1..], &mut self.client));
             }
-            None if command.name == "INFO" => return Err(info(&self.front, &words[1..])),
+            None if command.name == "INFO" => return Err(info(&self.front, user, &words[1..])),
             None => return Err(introspection::answer(command, &words[1..])),
         };
+        let only_reads = plan.calls.iter().all(|call| call.writes == Writes::Never);
+        check(
+            user,
+            self.database,
+            if only_reads {
+                Access::Read
+            } else {
+                Access::Write
+            },
+        )?;
         let (log, settings) = (&self.front.log, &self.front.store.settings);
         let is_weak_lock = |call: &Call| call.looks_like_lock() && !settings.is_strong(&call.key);
         if !log.has_warned_of_lock() && plan.calls.iter().any(is_weak_lock) {
@@ -188,13 +241,13 @@ impl Session {
         }
     }
 
-    fn queue(&mut self, command: &Command, words: &[Bytes]) -> Outcome {
+    fn queue(&mut self, user: &User, command: &Command, words: &[Bytes]) -> Outcome {
         let step = match command.name {
             _ if matches!(command.action, Action::Database) => Err(not_in_multi(command)),
             "SELECT" | "SCRIPT" => Err(not_in_multi(command)),
             "WATCH" => return Err(Reply::error("WATCH inside MULTI is not allowed")),
             "UNWATCH" => Err(Reply::OK),
-            _ => self.plan(command, words),
+            _ => self.plan(user, command, words),
         };
         self.transaction.get_or_insert_default().queue(step, words)
     }
@@ -205,22 +258,18 @@ impl Session {
         Ok((transaction, std::mem::take(&mut self.watched)))
     }
 
-    fn authenticate(&mut self, words: &[Bytes]) -> Outcome {
-        let token = match words {
-            [token] => Some(token),
-            [user, token] => (user == "default").then_some(token),
-            _ => return Err(Reply::syntax_error()),
+    /// After a failure, the connection stays what it was.
+    fn log_in(&mut self, (name, password): login::Claim<'_>) -> bool {
+        let credentials = &self.front.credentials;
+        let Some(login) = credentials.log_in(name, password, self.account.peer()) else {
+            return false;
         };
-        if token.is_none_or(|token| hash(token) != self.front.token_hash) {
-            return Err(Reply::Error(
-                "WRONGPASS the password is the front's token, and the user is `default`".to_owned(),
-            ));
-        }
-        self.is_authenticated = true;
-        Ok(Reply::OK)
+        self.client.user = login.user().map(|user| user.name().to_owned());
+        self.login = Some(login);
+        true
     }
 
-    fn hello(&mut self, words: &[Bytes]) -> Outcome {
+    fn hello(&mut self, words: &[Bytes]) -> Result<Request, Reply> {
         let protocol = match words.first().map(|version| integer(version)).transpose()? {
             None => self.protocol,
             Some(2) => Protocol::Resp2,
@@ -234,7 +283,8 @@ impl Session {
         let mut options = words.get(1..).unwrap_or_default();
         while let [option, rest @ ..] = options {
             options = match (&*upper_case(option), rest) {
-                ("AUTH", [_, _, after @ ..]) => self.authenticate(&rest[..2]).map(|_| after)?,
+                ("AUTH", [_, _, after @ ..]) if self.log_in(login::claim(&rest[..2])?) => after,
+                ("AUTH", [_, _, ..]) => return Ok(login::wrong_password()),
                 ("SETNAME", [name, after @ ..]) => {
                     self.client.set("NAME", name);
                     after
@@ -242,14 +292,12 @@ impl Session {
                 _ => return Err(Reply::syntax_error()),
             };
         }
-        if !self.is_authenticated {
-            return Err(Reply::Error(NO_AUTH.to_owned()));
-        }
+        user_of(self.login.as_ref())?;
         self.protocol = protocol;
-        Ok(introspection::hello(protocol))
+        Ok(Request::answered(introspection::hello(protocol)))
     }
 
-    fn script_command(&self, words: &[Bytes]) -> Outcome {
+    fn script_command(&self, user: &User, words: &[Bytes]) -> Outcome {
         self.check_scripts()?;
         let mut scripts = lock(&self.front.scripts);
         match (&*upper_case(&words[0]), &words[1..]) {
@@ -261,6 +309,7 @@ impl Session {
                     .collect(),
             )),
             ("FLUSH", [] | [_]) => {
+                check(user, self.database, Access::Flush)?;
                 *scripts = ScriptCache::default();
                 Ok(Reply::OK)
             }
@@ -302,16 +351,9 @@ impl Session {
     }
 }
 
-pub(super) fn hash(token: &[u8]) -> Vec<u8> {
-    digest(&SHA256, token).as_ref().to_vec()
-}
-
 fn not_in_multi(command: &Command) -> Reply {
     Reply::unsupported(format_args!(
         "{} is not allowed inside a MULTI",
         command.name
     ))
 }
-
-const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
-                       redis://:TOKEN@host";

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::Store;
 use crate::mutex::lock;
-use crate::settings::DATABASES;
+use listener::DATABASES;
 use starling::Error;
 use views::clock::Stopwatch;
 

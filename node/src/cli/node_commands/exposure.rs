@@ -18,7 +18,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::UsageError;
 use client_commands::output::Output;
-use gateway::{TlsFiles, new_secret, read_token};
+use gateway::{TlsFiles, new_secret};
+use listener::Credentials;
 use runtime::config::Size;
 use starling::transport::{ChainPart, Role};
 use starling::{Client, ClientBuilder};
@@ -26,8 +27,8 @@ use starling::{Client, ClientBuilder};
 /// The options that protect a server whose token carries the rights of its certificate.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ExposureOptions {
-    /// Read the token from this file: 16 characters or more. Without it, a new token is printed to
-    /// the terminal.
+    /// Read a token of 16 characters or more from this file, or users with their passwords and
+    /// rights. Changes apply within seconds. Without it, a new token is printed to the terminal.
     #[arg(long, value_name = "FILE", env = "STARLING_TOKEN_FILE")]
     token_file: Option<PathBuf>,
     /// Serve TLS with this chain of certificates, PEM.
@@ -54,9 +55,9 @@ fn parse_memory(text: &str) -> Result<usize, String> {
 
 /// What has passed the checks.
 pub(super) struct Exposure {
-    pub(super) token: String,
-    /// The token was made for this run, and has to be printed.
-    pub(super) is_token_new: bool,
+    pub(super) credentials: Credentials,
+    /// A token that was made for this run, and has to be printed.
+    pub(super) new_token: Option<String>,
     tls: Option<Arc<TlsFiles>>,
 }
 
@@ -87,16 +88,19 @@ impl ExposureOptions {
         if tls.is_none() && !listen.ip().is_loopback() && !allows_plain {
             bail!(UsageError(format!("{IS_PLAIN} {flag}")));
         }
-        let token = match &self.token_file {
-            Some(file) => read_token(file)?,
-            None if io::stderr().is_terminal() => new_secret()?,
+        let (credentials, new_token) = match &self.token_file {
+            Some(file) => (Credentials::read(file)?, None),
+            None if io::stderr().is_terminal() => {
+                let token = new_secret()?;
+                (token.as_str().into(), Some(token))
+            }
             None => bail!(UsageError(NO_TOKEN.to_owned())),
         };
         Ok((
             builder,
             Exposure {
-                token,
-                is_token_new: self.token_file.is_none(),
+                credentials,
+                new_token,
                 tls,
             },
         ))
@@ -108,7 +112,7 @@ impl Exposure {
         self.tls.clone().map(TlsFiles::server_config).transpose()
     }
 
-    /// Loads renewed certificates until `serve` completes.
+    /// Loads renewed certificates and changed passwords until `serve` completes.
     pub(super) async fn renew_during<T>(
         &self,
         client: &Client,
@@ -117,7 +121,7 @@ impl Exposure {
     ) -> T {
         tokio::select! {
             served = serve => served,
-            never = keep_renewing(client, self.tls.clone(), output) => match never {},
+            never = keep_renewing(client, self, output) => match never {},
         }
     }
 }
@@ -148,25 +152,28 @@ pub(super) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
 
 async fn keep_renewing(
     client: &Client,
-    tls: Option<Arc<TlsFiles>>,
+    exposure: &Exposure,
     output: Output,
 ) -> std::convert::Infallible {
     let mut reported = Vec::new();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let client = client.clone();
-        let tls = tls.clone();
+        let (tls, credentials) = (exposure.tls.clone(), exposure.credentials.clone());
         let reload = move || {
             let own = client.reload_certificates().map_err(anyhow::Error::from);
-            Vec::from_iter([own].into_iter().chain(tls.map(|files| files.reload())))
+            let certificates = [own].into_iter().chain(tls.map(|files| files.reload()));
+            let certificates = certificates.map(|it| (it, "a renewed certificate is in use"));
+            let passwords = (credentials.reload(), "the changed --token-file is in use");
+            Vec::from_iter(certificates.chain([passwords]))
         };
         let mut errors = Vec::new();
-        for result in tokio::task::spawn_blocking(reload)
+        for (result, change) in tokio::task::spawn_blocking(reload)
             .await
             .unwrap_or_default()
         {
             match result {
-                Ok(true) => output.note("a renewed certificate is in use"),
+                Ok(true) => output.note(change),
                 Ok(false) => {}
                 Err(error) => errors.push(format!("warning: {error:#}")),
             }

@@ -56,7 +56,7 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
         options.listen,
         config,
         client.clone(),
-        &exposure.token,
+        exposure.credentials.clone(),
         settings,
     )
     .await?;
@@ -68,8 +68,8 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
     if io::stderr().is_terminal() {
         output.note(format_args!("dashboard, once: {}", server.new_link()?));
     }
-    if exposure.is_token_new {
-        output.note(format_args!("token: {}", exposure.token));
+    if let Some(token) = &exposure.new_token {
+        output.note(format_args!("token: {token}"));
     }
     exposure
         .renew_during(&client, output, server.serve(stop))

@@ -112,7 +112,7 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
         options.listen,
         tls,
         client.clone(),
-        &exposure.token,
+        exposure.credentials.clone(),
         settings,
     )
     .await?;
@@ -135,8 +135,8 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
              --finish-upgrade",
         );
     }
-    if exposure.is_token_new {
-        output.note(format_args!("token: {}", exposure.token));
+    if let Some(token) = &exposure.new_token {
+        output.note(format_args!("token: {token}"));
     }
     let served = exposure
         .renew_during(&client, output, server.serve(stop))

@@ -31,7 +31,7 @@ use views::bytes::hex;
 pub(crate) struct Script {
     /// Without its `#!lua`.
     source: Bytes,
-    may_write: bool,
+    pub(super) may_write: bool,
 }
 
 /// What the functions of one run share.

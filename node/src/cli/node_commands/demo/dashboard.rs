@@ -57,7 +57,7 @@ impl Dashboard {
             (Ipv4Addr::LOCALHOST, 0).into(),
             None,
             client.clone(),
-            &token,
+            token.as_str(),
             settings,
         )
         .await?;
@@ -73,7 +73,7 @@ impl Dashboard {
             (Ipv4Addr::LOCALHOST, 0).into(),
             None,
             client.clone(),
-            &token,
+            token.as_str(),
             redis_settings(),
         )
         .await?;

@@ -1,11 +1,9 @@
-//! Reads the gateway's token and its certificate.
+//! Reads the gateway's certificate.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
@@ -14,22 +12,6 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use crate::secrets::lock;
-
-/// Reads the token from a file.
-pub fn read_token(file: &Path) -> anyhow::Result<String> {
-    let mut text = String::new();
-    let read = File::open(file).and_then(|opened| opened.take(4_096).read_to_string(&mut text));
-    read.with_context(|| format!("the token in {} cannot be read", file.display()))?;
-    let token = text.trim();
-    if token.len() < 16 || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        bail!(
-            "{} does not hold a token of 16 or more characters without spaces; nothing was \
-             started: make one with `head -c 24 /dev/urandom | basenc --base64url`",
-            file.display()
-        );
-    }
-    Ok(token.to_owned())
-}
 
 /// The certificate for HTTPS, which can be renewed while the gateway runs.
 #[derive(Debug)]
