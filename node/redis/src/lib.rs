@@ -22,6 +22,7 @@ mod commit;
 mod connection;
 mod entry;
 mod glob;
+mod keyspace;
 mod log;
 mod metrics;
 mod mutex;
@@ -31,5 +32,7 @@ mod settings;
 mod store;
 
 pub use commands::command_table;
+pub use entry::{Contents, Pair, Record};
+pub use keyspace::{Existing, Keyspace, check_limits, database_of};
 pub use server::Server;
 pub use settings::Settings;

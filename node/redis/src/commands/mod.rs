@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 use crate::entry::Entry;
 use crate::resp::Reply;
+pub(crate) use moves::decode;
 pub(crate) use scans::{ScanOptions, cursor, scan_reply};
 pub(crate) use script::{Script, ScriptCache};
 pub(crate) use table::{Action, Command};

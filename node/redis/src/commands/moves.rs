@@ -1,20 +1,33 @@
-//! The calls that move a value of any type to another key.
+//! The calls that move a value of any type as a whole.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 
 use super::{Call, Outcome, Reads, Writes};
-use crate::entry::Entry;
+use crate::entry::{Entry, Record, integer};
 use crate::resp::Reply;
 
 impl Call {
-    /// Answers with nil, or with what [`restore`](Self::restore) takes.
+    /// Answers with nil, or with what [`decode`] reads.
     pub(crate) fn dump(key: Bytes) -> Self {
         Self::new((Reads::Everything, Writes::Never), dump, &[key])
     }
 
     /// Replaces whatever the key holds.
-    pub(crate) fn restore(key: Bytes, dump: Bytes) -> Self {
-        Self::new((Reads::Everything, Writes::Change), restore, &[key, dump])
+    pub(crate) fn restore(key: Bytes, record: &Record) -> Self {
+        Self::new(
+            (Reads::Everything, Writes::Change),
+            restore,
+            &[key, encode(record)],
+        )
+    }
+
+    /// Refuses itself and the calls beside it after this time.
+    pub(crate) fn deadline(key: Bytes, at_ms: i64) -> Self {
+        Self::new(
+            (Reads::Nothing, Writes::Never),
+            check_deadline,
+            &[key, at_ms.to_string().into()],
+        )
     }
 
     pub(crate) fn delete(key: Bytes) -> Self {
@@ -26,20 +39,35 @@ pub(super) fn delete(entry: &mut Entry, _: &[Bytes]) -> Outcome {
     Ok(entry.delete().into())
 }
 
-/// The value follows the end of its life, which is 0 if there is none.
 fn dump(entry: &mut Entry, _: &[Bytes]) -> Outcome {
-    let end_ms = entry.ttl_ms().map_or(0, |ttl_ms| entry.now_ms() + ttl_ms);
-    let dump = entry
-        .to_whole()
-        .map(|value| [&end_ms.to_be_bytes()[..], &value].concat());
-    Ok(dump.map(Bytes::from).into())
+    Ok(entry.record().as_ref().map(encode).into())
 }
 
 fn restore(entry: &mut Entry, words: &[Bytes]) -> Outcome {
-    let mut dump = &words[0][..];
-    let end_ms = Some(dump.get_i64()).filter(|&end_ms| end_ms != 0);
-    let restored = entry.clone().with_whole(dump, None);
-    *entry = restored.ok_or_else(|| Reply::refused("the value could not be copied"))?;
-    entry.set_ttl_ms(end_ms.map(|end_ms| end_ms - entry.now_ms()));
+    let record = decode(&words[0])?;
+    entry.replace(record.contents);
+    entry.set_ttl_ms(
+        record
+            .expires_ms
+            .map(|at_ms| at_ms.saturating_sub(entry.now_ms())),
+    );
     Ok(Reply::OK)
+}
+
+fn check_deadline(entry: &mut Entry, words: &[Bytes]) -> Outcome {
+    match entry.now_ms() <= integer(&words[0])? {
+        true => Ok(Reply::OK),
+        false => Err(Reply::Refusal(
+            "TRYAGAIN the write is late; nothing was written".to_owned(),
+        )),
+    }
+}
+
+fn encode(record: &Record) -> Bytes {
+    rmp_serde::to_vec(record).unwrap_or_default().into()
+}
+
+/// Reads the reply of a [dump](Call::dump).
+pub(crate) fn decode(dump: &[u8]) -> Result<Record, Reply> {
+    rmp_serde::from_slice(dump).map_err(Reply::refused)
 }

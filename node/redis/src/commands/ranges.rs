@@ -5,7 +5,7 @@ use std::ops::{Bound, RangeBounds};
 use bytes::Bytes;
 
 use super::{Outcome, indexes, upper_case};
-use crate::entry::{Entry, SortedSet, integer};
+use crate::entry::{Entry, SortedSet, integer, score};
 use crate::resp::Reply;
 
 /// What the two ends of a range are.
@@ -90,14 +90,6 @@ pub(super) fn in_order(members: &SortedSet) -> Vec<(Bytes, f64)> {
     let mut sorted = Vec::from_iter(scored);
     sorted.sort_by(|first, second| first.1.total_cmp(&second.1));
     sorted
-}
-
-/// Returns `None` if a word is no number, or too large for one.
-pub(super) fn score(word: &[u8]) -> Option<f64> {
-    let number: f64 = str::from_utf8(word).ok()?.parse().ok()?;
-    let is_named_infinity = number.is_infinite() && !word.iter().any(u8::is_ascii_digit);
-    // The sum turns -0 into 0, with which it must sort.
-    (number.is_finite() || is_named_infinity).then_some(number + 0.0)
 }
 
 impl<'a> Range<'a> {

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::ranges::{in_order, score};
+use super::ranges::in_order;
 use super::{Outcome, refused, upper_case};
-use crate::entry::{Entry, MAX_MEMBER, Scored};
+use crate::entry::{Entry, MAX_MEMBER, Scored, score};
 use crate::resp::Reply;
 
 pub(super) fn zadd(entry: &mut Entry, words: &[Bytes]) -> Outcome {

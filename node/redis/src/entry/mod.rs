@@ -4,6 +4,7 @@
 mod excerpt;
 mod fields;
 mod ordered;
+mod record;
 mod whole;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,9 @@ pub(crate) use excerpt::{
 };
 pub(crate) use fields::{Fields, MEMBERS};
 pub(crate) use ordered::{Item, LIST, List, MAX_MEMBER, ORDERED, SORTED_SET, Scored, SortedSet};
+pub use record::{Pair, Record};
 use starling::wire::MAX_TTL_MS;
+pub use whole::Contents;
 
 /// A key. Time stands still while commands run on it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -333,6 +336,14 @@ pub(crate) fn integer(bytes: &[u8]) -> Result<i64, Reply> {
             .filter(|number| number.to_string() == text)
     });
     number.ok_or_else(|| Reply::error("value is not an integer or out of range"))
+}
+
+/// Returns `None` if a word is no number, or too large for one.
+pub(crate) fn score(word: &[u8]) -> Option<f64> {
+    let number: f64 = str::from_utf8(word).ok()?.parse().ok()?;
+    let is_named_infinity = number.is_infinite() && !word.iter().any(u8::is_ascii_digit);
+    // The sum turns -0 into 0, with which it must sort.
+    (number.is_finite() || is_named_infinity).then_some(number + 0.0)
 }
 
 fn wrong_type() -> Reply {

@@ -90,6 +90,12 @@ impl Reply {
         self.error_text().is_some()
     }
 
+    /// Returns an error for a person, without its code.
+    pub(crate) fn into_error(self) -> anyhow::Error {
+        let text = self.error_text().unwrap_or_default();
+        anyhow::anyhow!("{}", text.split_once(' ').unwrap_or_default().1)
+    }
+
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Self::Refusal(_))
     }

@@ -9,16 +9,58 @@
 //! A front of version 0.2.0 would take a sorted set for a missing key, and knows no patterns. It
 //! serves only while the first value is exactly its own list, so the second form locks it out.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
+use serde::Deserialize;
 use serde_json::json;
 
 use super::Store;
-use starling::{Bucket, Scope};
+use crate::settings::Settings;
+use starling::{Bucket, Client, ErrorKind, Scope};
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Stored {
+    Before(BTreeSet<String>),
+    After {
+        prefixes: BTreeSet<String>,
+        patterns: BTreeSet<String>,
+    },
+}
 
 impl Store {
+    /// Returns a store with the settings that the fronts of this name have stored.
+    pub(crate) async fn like_fronts(client: Client, name: &str) -> anyhow::Result<Self> {
+        let bucket = client.bucket(format!("{name}-settings"));
+        let read = match bucket.get(PREFIXES).await {
+            Err(error) if error.kind() == ErrorKind::UnknownBucket => None,
+            read => Some(read?),
+        };
+        let stored = read.as_ref().and_then(|read| read.siblings().first());
+        let stored = stored.with_context(|| {
+            format!(
+                "no front named {name} has run yet, so it is not known which keys are strong; \
+                 nothing was done: start `starling redis` first"
+            )
+        })?;
+        let (strong_prefixes, strong_patterns) = match serde_json::from_slice(stored)? {
+            Stored::Before(prefixes) => (prefixes, BTreeSet::new()),
+            Stored::After { prefixes, patterns } => (prefixes, patterns),
+        };
+        let settings = Settings {
+            name: name.to_owned(),
+            strong_prefixes,
+            strong_patterns,
+            ..Settings::default()
+        };
+        let store = Self::new(client, settings);
+        store.check_agreement(Scope::Local).await?;
+        Ok(store)
+    }
+
     /// Stores the settings of this front if there are none, or if it finishes the upgrade.
     pub(super) async fn agree(&self) -> anyhow::Result<()> {
         let bucket = self.settings_bucket();
@@ -102,7 +144,7 @@ impl Store {
         )
     }
 
-    fn settings_bucket(&self) -> Bucket {
+    pub(super) fn settings_bucket(&self) -> Bucket {
         self.client
             .bucket(format!("{}-settings", self.settings.name))
     }

@@ -9,8 +9,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anyhow::bail;
-
 use super::{Store, reply_of};
 use crate::commands::Outcome;
 use crate::mutex::lock;
@@ -28,11 +26,7 @@ impl Store {
     /// Agrees with the other fronts, and opens the first database.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
         self.agree().await?;
-        if let Err(error) = self.database(0).await {
-            let text = error.error_text().unwrap_or_default();
-            bail!("{}", text.split_once(' ').unwrap_or_default().1);
-        }
-        Ok(())
+        self.database(0).await.map(drop).map_err(Reply::into_error)
     }
 
     /// Takes over changed defaults, and checks the agreement if the cluster answers.
@@ -68,6 +62,13 @@ impl Store {
             .client
             .has_quorums(|bucket| names.iter().any(|name| name == bucket)))
         .await
+    }
+
+    /// Returns whether the buckets of a database exist, so that reading it would create none.
+    pub(crate) fn has_database(&self, number: u8) -> bool {
+        let mut names = self.bucket_names(number);
+        let is_open = lock(&self.databases).contains_key(&number);
+        is_open || names.any(|name| self.client.topology().bucket(&name).is_some())
     }
 
     pub(crate) async fn flush(&self, number: u8) -> Outcome {

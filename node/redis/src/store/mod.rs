@@ -7,9 +7,9 @@ mod agreement;
 mod buckets;
 mod commit;
 mod failure;
-mod rename;
 mod scan;
 mod sizes;
+mod snapshot;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,6 +28,7 @@ use crate::settings::Settings;
 use buckets::Database;
 use failure::{refusal_of, reply_of};
 use sizes::Sizes;
+pub(crate) use snapshot::Snapshot;
 use starling::{Client, Error};
 use views::clock::Stopwatch;
 

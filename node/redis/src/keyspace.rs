@@ -1,0 +1,137 @@
+//! The keys of fronts, for commands that read and write them as Redis would.
+
+use std::sync::Arc;
+
+use anyhow::ensure;
+use bytes::Bytes;
+
+use crate::commands::ScanOptions;
+use crate::commit::Growth;
+use crate::entry::{Contents, Record};
+use crate::resp::Reply;
+use crate::store::Store;
+use listener::DATABASES;
+use starling::Client;
+use starling::wire::{MAX_ELEMENT, MAX_FIELD_NAME, MAX_KEY, MAX_VALUE};
+
+/// The databases of the fronts that have one name. It knows which of their keys are strong.
+#[derive(Debug)]
+pub struct Keyspace {
+    pub(crate) store: Arc<Store>,
+}
+
+/// Returns the name of the fronts and the number of the database, for `redis-0` or `redis-0-strong`.
+#[must_use]
+pub fn database_of(bucket: &str) -> Option<(&str, u8)> {
+    let (name, digits) = bucket
+        .strip_suffix("-strong")
+        .unwrap_or(bucket)
+        .rsplit_once('-')?;
+    let number = (0..DATABASES).find(|number| number.to_string() == digits)?;
+    Some((name, number))
+}
+
+impl Keyspace {
+    /// Reads the settings that the fronts have stored.
+    pub async fn open(client: &Client, name: &str) -> anyhow::Result<Self> {
+        client.refresh().await?;
+        let store = Arc::new(Store::like_fronts(client.clone(), name).await?);
+        Ok(Self { store })
+    }
+
+    /// Reads a key.
+    pub async fn get(&self, database: u8, key: &[u8]) -> anyhow::Result<Option<Record>> {
+        if !self.store.has_database(database) {
+            return Ok(None);
+        }
+        let snapshot = self.store.snapshot(database, Bytes::copy_from_slice(key));
+        Ok(snapshot.await.map_err(Reply::into_error)?.record)
+    }
+
+    /// Writes a key. Returns false if it has another value, and may not be replaced.
+    pub async fn put(
+        &self,
+        database: u8,
+        key: &[u8],
+        new: &Record,
+        existing: Existing,
+    ) -> anyhow::Result<bool> {
+        for _ in 0..ATTEMPTS {
+            let old = self.store.snapshot(database, Bytes::copy_from_slice(key));
+            let old = old.await.map_err(Reply::into_error)?;
+            if let Some(old) = old.record.as_ref().filter(|_| existing == Existing::Keep) {
+                return Ok(old.contents == new.contents);
+            }
+            let written = self.store.replace(&old, Some(new), None).await;
+            if written.map_err(Reply::into_error)? {
+                return Ok(true);
+            }
+        }
+        anyhow::bail!("others keep changing the key; it was not written")
+    }
+
+    /// Returns some keys, and the cursor for the next ones. The first cursor is 0.
+    pub async fn keys(
+        &self,
+        database: u8,
+        cursor: u32,
+    ) -> anyhow::Result<(Vec<Bytes>, Option<u32>)> {
+        let mut keys = Vec::new();
+        if !self.store.has_database(database) {
+            return Ok((keys, None));
+        }
+        let mut options = ScanOptions::all(None).map_err(Reply::into_error)?;
+        options.count = PAGE;
+        let collect = |key| {
+            keys.push(key);
+            Ok(())
+        };
+        let next = self.store.scan(database, cursor, &options, collect).await;
+        Ok((
+            keys,
+            Some(next.map_err(Reply::into_error)?).filter(|&it| it != 0),
+        ))
+    }
+}
+
+/// What becomes of a key that exists already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Existing {
+    /// It stays.
+    Keep,
+    /// It is overwritten.
+    Replace,
+}
+
+/// Says which limit a key exceeds, in the same words for all such keys.
+pub fn check_limits(key: &[u8], contents: &Contents) -> anyhow::Result<()> {
+    ensure!(
+        (1..=MAX_KEY).contains(&key.len()),
+        "its name is empty, or has more than 4 KiB"
+    );
+    for (first, second) in contents.entries() {
+        match contents {
+            Contents::Hash(_) => ensure!(
+                (1..=MAX_FIELD_NAME).contains(&first.len()),
+                "the name of a field is empty, or has more than 255 bytes"
+            ),
+            Contents::Set(_) | Contents::SortedSet(_) => {
+                ensure!(first.len() <= MAX_ELEMENT, "a member has more than 4 KiB");
+            }
+            Contents::String(_) | Contents::List(_) => {}
+        }
+        ensure!(
+            second.unwrap_or(first).len() <= MAX_VALUE,
+            "a value has more than 1 MiB"
+        );
+    }
+    ensure!(
+        Growth::between((0, 0), contents.size(key)).is_ok(),
+        TOO_LARGE
+    );
+    Ok(())
+}
+
+pub(crate) const TOO_LARGE: &str = "it has more than 10,000 entries or about 3 MiB";
+const ATTEMPTS: usize = 10;
+const PAGE: usize = 1_000;
