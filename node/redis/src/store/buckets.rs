@@ -26,6 +26,7 @@ impl Store {
     /// Agrees with the other fronts, and opens the first database.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
         self.agree().await?;
+        self.look_for_move().await?;
         self.database(0).await.map(drop).map_err(Reply::into_error)
     }
 
@@ -35,6 +36,7 @@ impl Store {
     /// If other keys have become strong.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         self.has_excerpts.store(true, Ordering::Relaxed);
+        self.look_for_move().await.ok();
         let known = Vec::from_iter(lock(&self.databases).keys().copied());
         for number in known {
             // A command reports the error, and the old defaults serve until then.
@@ -73,6 +75,9 @@ impl Store {
 
     pub(crate) async fn flush(&self, number: u8) -> Outcome {
         self.database(number).await?;
+        self.before_write()
+            .await
+            .map_err(|error| reply_of(&error))?;
         for name in self.bucket_names(number) {
             self.client
                 .empty_bucket(&name)

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::buckets::Database;
 use super::failure::{Failure, refusal_of};
 use super::{Job, Store};
-use crate::commands::{Call, MAY_BE_APPLIED, run_all};
+use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
 use crate::resp::Reply;
@@ -81,6 +81,9 @@ impl Store {
 
 impl Batch<'_> {
     async fn commit(&self) -> Result<Vec<Reply>, Failure> {
+        if self.calls.iter().any(|call| call.writes != Writes::Never) {
+            self.store.before_write().await.map_err(Failure::Cluster)?;
+        }
         let began = Stopwatch::start();
         let mut spread = 0;
         loop {
@@ -262,4 +265,5 @@ const CONTENDED: &str =
 const FOREIGN: &str =
     "another program has written this strong key: remove it with `starling delete`";
 const NOT_UPGRADED: &str = "sorted sets and lists are off, because fronts of version 0.2.0 cannot \
-    read them; nothing was written: once all fronts are upgraded, restart one with --finish-upgrade";
+    read them; nothing was written: once all fronts are upgraded, restart one with \
+    --finish-upgrade";

@@ -7,6 +7,7 @@ mod agreement;
 mod buckets;
 mod commit;
 mod failure;
+mod move_state;
 mod scan;
 mod sizes;
 mod snapshot;
@@ -27,6 +28,7 @@ use crate::resp::Reply;
 use crate::settings::Settings;
 use buckets::Database;
 use failure::{refusal_of, reply_of};
+pub(crate) use move_state::Ending;
 use sizes::Sizes;
 pub(crate) use snapshot::Snapshot;
 use starling::{Client, Error};
@@ -39,7 +41,7 @@ pub(crate) struct Store {
     pub(crate) metrics: Metrics,
     /// The databases whose buckets are known to exist.
     databases: Mutex<BTreeMap<u8, Arc<Database>>>,
-    /// Held while a database is opened.
+    /// Held while a database is opened, or a move is ended.
     opening: tokio::sync::Mutex<()>,
     /// A key is here while a task works on it.
     queues: Mutex<HashMap<KeyName, VecDeque<Job>>>,
@@ -47,6 +49,8 @@ pub(crate) struct Store {
     has_excerpts: AtomicBool,
     /// No front of version 0.2.0 serves any longer.
     is_upgraded: AtomicBool,
+    /// Another process copies from a Redis into these databases.
+    is_moving: AtomicBool,
     sizes: Mutex<Sizes>,
     commits: Semaphore,
     script_threads: Semaphore,
@@ -77,6 +81,7 @@ impl Store {
             queues: Mutex::default(),
             has_excerpts: AtomicBool::new(true),
             is_upgraded: AtomicBool::new(false),
+            is_moving: AtomicBool::new(false),
             sizes: Mutex::default(),
             commits: Semaphore::new(COMMITS_AT_ONCE),
             script_threads: Semaphore::new(SCRIPT_THREADS),

@@ -1,0 +1,105 @@
+//! Whether data is being moved in from a Redis, in the bucket `NAME-settings`:
+//!
+//! | key | value |
+//! |---|---|
+//! | `move` | the number of the run that may copy, a space, and the address of its source |
+//! | `move-ended` | `finished`, or `written` if an application has written first |
+//!
+//! A front ends the move before its first write. A copy reads its keys, then these two, and writes
+//! a key only if it is unchanged. So it never overwrites what an application has written.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use super::Store;
+use starling::{Error, Scope};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Finished,
+    Written,
+}
+
+impl Store {
+    /// Notes whether a write has to end a move.
+    pub(crate) async fn look_for_move(&self) -> Result<(), Error> {
+        let is_moving = !self.setting(MOVE, Scope::Local).await?.is_empty()
+            && self.setting(ENDED, Scope::Local).await?.is_empty();
+        self.is_moving.store(is_moving, Relaxed);
+        Ok(())
+    }
+
+    /// Lets the writes of this store leave the move open.
+    pub(crate) fn write_as_copy(&self) {
+        self.is_moving.store(false, Relaxed);
+    }
+
+    pub(super) async fn before_write(&self) -> Result<(), Error> {
+        if !self.is_moving.load(Relaxed) {
+            return Ok(());
+        }
+        let _one_at_a_time = self.opening.lock().await;
+        // It may have been finished a moment ago.
+        if self.is_moving.load(Relaxed) && self.setting(ENDED, Scope::Local).await?.is_empty() {
+            self.settings_bucket().put(ENDED, WRITTEN).await?;
+            tracing::warn!(
+                "a client writes before `starling redis-move finish`, so the move from Redis has \
+                 ended. Later changes in Redis are not copied"
+            );
+        }
+        self.is_moving.store(false, Relaxed);
+        Ok(())
+    }
+
+    pub(crate) async fn move_ending(&self) -> Result<Option<Ending>, Error> {
+        let stored = self.setting(ENDED, Scope::Each).await?;
+        Ok(match stored.iter().any(|ending| ending == FINISHED) {
+            true => Some(Ending::Finished),
+            false => stored.first().map(|_| Ending::Written),
+        })
+    }
+
+    /// Returns the number and the source of each run that has claimed the move.
+    pub(crate) async fn move_runs(&self) -> Result<Vec<(u64, String)>, Error> {
+        let parse = |stored: &Bytes| {
+            let (run, source) = str::from_utf8(stored).ok()?.split_once(' ')?;
+            Some((run.parse().ok()?, source.to_owned()))
+        };
+        let stored = self.setting(MOVE, Scope::Each).await?;
+        Ok(stored.iter().filter_map(parse).collect())
+    }
+
+    /// Makes this the only run that may copy. A source says that all keys here are its copies.
+    pub(crate) async fn claim_move(&self, run: u64, source: Option<&str>) -> Result<(), Error> {
+        let bucket = self.settings_bucket();
+        let read = bucket.get(MOVE).scope(Scope::Each).await?;
+        let put = bucket.put(MOVE, format!("{run} {}", source.unwrap_or_default()));
+        put.context(read.context())
+            .scope(Scope::Each)
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn reopen_move(&self) -> Result<(), Error> {
+        let delete = self.settings_bucket().delete(ENDED);
+        delete.scope(Scope::Each).await.map(drop)
+    }
+
+    /// The keys are no longer copies, even if an operator deletes the ending.
+    pub(crate) async fn finish_move(&self, run: u64) -> Result<(), Error> {
+        let put = self.settings_bucket().put(ENDED, FINISHED);
+        put.scope(Scope::Each).await?;
+        self.claim_move(run, None).await
+    }
+
+    async fn setting(&self, key: &str, scope: Scope) -> Result<Vec<Bytes>, Error> {
+        let read = self.settings_bucket().get(key).scope(scope).await?;
+        Ok(read.siblings().to_vec())
+    }
+}
+
+const MOVE: &str = "move";
+const ENDED: &str = "move-ended";
+const FINISHED: &str = "finished";
+const WRITTEN: &str = "written";
