@@ -36,6 +36,7 @@ impl Keyspace {
     pub async fn open(client: &Client, name: &str) -> anyhow::Result<Self> {
         client.refresh().await?;
         let store = Arc::new(Store::like_fronts(client.clone(), name).await?);
+        store.look_for_move().await?;
         Ok(Self { store })
     }
 
@@ -106,7 +107,7 @@ pub enum Existing {
 /// Says which limit a key exceeds, in the same words for all such keys.
 pub fn check_limits(key: &[u8], contents: &Contents) -> anyhow::Result<()> {
     ensure!(
-        (1..=MAX_KEY).contains(&key.len()),
+        is_valid_key(key),
         "its name is empty, or has more than 4 KiB"
     );
     for (first, second) in contents.entries() {
@@ -130,6 +131,10 @@ pub fn check_limits(key: &[u8], contents: &Contents) -> anyhow::Result<()> {
         TOO_LARGE
     );
     Ok(())
+}
+
+pub(crate) fn is_valid_key(key: &[u8]) -> bool {
+    (1..=MAX_KEY).contains(&key.len())
 }
 
 pub(crate) const TOO_LARGE: &str = "it has more than 10,000 entries or about 3 MiB";

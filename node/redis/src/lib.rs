@@ -30,6 +30,7 @@ pub mod resp;
 mod server;
 mod settings;
 mod store;
+pub mod transfer;
 
 pub use commands::command_table;
 pub use entry::{Contents, Pair, Record};

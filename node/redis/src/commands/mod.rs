@@ -22,6 +22,7 @@ use bytes::Bytes;
 use crate::entry::Entry;
 use crate::resp::Reply;
 pub(crate) use moves::decode;
+pub(crate) use refused::why_refused;
 pub(crate) use scans::{ScanOptions, cursor, scan_reply};
 pub(crate) use script::{Script, ScriptCache};
 pub(crate) use table::{Action, Command};

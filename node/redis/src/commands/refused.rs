@@ -5,28 +5,32 @@ use crate::resp::Reply;
 /// Returns the error for a name in upper case. It begins with `ERR` only if Redis does not know
 /// the command either, or if clients try it when they connect.
 pub(super) fn unknown(name: &str) -> Reply {
-    let is_among = |names: &str| names.split_whitespace().any(|known| known == name);
-    let reason = |groups: &[(&str, &'static str)]| {
-        let group = groups.iter().find(|(names, _)| is_among(names));
-        group.map(|(_, why)| *why)
-    };
-    let message = |why| format!("unknown command '{name}': {why}");
+    let message = format!("unknown command '{name}': {}", why_refused(name));
     // The commands of modules have names such as `JSON.GET`.
-    match reason(&REFUSED).or_else(|| name.contains('.').then_some(NOT_LISTED)) {
-        Some(why) => Reply::unsupported(message(why)),
-        None => Reply::error(message(reason(&PROBES).unwrap_or(NOT_LISTED))),
+    match reason(name, &REFUSED).is_some() || name.contains('.') {
+        true => Reply::unsupported(message),
+        false => Reply::error(message),
     }
+}
+
+pub(crate) fn why_refused(name: &str) -> &'static str {
+    (reason(name, &REFUSED).or_else(|| reason(name, &PROBES))).unwrap_or(NOT_LISTED)
+}
+
+fn reason(name: &str, groups: &[(&str, &'static str)]) -> Option<&'static str> {
+    let has_name = |names: &str| names.split_whitespace().any(|known| known == name);
+    groups
+        .iter()
+        .find(|(names, _)| has_name(names))
+        .map(|it| it.1)
 }
 
 const NOT_LISTED: &str = "Starling supports only the commands that COMMAND LIST shows";
 
-const PROBES: [(&str, &str); 2] = [
-    (
-        "ASKING CLUSTER READWRITE SENTINEL",
-        "the front is one standalone server: turn off the client's cluster or sentinel mode",
-    ),
-    ("CONFIG MODULE ROLE", NOT_LISTED),
-];
+const PROBES: [(&str, &str); 1] = [(
+    "ASKING CLUSTER READWRITE SENTINEL",
+    "the front is one standalone server: turn off the client's cluster or sentinel mode",
+)];
 
 const REFUSED: [(&str, &str); 5] = [
     (

@@ -1,0 +1,100 @@
+//! The names of the keys that change in a Redis, from `CLIENT TRACKING` in its broadcast mode. That
+//! needs no setting at the server. Its messages name no database.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+
+use anyhow::Context;
+use bytes::Bytes;
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, Value, cmd};
+
+use super::redis_server::{RedisServer, plain};
+use crate::mutex::lock;
+
+pub(super) struct Subscription {
+    connection: MultiplexedConnection,
+    changes: Arc<Mutex<Changes>>,
+}
+
+/// What has changed since it was last taken.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub(super) names: BTreeSet<Bytes>,
+    bytes: usize,
+    /// A database was flushed, or the names have become too many.
+    pub(super) is_everything: bool,
+}
+
+impl Subscription {
+    pub(super) async fn open(server: &RedisServer) -> anyhow::Result<Self> {
+        let changes = Arc::<Mutex<Changes>>::default();
+        let shared = Arc::clone(&changes);
+        let config = AsyncConnectionConfig::new().set_push_sender(move |message: PushInfo| {
+            if message.kind == PushKind::Invalidate {
+                lock(&shared).add(message.data);
+            }
+            Ok::<_, Infallible>(())
+        });
+        let subscribe = async {
+            let mut connection = server.connect(0, ProtocolVersion::RESP3, config).await?;
+            let mut command = cmd("CLIENT");
+            command.arg(&["TRACKING", "ON", "BCAST"]);
+            command.exec_async(&mut connection).await.map_err(plain)?;
+            anyhow::Ok(connection)
+        };
+        let connection = subscribe.await.context(NO_TRACKING)?;
+        Ok(Self {
+            connection,
+            changes,
+        })
+    }
+
+    /// Returns all changes up to now. Fails if the connection was lost, and some with it.
+    pub(super) async fn take(&mut self) -> anyhow::Result<Changes> {
+        // The server sends its messages after a round of commands, so the first reply may overtake
+        // them.
+        for _ in 0..2 {
+            cmd("PING")
+                .exec_async(&mut self.connection)
+                .await
+                .map_err(plain)?;
+        }
+        Ok(std::mem::take(&mut lock(&self.changes)))
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        lock(&self.changes).names.len()
+    }
+}
+
+impl Changes {
+    fn add(&mut self, message: Vec<Value>) {
+        let Some(Value::Array(names)) = message.into_iter().next() else {
+            self.is_everything = true;
+            return;
+        };
+        for name in names {
+            if let Value::BulkString(name) = name {
+                let size = name.len() + NAME_OVERHEAD;
+                self.bytes += if self.names.insert(name.into()) {
+                    size
+                } else {
+                    0
+                };
+            }
+        }
+        if self.bytes > MAX_BYTES {
+            *self = Self {
+                is_everything: true,
+                ..Self::default()
+            };
+        }
+    }
+}
+
+const MAX_BYTES: usize = 256 << 20;
+const NAME_OVERHEAD: usize = 64;
+const NO_TRACKING: &str = "changes cannot be followed without CLIENT TRACKING, which Redis has \
+                           from version 6 on";

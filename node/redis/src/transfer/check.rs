@@ -1,0 +1,189 @@
+//! Tells from the statistics of a running Redis, and from some of its keys, whether it would fit.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use redis::InfoDict;
+use serde::Serialize;
+
+use super::redis_server::{Found, RedisServer, figure};
+use crate::commands::{Command, why_refused};
+use listener::DATABASES;
+use views::text::{excerpt, group_digits};
+
+/// What would not work.
+#[derive(Debug, Default, Serialize)]
+pub struct Fit {
+    /// The commands that Starling refuses, with the number of their calls.
+    pub commands: Vec<Misfit>,
+    /// The keys that it cannot hold, with their number in the sample.
+    pub keys: Vec<Misfit>,
+    /// What the check could not see, or what behaves differently.
+    pub unseen: Vec<String>,
+    /// The number of keys in all databases.
+    pub all_keys: u64,
+    /// How many of them were read.
+    pub sampled_keys: u64,
+    /// An estimate of the bytes of one copy, before compression.
+    pub bytes: u64,
+}
+
+/// Something that Starling refuses.
+#[derive(Debug, Serialize)]
+pub struct Misfit {
+    /// The command, or one such key.
+    pub name: String,
+    /// How often it was seen.
+    pub count: u64,
+    /// Why it is refused.
+    pub reason: String,
+}
+
+/// Reads up to `sample` keys of each database.
+pub async fn check(server: &RedisServer, sample: usize) -> anyhow::Result<Fit> {
+    let mut fit = Fit::default();
+    match server.info("commandstats").await {
+        Ok(statistics) => fit.add_commands(&statistics),
+        Err(error) => fit
+            .unseen
+            .push(format!("Its commands are not known: {error}")),
+    }
+    let general = server.info("default").await?;
+    if let Some(seconds) = general.get::<u64>("uptime_in_seconds") {
+        fit.unseen.push(format!(
+            "Commands are known only since the server started {} hours ago, or since its \
+             statistics were reset. Its replicas count their own.",
+            group_digits(seconds / 3_600)
+        ));
+    }
+    if general
+        .get::<String>("maxmemory_policy")
+        .is_some_and(|it| it != "noeviction")
+    {
+        fit.unseen.push(EVICTS.to_owned());
+    }
+    for (number, keys) in server.database(0).await?.sizes().await? {
+        fit.all_keys += keys;
+        if number < DATABASES.into() {
+            fit.add_sample(server, number, keys, sample).await?;
+        } else {
+            fit.add_key(
+                format!("database {number}"),
+                "the last database is 15".to_owned(),
+            );
+        }
+    }
+    if fit.sampled_keys < fit.all_keys {
+        let left = group_digits(fit.all_keys - fit.sampled_keys);
+        fit.unseen
+            .push(format!("{left} keys were not read. --sample reads more."));
+    }
+    fit.unseen.push(LOCKS.to_owned());
+    Ok(fit)
+}
+
+impl Fit {
+    fn add_commands(&mut self, statistics: &InfoDict) {
+        let calls = |name: &String| {
+            let calls = figure(&statistics.get::<String>(name)?, "calls")?;
+            Some((name.strip_prefix("cmdstat_")?.to_uppercase(), calls))
+        };
+        let all = BTreeMap::from_iter(statistics.keys().filter_map(calls).filter(|it| it.1 > 0));
+        if all.is_empty() {
+            self.unseen
+                .push("The server has no statistics of commands.".to_owned());
+        }
+        for (name, &count) in &all {
+            let command = name.split('|').next().unwrap_or(name);
+            let is_supported = Command::all().any(|known| known.name == command);
+            let reason = match &**name {
+                "CLIENT|TRACKING" => {
+                    Some("there is no client tracking; `copy --follow` uses it too")
+                }
+                _ if is_supported || OF_OPERATORS.split(' ').any(|it| it == command) => None,
+                _ => Some(why_refused(command)),
+            };
+            self.commands.extend(reason.map(|reason| Misfit {
+                name: excerpt(name.replace('|', " ").as_bytes(), NAME_WIDTH),
+                count,
+                reason: reason.to_owned(),
+            }));
+        }
+        let used = LIMITED
+            .iter()
+            .filter(|(names, _)| names.iter().any(|it| all.contains_key(*it)));
+        self.unseen.extend(used.map(|(_, text)| (*text).to_owned()));
+    }
+
+    /// `SCAN` returns keys in the order of their hashes, so its first ones are a random sample.
+    async fn add_sample(
+        &mut self,
+        server: &RedisServer,
+        number: u32,
+        all: u64,
+        sample: usize,
+    ) -> anyhow::Result<()> {
+        let database = server.database(number).await?;
+        let (mut cursor, mut read, mut bytes) = (Some(0), 0, 0);
+        while let Some(at) = cursor.filter(|_| read < sample) {
+            let mut keys;
+            (keys, cursor) = database.keys(at).await?;
+            keys.truncate(sample - read);
+            read += keys.len();
+            for batch in keys.chunks(READS_AT_ONCE) {
+                let found = try_join_all(batch.iter().map(|key| database.read(key))).await?;
+                for (key, found) in batch.iter().zip(found) {
+                    match found {
+                        Found::Missing => {}
+                        Found::Record(record) => bytes += record.contents.size(key).1 as u128,
+                        Found::Misfit(why) => self.add_key(excerpt(key, NAME_WIDTH), why),
+                    }
+                }
+            }
+        }
+        self.sampled_keys += all.min(read as u64);
+        let estimate = bytes * u128::from(all) / read.max(1) as u128;
+        self.bytes += u64::try_from(estimate).unwrap_or_default();
+        Ok(())
+    }
+
+    fn add_key(&mut self, name: String, reason: String) {
+        match self.keys.iter_mut().find(|misfit| misfit.reason == reason) {
+            Some(misfit) => misfit.count += 1,
+            None => self.keys.push(Misfit {
+                name,
+                count: 1,
+                reason,
+            }),
+        }
+    }
+}
+
+const READS_AT_ONCE: usize = 32;
+const NAME_WIDTH: usize = 60;
+/// What operators, replicas, monitors and this check send, and no application needs.
+const OF_OPERATORS: &str = "ACL BGREWRITEAOF BGSAVE CLUSTER COMMANDLOG CONFIG DEBUG HPTTL LASTSAVE \
+    LATENCY LOLWUT MEMORY MODULE MONITOR OBJECT PSYNC REPLCONF REPLICAOF ROLE SAVE SLAVEOF SLOWLOG \
+    SYNC";
+const LIMITED: [(&[&str], &str); 4] = [
+    (
+        &["EVAL", "EVALSHA"],
+        "Scripts are used, and their keys are not counted. Each may use only KEYS[1].",
+    ),
+    (
+        &["WATCH"],
+        "WATCH is used. It takes one key, and its MULTI may use only that.",
+    ),
+    (
+        &["MULTI"],
+        "MULTI is used. It is atomic for each key, and over several it cannot have conditions.",
+    ),
+    (
+        &["MSETNX", "ZADD"],
+        "Options are not counted. MSETNX takes one key, and ZADD has no INCR.",
+    ),
+];
+const EVICTS: &str = "The server may evict keys. Starling does not: give its databases a limit and \
+                      a default time to live.";
+const LOCKS: &str = "Which keys are locks cannot be seen. Name them with --strong when you start \
+                     the first front.";

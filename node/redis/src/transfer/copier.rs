@@ -1,0 +1,321 @@
+//! Makes keys in Starling equal to those in a Redis, for as long as this run may.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+
+use super::redis_server::{Database, Found, RedisServer, now_ms};
+use super::report::{CopyOptions, Mode, Pace, Progress, Summary};
+use crate::entry::Record;
+use crate::keyspace::{Keyspace, is_valid_key};
+use crate::resp::Reply;
+use crate::store::{Ending, Snapshot, Store};
+use listener::DATABASES;
+
+pub(super) struct Copier<'a> {
+    pub(super) source: &'a RedisServer,
+    pub(super) target: &'a Keyspace,
+    pub(super) options: CopyOptions<'a>,
+    /// Its number in the [claim](Store::claim_move).
+    pub(super) run: u64,
+    pub(super) summary: Summary,
+    pace: Pace,
+    connections: BTreeMap<u8, Database>,
+}
+
+/// This run may not write any more.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Stopped(pub(super) &'static str);
+
+/// One key on both sides.
+struct Pair {
+    key: Bytes,
+    wanted: Option<Record>,
+    /// `None` if the target cannot have such a key.
+    found: Option<Snapshot>,
+    misfit: Option<String>,
+}
+
+impl<'a> Copier<'a> {
+    pub(super) fn new(
+        source: &'a RedisServer,
+        target: &'a Keyspace,
+        options: CopyOptions<'a>,
+    ) -> Self {
+        Self {
+            source,
+            target,
+            options,
+            run: fastrand::u64(..),
+            summary: Summary::default(),
+            pace: Pace::new(options.rate),
+            connections: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn store(&self) -> &'a Arc<Store> {
+        &self.target.store
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        self.connections.clear();
+    }
+
+    /// Fails if the move has ended, or another run has taken it over.
+    pub(super) async fn check_claim(&self) -> anyhow::Result<()> {
+        let (runs, ending) =
+            tokio::try_join!(self.store().move_runs(), self.store().move_ending())?;
+        match ending {
+            Some(Ending::Finished) => bail!(Stopped(FINISHED)),
+            // It overwrites nothing, so it needs no claim.
+            _ if self.options.mode == Mode::Missing => {}
+            Some(Ending::Written) => bail!(Stopped(WRITTEN)),
+            None => ensure!(
+                matches!(runs[..], [(run, _)] if run == self.run),
+                Stopped(TAKEN_OVER)
+            ),
+        }
+        Ok(())
+    }
+
+    /// Returns the databases that have keys on either side, and how many the source has in all.
+    pub(super) async fn databases(&mut self) -> anyhow::Result<(Vec<u8>, u64)> {
+        let sizes = self.connection(0).await?.sizes().await?;
+        self.summary.refused.retain(|(_, key), _| key.is_some());
+        for (&number, keys) in sizes.range(u32::from(DATABASES)..) {
+            let why = format!("Starling has the databases 0 to 15, so its {keys} keys are missing");
+            self.summary.refused.insert((number, None), why);
+        }
+        let is_used = |&it: &u8| sizes.contains_key(&it.into()) || self.store().has_database(it);
+        Ok((
+            (0..DATABASES).filter(is_used).collect(),
+            sizes.values().sum(),
+        ))
+    }
+
+    pub(super) async fn compare_everything(&mut self) -> anyhow::Result<()> {
+        let (databases, all) = self.databases().await?;
+        self.summary.refused.retain(|(_, key), _| key.is_none());
+        let mut done = 0;
+        (self.options.observer)(Progress::Compared(done, Some(all)));
+        for database in databases {
+            // First, while the target may still be empty.
+            if self.options.mode != Mode::Missing {
+                self.delete_extra_keys(database).await?;
+            }
+            let mut cursor = Some(0);
+            while let Some(at) = cursor {
+                let keys;
+                (keys, cursor) = self.connection(database).await?.keys(at).await?;
+                for batch in keys.chunks(self.batch_size()) {
+                    self.copy(database, batch).await?;
+                    done += batch.len() as u64;
+                    (self.options.observer)(Progress::Compared(done, Some(all.max(done))));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn batch_size(&self) -> usize {
+        self.pace.batch_size()
+    }
+
+    /// Returns whether one of the keys shows that somebody writes to the source, as opposed to one
+    /// that has only expired.
+    pub(super) async fn copy(&mut self, database: u8, keys: &[Bytes]) -> anyhow::Result<bool> {
+        self.pace.admit(keys.len()).await;
+        let source = self.connection(database).await?;
+        let mut left = keys.to_vec();
+        let (mut is_written_to, mut failures) = (false, 0);
+        while !left.is_empty() {
+            let pairs = left
+                .iter()
+                .map(|key| self.read(&source, database, key.clone()));
+            let mut pairs = try_join_all(pairs).await?;
+            is_written_to |= pairs.iter().any(Pair::shows_writer);
+            for pair in &mut pairs {
+                self.note_misfit(database, &pair.key, pair.misfit.take())?;
+            }
+            pairs.retain(|pair| pair.needs_write(self.options.mode));
+            self.summary.unchanged += (left.len() - pairs.len()) as u64;
+            let before = left.len();
+            let error;
+            (left, error) = self.write(database, pairs).await?;
+            failures = if left.len() < before { 0 } else { failures + 1 };
+            if failures >= ATTEMPTS {
+                return Err(error.map_or_else(
+                    || anyhow::anyhow!("keys keep changing in Starling"),
+                    Reply::into_error,
+                ));
+            }
+            tokio::time::sleep(PAUSE * failures).await;
+        }
+        Ok(is_written_to)
+    }
+
+    async fn delete_extra_keys(&mut self, database: u8) -> anyhow::Result<()> {
+        let source = self.connection(database).await?;
+        let mut cursor = Some(0);
+        while let Some(at) = cursor {
+            let keys;
+            (keys, cursor) = self.target.keys(database, at).await?;
+            for batch in keys.chunks(self.batch_size()) {
+                self.pace.admit(batch.len()).await;
+                let found = try_join_all(batch.iter().map(|key| source.has(key))).await?;
+                let extra = batch.iter().zip(found).filter(|(_, is_found)| !is_found);
+                self.copy(database, &Vec::from_iter(extra.map(|it| it.0.clone())))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, source: &Database, database: u8, key: Bytes) -> anyhow::Result<Pair> {
+        let (wanted, misfit) = match source.read(&key).await? {
+            Found::Missing => (None, None),
+            Found::Record(record) => (Some(record), None),
+            // An older copy of it would be wrong, so that is deleted.
+            Found::Misfit(why) => (None, Some(why)),
+        };
+        let found = match is_valid_key(&key) {
+            true => Some(self.store().snapshot(database, key.clone()).await),
+            false => None,
+        };
+        let found = found.transpose().map_err(Reply::into_error)?;
+        Ok(Pair {
+            key,
+            wanted,
+            found,
+            misfit,
+        })
+    }
+
+    /// Returns the keys that have to be compared again, and the last error among them.
+    async fn write(
+        &mut self,
+        database: u8,
+        pairs: Vec<Pair>,
+    ) -> anyhow::Result<(Vec<Bytes>, Option<Reply>)> {
+        if pairs.is_empty() {
+            return Ok((Vec::new(), None));
+        }
+        // The next run outwaits this, so a process that was paused here writes nothing stale.
+        let deadline_ms = Some(now_ms() + CLAIM_MS.cast_signed());
+        self.check_claim().await?;
+        let store = self.store();
+        let write = async |pair: &Pair| {
+            let Some(found) = &pair.found else {
+                return Ok(true);
+            };
+            match store
+                .replace(found, pair.wanted.as_ref(), deadline_ms)
+                .await
+            {
+                // The difference may be too large for one write, although the key is not.
+                Err(error) if is_limit(&error) && found.record.is_some() => {
+                    store.replace(found, None, deadline_ms).await.map(|_| false)
+                }
+                written => written,
+            }
+        };
+        let results = join_all(pairs.iter().map(write)).await;
+        let (mut left, mut last_error) = (Vec::new(), None);
+        for (pair, result) in pairs.into_iter().zip(results) {
+            match result {
+                Ok(true) if pair.wanted.is_some() => self.summary.written += 1,
+                Ok(true) => self.summary.deleted += 1,
+                Err(error) if is_limit(&error) && pair.wanted.is_some() => {
+                    self.note_misfit(database, &pair.key, Some(error.into_error().to_string()))?;
+                }
+                other => {
+                    last_error = other.err().or(last_error);
+                    left.push(pair.key);
+                }
+            }
+        }
+        Ok((left, last_error))
+    }
+
+    fn note_misfit(
+        &mut self,
+        database: u8,
+        key: &Bytes,
+        why: Option<String>,
+    ) -> anyhow::Result<()> {
+        let (refused, place) = (
+            &mut self.summary.refused,
+            (database.into(), Some(key.clone())),
+        );
+        match why {
+            Some(why) => refused.insert(place, why),
+            None => refused.remove(&place),
+        };
+        ensure!(refused.len() <= MAX_MISFITS, Stopped(TOO_MANY));
+        Ok(())
+    }
+
+    async fn connection(&mut self, database: u8) -> anyhow::Result<Database> {
+        Ok(match self.connections.entry(database) {
+            Entry::Occupied(open) => open.get().clone(),
+            Entry::Vacant(place) => place
+                .insert(self.source.database(database.into()).await?)
+                .clone(),
+        })
+    }
+}
+
+impl Pair {
+    fn found(&self) -> Option<&Record> {
+        self.found.as_ref()?.record.as_ref()
+    }
+
+    fn needs_write(&self, mode: Mode) -> bool {
+        match (&self.wanted, self.found()) {
+            (None, None) => false,
+            (_, Some(_)) if mode == Mode::Missing => false,
+            (Some(wanted), Some(found)) => {
+                let is_end_equal = match (wanted.expires_ms, found.expires_ms) {
+                    (Some(wanted), Some(found)) => wanted.abs_diff(found) < TOLERANCE_MS,
+                    (wanted, found) => wanted == found,
+                };
+                !is_end_equal || wanted.contents != found.contents
+            }
+            (Some(_), None) | (None, Some(_)) => true,
+        }
+    }
+
+    fn shows_writer(&self) -> bool {
+        let soon_ms = now_ms() + CLAIM_MS.cast_signed();
+        let would_last = |found: &Record| found.expires_ms.is_none_or(|at_ms| at_ms > soon_ms);
+        self.wanted.is_some() || self.misfit.is_some() || self.found().is_some_and(would_last)
+    }
+}
+
+fn is_limit(error: &Reply) -> bool {
+    error
+        .error_text()
+        .is_some_and(|text| text.starts_with("LIMIT "))
+}
+
+/// How long a look at the claim holds. Fronts notice a new claim within this time too.
+pub(super) const CLAIM_MS: u64 = 5_000;
+/// A copy of a key ends later than the key, by the time that its write takes.
+const TOLERANCE_MS: u64 = 1_000;
+const ATTEMPTS: u32 = 8;
+const PAUSE: Duration = Duration::from_millis(250);
+const MAX_MISFITS: usize = 100_000;
+pub(super) const FINISHED: &str = "the move was finished, and the keys now belong to the \
+    application; nothing more was copied";
+pub(super) const WRITTEN: &str = "an application has written to Starling since the move began; \
+    nothing more was copied. `copy --missing` adds the keys that Starling lacks, and `copy \
+    --replace` discards what the application has written";
+const TAKEN_OVER: &str = "another `starling redis-move` has taken over; this one has stopped";
+const TOO_MANY: &str = "more than 100,000 keys do not fit, so the copy has stopped: see `starling \
+                        redis-move check`";

@@ -1,0 +1,340 @@
+//! A Redis or Valkey server, and how a whole key is read from it or written to it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use bytes::Bytes;
+use redis::aio::MultiplexedConnection;
+use redis::{
+    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, FromRedisValue, InfoDict,
+    IntoConnectionInfo, ProtocolVersion, RedisResult, TlsCertificates, Value, cmd, pipe,
+};
+use serde_bytes::ByteBuf;
+
+use crate::commit::MAX_ENTRIES;
+use crate::entry::{Contents, Record};
+use crate::keyspace::{TOO_LARGE, check_limits};
+use views::clock::wall;
+use views::text::{excerpt, milliseconds};
+
+/// A server that is not in cluster mode.
+pub struct RedisServer(Client);
+
+/// What a `rediss://` URL may need, as PEM.
+#[derive(Default)]
+#[expect(missing_debug_implementations, reason = "it has a private key")]
+pub struct RedisTls {
+    /// The authority of the server. Without it, those of the system are trusted.
+    pub authority: Option<Vec<u8>>,
+    /// The certificate of the client, and its key.
+    pub identity: Option<[Vec<u8>; 2]>,
+}
+
+/// A connection to one database.
+#[derive(Clone)]
+pub(super) struct Database(pub(super) MultiplexedConnection);
+
+/// What a server has under a name.
+pub(super) enum Found {
+    Missing,
+    Record(Record),
+    /// Why Starling cannot hold it.
+    Misfit(String),
+}
+
+type Word = Vec<u8>;
+
+impl RedisServer {
+    /// Checks that the server answers. No error contains its password.
+    pub async fn open(url: &str, password: Option<String>, tls: RedisTls) -> anyhow::Result<Self> {
+        let info = url.into_connection_info().ok().context(BAD_URL)?;
+        let settings = info.redis_settings().clone();
+        ensure!(
+            settings.db() == 0,
+            "all databases are moved; nothing was done: leave the number out of the URL"
+        );
+        let settings = password
+            .into_iter()
+            .fold(settings, |it, password| it.set_password(password));
+        let info = info.set_redis_settings(settings);
+        let client = if let ConnectionAddr::TcpTls { .. } = info.addr() {
+            let certificates = TlsCertificates {
+                client_tls: (tls.identity).map(|[client_cert, client_key]| ClientTlsConfig {
+                    client_cert,
+                    client_key,
+                }),
+                root_cert: tls.authority,
+            };
+            Client::build_with_tls(info, certificates)?
+        } else {
+            let has_files = tls.authority.is_some() || tls.identity.is_some();
+            ensure!(
+                !has_files,
+                "certificates need a rediss:// URL; nothing was done"
+            );
+            Client::open(info)?
+        };
+        let server = Self(client);
+        let cluster = server
+            .info("cluster")
+            .await
+            .with_context(|| format!("{} cannot be used, so nothing was done", server.address()))?;
+        if cluster
+            .get::<String>("cluster_enabled")
+            .is_some_and(|it| it == "1")
+        {
+            bail!(
+                "{} is in cluster mode, which is not supported; nothing was done",
+                server.address()
+            );
+        }
+        Ok(server)
+    }
+
+    /// Returns its address, without a password.
+    #[must_use]
+    pub fn address(&self) -> String {
+        self.0.get_connection_info().addr().to_string()
+    }
+
+    pub(super) async fn database(&self, number: u32) -> anyhow::Result<Database> {
+        let config = AsyncConnectionConfig::new();
+        Ok(Database(
+            self.connect(number, ProtocolVersion::RESP2, config).await?,
+        ))
+    }
+
+    pub(super) async fn connect(
+        &self,
+        database: u32,
+        protocol: ProtocolVersion,
+        config: AsyncConnectionConfig,
+    ) -> anyhow::Result<MultiplexedConnection> {
+        let info = self.0.get_connection_info().clone();
+        let settings = info
+            .redis_settings()
+            .clone()
+            .set_db(database.into())
+            .set_protocol(protocol);
+        let config = config
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
+        let client = Client::open(info.set_redis_settings(settings))?;
+        (client
+            .get_multiplexed_async_connection_with_config(&config)
+            .await)
+            .map_err(plain)
+    }
+
+    pub(super) async fn info(&self, section: &str) -> anyhow::Result<InfoDict> {
+        self.database(0).await?.info(section).await
+    }
+}
+
+impl std::fmt::Debug for RedisServer {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.address())
+    }
+}
+
+impl Database {
+    pub(super) async fn info(&self, section: &str) -> anyhow::Result<InfoDict> {
+        self.ask(cmd("INFO").arg(section)).await
+    }
+
+    /// Returns the number of keys in each database of its server that has some.
+    pub(super) async fn sizes(&self) -> anyhow::Result<BTreeMap<u32, u64>> {
+        let info = self.info("keyspace").await?;
+        let size = |name: &String| {
+            let keys = figure(&info.get::<String>(name)?, "keys")?;
+            Some((name.strip_prefix("db")?.parse().ok()?, keys))
+        };
+        Ok(info.keys().filter_map(size).collect())
+    }
+
+    /// Returns some keys, and the cursor for the next ones. The first cursor is 0.
+    pub(super) async fn keys(&self, cursor: u64) -> anyhow::Result<(Vec<Bytes>, Option<u64>)> {
+        let (next, keys): (u64, Vec<Word>) = self
+            .ask(cmd("SCAN").arg(cursor).arg("COUNT").arg(500))
+            .await?;
+        Ok((
+            keys.into_iter().map(Bytes::from).collect(),
+            Some(next).filter(|&it| it != 0),
+        ))
+    }
+
+    pub(super) async fn has(&self, key: &[u8]) -> anyhow::Result<bool> {
+        self.ask(cmd("EXISTS").arg(key)).await
+    }
+
+    pub(super) async fn read(&self, key: &[u8]) -> anyhow::Result<Found> {
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            match self.read_once(key).await {
+                // Its type has changed between two commands.
+                Err(error) if error.code() == Some("WRONGTYPE") && attempts < 10 => {}
+                found => return found.map_err(plain),
+            }
+        }
+    }
+
+    /// Replaces a key at once, or deletes it.
+    pub(super) async fn write(&self, key: &[u8], record: Option<&Record>) -> anyhow::Result<()> {
+        let mut commands = pipe();
+        commands.atomic().cmd("DEL").arg(key);
+        if let Some(Record {
+            contents,
+            expires_ms,
+        }) = record
+        {
+            let name = match contents {
+                Contents::String(_) => "SET",
+                Contents::Hash(_) => "HSET",
+                Contents::Set(_) => "SADD",
+                Contents::SortedSet(_) => "ZADD",
+                Contents::List(_) => "RPUSH",
+            };
+            commands.cmd(name).arg(key);
+            for (first, second) in contents.entries() {
+                match name {
+                    "ZADD" => commands.arg(second).arg(first),
+                    _ => commands.arg(first).arg(second),
+                };
+            }
+            if let Some(at_ms) = expires_ms {
+                commands.cmd("PEXPIRE").arg(key).arg(at_ms - now_ms());
+            }
+        }
+        commands
+            .exec_async(&mut self.0.clone())
+            .await
+            .map_err(plain)
+    }
+
+    /// It asks for the size first, because reading a large key would stall the server.
+    async fn read_once(&self, key: &[u8]) -> RedisResult<Found> {
+        let connection = &mut self.0.clone();
+        let type_name: String = cmd("TYPE").arg(key).query_async(connection).await?;
+        let (count, read, arguments): (_, _, &[&str]) = match &*type_name {
+            "none" => return Ok(Found::Missing),
+            "string" => ("EXISTS", "GET", &[]),
+            "hash" => ("HLEN", "HGETALL", &[]),
+            "set" => ("SCARD", "SMEMBERS", &[]),
+            "zset" => ("ZCARD", "ZRANGE", &["0", "-1", "WITHSCORES"]),
+            "list" => ("LLEN", "LRANGE", &["0", "-1"]),
+            _ => {
+                return Ok(Found::Misfit(format!(
+                    "its type is {}",
+                    excerpt(type_name.as_bytes(), 40)
+                )));
+            }
+        };
+        let entries: usize = cmd(count).arg(key).query_async(connection).await?;
+        // Hosted servers may deny this.
+        let memory = cmd("MEMORY")
+            .arg("USAGE")
+            .arg(key)
+            .query_async(connection)
+            .await;
+        if entries > MAX_ENTRIES || memory.is_ok_and(|bytes: usize| bytes > MAX_MEMORY) {
+            return Ok(Found::Misfit(TOO_LARGE.to_owned()));
+        }
+        let value: Value = cmd(read)
+            .arg(key)
+            .arg(arguments)
+            .query_async(connection)
+            .await?;
+        let ttl_ms: i64 = cmd("PTTL").arg(key).query_async(connection).await?;
+        let expires_ms = (ttl_ms >= 0).then(|| now_ms().saturating_add(ttl_ms));
+        if ttl_ms == -2 || value == Value::Nil || value.as_sequence().is_some_and(<[_]>::is_empty) {
+            return Ok(Found::Missing);
+        }
+        let contents = contents_of(&type_name, value)?;
+        if let Contents::Hash(hash) = &contents
+            && has_expiring_field(connection, key, hash).await?
+        {
+            return Ok(Found::Misfit(
+                "a field has a time to live of its own".to_owned(),
+            ));
+        }
+        Ok(match check_limits(key, &contents) {
+            Ok(()) => Found::Record(Record {
+                contents,
+                expires_ms,
+            }),
+            Err(why) => Found::Misfit(why.to_string()),
+        })
+    }
+
+    async fn ask<T: FromRedisValue>(&self, command: &redis::Cmd) -> anyhow::Result<T> {
+        command
+            .query_async(&mut self.0.clone())
+            .await
+            .map_err(plain)
+    }
+}
+
+/// Returns one number of a line such as `keys=3,expires=0`.
+pub(super) fn figure(line: &str, name: &str) -> Option<u64> {
+    let mut pairs = line.split(',').filter_map(|pair| pair.split_once('='));
+    pairs.find(|pair| pair.0 == name)?.1.parse().ok()
+}
+
+pub(super) fn now_ms() -> i64 {
+    milliseconds(wall()).cast_signed()
+}
+
+/// Its message contains those of its causes already.
+pub(super) fn plain(error: impl std::fmt::Display) -> anyhow::Error {
+    anyhow!("Redis has failed: {error}")
+}
+
+fn contents_of(type_name: &str, value: Value) -> RedisResult<Contents> {
+    let words =
+        |value| Vec::<Word>::from_redis_value(value).map(|all| all.into_iter().map(ByteBuf::from));
+    Ok(match type_name {
+        "string" => Contents::String(Word::from_redis_value(value)?.into()),
+        "hash" => {
+            let fields = Vec::<(Word, Word)>::from_redis_value(value)?.into_iter();
+            Contents::Hash(
+                fields
+                    .map(|(name, value)| (name.into(), value.into()))
+                    .collect(),
+            )
+        }
+        "zset" => {
+            let members = Vec::<(Word, f64)>::from_redis_value(value)?.into_iter();
+            // The sum turns -0 into 0.
+            Contents::SortedSet(
+                members
+                    .map(|(member, score)| (member.into(), score + 0.0))
+                    .collect(),
+            )
+        }
+        "set" => Contents::Set(words(value)?.collect()),
+        _ => Contents::List(words(value)?.collect()),
+    })
+}
+
+async fn has_expiring_field(
+    connection: &mut MultiplexedConnection,
+    key: &[u8],
+    hash: &BTreeMap<ByteBuf, ByteBuf>,
+) -> RedisResult<bool> {
+    let names = Vec::from_iter(hash.keys().map(|name| &name[..]));
+    let mut command = cmd("HPTTL");
+    command.arg(key).arg("FIELDS").arg(names.len()).arg(names);
+    match command.query_async::<Vec<i64>>(connection).await {
+        // Only newer servers have the command, or such fields.
+        Err(error) if error.code() == Some("ERR") => Ok(false),
+        all => Ok(all?.iter().any(|&ttl_ms| ttl_ms >= 0)),
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// A key that takes more memory in Redis cannot fit, and is not read.
+const MAX_MEMORY: usize = 8 << 20;
+const BAD_URL: &str = "the URL of Redis must be like redis://HOST:6379 or rediss://USER@HOST:6380; \
+                       nothing was done";

@@ -1,0 +1,88 @@
+//! What a copy is told, and what it tells.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use views::clock::Stopwatch;
+
+/// How to copy.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "its observer has none")]
+pub struct CopyOptions<'a> {
+    /// What becomes of other keys in the target.
+    pub mode: Mode,
+    /// The most keys to read in a second.
+    pub rate: Option<NonZeroU32>,
+    /// Is told of the progress.
+    pub observer: &'a dyn Fn(Progress),
+}
+
+/// What becomes of the keys in a target that this move has not written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// There must be none.
+    Empty,
+    /// All keys stay, and only missing ones are written.
+    Missing,
+    /// They are overwritten or deleted.
+    Replace,
+}
+
+/// How far a copy has come.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Progress {
+    /// So many keys are compared, of about so many if that is known.
+    Compared(u64, Option<u64>),
+    /// All keys were compared. So many have changed since, and the target is this far behind.
+    Following(usize, Duration),
+    /// It has failed, and will compare everything again.
+    Interrupted(String),
+}
+
+/// What a copy has done.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// How often it has written a key.
+    pub written: u64,
+    /// How often it has deleted one.
+    pub deleted: u64,
+    /// How often it has found one that needed no write.
+    pub unchanged: u64,
+    /// Why a key of a database could not be taken. No key stands for all of the database.
+    pub refused: BTreeMap<Place, String>,
+}
+
+/// A database, and a key in it.
+pub type Place = (u32, Option<Bytes>);
+
+/// Keeps a copy to its rate.
+pub(super) struct Pace {
+    rate: Option<NonZeroU32>,
+    /// When the last batch began, and how long it has to take.
+    last: Option<(Stopwatch, Duration)>,
+}
+
+impl Pace {
+    pub(super) fn new(rate: Option<NonZeroU32>) -> Self {
+        Self { rate, last: None }
+    }
+
+    pub(super) fn batch_size(&self) -> usize {
+        self.rate
+            .map_or(BATCH, |rate| BATCH.min(rate.get() as usize))
+    }
+
+    /// Waits until a batch of so many keys may begin.
+    pub(super) async fn admit(&mut self, keys: usize) {
+        if let Some((began, length)) = self.last {
+            tokio::time::sleep(length.saturating_sub(began.elapsed())).await;
+        }
+        let length = |rate: NonZeroU32| Duration::from_secs(keys as u64) / rate.get();
+        self.last = self.rate.map(|rate| (Stopwatch::start(), length(rate)));
+    }
+}
+
+const BATCH: usize = 128;
