@@ -22,6 +22,9 @@ impl ScriptCache {
         if let Some(known) = self.by_hash.get(&hash) {
             return Ok((hash, known.clone()));
         }
+        if hash == LOCK_OF_REDISSON {
+            return Err(Reply::unsupported(NO_REDISSON));
+        }
         let script = Script::new(source)?;
         if self.order.len() >= MAX_SCRIPTS
             && let Some(oldest) = self.order.pop_front()
@@ -41,3 +44,8 @@ impl ScriptCache {
 
 const MAX_SOURCE: usize = 64 << 10;
 const MAX_SCRIPTS: usize = 1_000;
+/// It uses one key. But Redisson renews its locks in the background, several in one script, and
+/// overlooks that this is refused. The locks would expire under their holder.
+const LOCK_OF_REDISSON: &str = "149c5a8bf18676fd99e9e6e24923bd64d9b62f94";
+const NO_REDISSON: &str = "Redisson renews and releases its locks with scripts on several keys, so \
+                           the lock was not taken: use a lock on one key, such as SET NX";
