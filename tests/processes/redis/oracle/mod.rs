@@ -107,7 +107,7 @@ async fn refuses_the_other_commands([front, valkey]: &mut [Connection; 2]) -> an
             with_err.push(name.clone());
         }
     }
-    let probes = "asking cluster config module readwrite role";
+    let probes = "asking cluster commandlog config latency module readwrite role slowlog";
     ensure!(with_err.join(" ") == probes, "{with_err:?}");
     Ok(())
 }
