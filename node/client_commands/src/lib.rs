@@ -32,6 +32,7 @@ pub mod lock;
 pub mod node;
 pub mod output;
 mod progress_bar;
+pub mod redis;
 pub mod repair;
 pub mod ring;
 pub mod sigterm;

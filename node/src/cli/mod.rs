@@ -20,6 +20,7 @@ use client_commands::connect::GlobalOptions;
 use client_commands::data::{DataCommand, KeyArgs, watch};
 use client_commands::exit::{self, Exit};
 use client_commands::output::{Color, Output, Style};
+use client_commands::redis::transfer::MoveCommand;
 use client_commands::{
     access, backup, bench, bucket, export, hints, import, inspect, lock, node, repair, ring,
     status, top, upgrade,
@@ -71,6 +72,9 @@ enum Command {
     /// It is a client of the cluster. A single token is the password, and carries all rights of
     /// its certificate. There are no queues or pub/sub.
     Redis(redis::RedisOptions),
+    /// Check a running Redis, and move its data to Starling or back.
+    #[command(subcommand)]
+    RedisMove(MoveCommand),
     /// Form a cluster from running nodes.
     ///
     /// Run it on one of these nodes; the node's certificate authorises the command. With
@@ -265,6 +269,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Server(options) => server::run(&options),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
         Command::Redis(options) => redis::run(options, &global),
+        Command::RedisMove(command) => block_on(command.run(&global))?,
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Doctor(options) => doctor::run(&options, &global),
         Command::Config(command) => command.run(output),

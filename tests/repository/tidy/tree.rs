@@ -219,8 +219,9 @@ const CRATES: &[(&str, Names, Names)] = &[
             "atomic_file",
             "backup",
             "views",
+            "redis_front",
         ],
-        &["rocksdb", "axum"],
+        &["rocksdb"],
     ),
     ("node/listener", &["views"], &["rocksdb", "axum"]),
     (

@@ -1,0 +1,3 @@
+//! The commands for those who come from Redis.
+
+pub mod transfer;
