@@ -226,7 +226,15 @@ const CRATES: &[(&str, Names, Names)] = &[
     ("node/listener", &["views"], &["rocksdb", "axum"]),
     (
         "node/gateway",
-        &["ring", "starling", "common", "process", "views", "listener"],
+        &[
+            "ring",
+            "starling",
+            "common",
+            "process",
+            "views",
+            "listener",
+            "redis_front",
+        ],
         &["rocksdb"],
     ),
     (

@@ -11,6 +11,7 @@ use super::render::{lines, state_json};
 use super::target::TargetArgs;
 use super::{CommandEnv, kind_of, read, strong, write};
 use crate::exit::Exit;
+use crate::redis::keys::Database;
 use crate::terminal::Content;
 use crate::text::{bytes_json, read_value};
 use starling::wire::State;
@@ -27,6 +28,9 @@ pub enum ValueCommand {
     Get {
         #[command(flatten)]
         target: TargetArgs,
+        /// Show a key of the Redis front as Redis does: its type, value and time to live.
+        #[arg(long, conflicts_with_all = ["field", "sort", "ReadOptions", "session"])]
+        redis: bool,
         #[command(flatten)]
         options: ReadOptions,
     },
@@ -73,9 +77,19 @@ pub enum ValueCommand {
 impl ValueCommand {
     pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
         match self {
-            Self::Get { target, options } if strong::is_meant(env, &target).await => {
-                strong::get(env, &target, &options).await
+            Self::Get {
+                target,
+                redis: true,
+                ..
+            } => {
+                let database = Database::open(&env.client, &target.key.bucket).await?;
+                database
+                    .print(&target.key.key().partition, env.output)
+                    .await
             }
+            Self::Get {
+                target, options, ..
+            } if strong::is_meant(env, &target).await => strong::get(env, &target, &options).await,
             Self::Put {
                 target,
                 value,
@@ -104,7 +118,9 @@ impl ValueCommand {
                     .delete(target.key.key());
                 strong::write(env, &target, &options, if_version, delete).await
             }
-            Self::Get { target, options } => read::run_any(env, &target, &options).await,
+            Self::Get {
+                target, options, ..
+            } => read::run_any(env, &target, &options).await,
             Self::Put {
                 target,
                 value,

@@ -24,6 +24,7 @@ use serde_json::json;
 use super::exit::{Exit, UsageError};
 use super::format::Format;
 use super::output::Output;
+use super::redis::keys::Database;
 use super::terminal::Content;
 pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
@@ -64,6 +65,10 @@ pub struct ExportOptions {
     /// Start from the beginning, and overwrite the file regardless of its contents.
     #[arg(long)]
     overwrite: bool,
+    /// Export a database of the Redis front with its strong keys, as JSON lines with the type,
+    /// value and expiry of each key. It cannot be resumed.
+    #[arg(long, conflicts_with_all = ["format", "r", "concurrency", "escape_formulas", "restart"])]
+    redis: bool,
 }
 
 impl ExportOptions {
@@ -97,6 +102,16 @@ impl ExportOptions {
 /// Exports a bucket, and prints a summary on stderr.
 pub async fn run(client: &Client, options: ExportOptions, output: Output) -> anyhow::Result<Exit> {
     let name = &options.bucket;
+    if options.redis {
+        let existing = match options.overwrite {
+            true => redis_front::Existing::Replace,
+            false => redis_front::Existing::Keep,
+        };
+        let database = Database::open(client, name).await?;
+        return database
+            .export(options.output.as_deref(), existing, output)
+            .await;
+    }
     client.refresh().await?;
     let map = client.topology();
     let Some(kind) = map.bucket(name).map(|bucket| bucket.kind) else {

@@ -39,9 +39,11 @@ use super::data::DurabilityName;
 use super::exit::{Exit, UsageError};
 use super::export::progress_path;
 use super::output::Output;
+use super::redis::keys::Database;
 use crate::bucket::kind_parser;
 pub use crate::format::Format;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
+use redis_front::Existing;
 pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
 use starling::{BucketTtl, Client, Kind};
@@ -107,10 +109,23 @@ pub struct ImportOptions {
     /// Resume an old import even if some of its records may count twice.
     #[arg(long)]
     force: bool,
+    /// Import what `export --redis` wrote into a database of the Redis front. A key that has
+    /// another value keeps it, unless --replace is given.
+    #[arg(long, conflicts_with_all = NOT_WITH_REDIS)]
+    redis: bool,
 }
 
 /// Imports a file, and prints a summary.
 pub async fn run(client: &Client, options: ImportOptions, output: Output) -> anyhow::Result<Exit> {
+    if options.redis {
+        let existing = if options.replace {
+            Existing::Replace
+        } else {
+            Existing::Keep
+        };
+        let database = Database::open(client, &options.bucket).await?;
+        return database.import(&options.file, existing, output).await;
+    }
     let source = options.source()?;
     let existing = bucket_kind(client, &options).await;
     let kind = match (existing, options.kind) {
@@ -348,6 +363,23 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
         .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
+const NOT_WITH_REDIS: [&str; 15] = [
+    "kind",
+    "format",
+    "separator",
+    "key_field",
+    "key_template",
+    "sort_field",
+    "value_field",
+    "concurrency",
+    "w",
+    "durability",
+    "ttl",
+    "max_errors",
+    "progress_file",
+    "restart",
+    "force",
+];
 /// How often to ask whether the bucket exists, and the pause after each time.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);

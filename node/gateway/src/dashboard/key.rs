@@ -7,6 +7,7 @@ use super::layout::{badge, count, prose};
 use crate::forms::Contents;
 use crate::problem::Problem;
 use crate::state::Gateway;
+use redis_front::{Contents as RedisContents, database_of};
 use starling::wire::{ReplicaState, RowState};
 use starling::{Inspection, Key, State};
 use views::Style;
@@ -64,7 +65,11 @@ pub(super) async fn show(
             }
             @match state {
                 Ok((ttl, state)) => {
-                    (contents(&state.into()))
+                    @let of_front = database_of(&bucket.name).map(|_| state.clone());
+                    @match of_front.and_then(RedisContents::of_state) {
+                        Some(value) => (as_in_redis(&value)),
+                        None => (contents(&state.into())),
+                    }
                     @if let Some(ttl) = ttl { p.muted { "Expires in " (format_ttl(ttl)) } }
                 },
                 Err(error) => p.banner { (prose(&error.to_string())) },
@@ -74,6 +79,26 @@ pub(super) async fn show(
         p.muted { (prose(&inspection.verdict)) }
         div.columns { @for state in replicas { (replica(state)) } }
     })
+}
+
+fn as_in_redis(value: &RedisContents) -> Markup {
+    let entries = value.entries();
+    let shown = |bytes: &[u8]| text(&JsonBytes::of(bytes));
+    html! {
+        p.muted { "Redis type: " (value.type_name()) }
+        @match value {
+            RedisContents::String(string) => (block(&JsonBytes::of(string))),
+            RedisContents::Hash(_) | RedisContents::SortedSet(_) => dl.map {
+                @for (name, value) in entries.iter().take(SHOWN) {
+                    dt { (shown(name)) } dd { (shown(value.as_deref().unwrap_or_default())) }
+                }
+            },
+            RedisContents::Set(_) | RedisContents::List(_) => ul.entries {
+                @for (entry, _) in entries.iter().take(SHOWN) { li { (shown(entry)) } }
+            },
+        }
+        @if entries.len() > SHOWN { p.muted { "and " (entries.len() - SHOWN) " more" } }
+    }
 }
 
 fn contents(shown: &Contents) -> Markup {

@@ -318,6 +318,19 @@ impl StoredCell {
     }
 }
 
+pub(super) fn is_of_front(name: &[u8]) -> bool {
+    [
+        STRING,
+        COUNTER,
+        HASH,
+        HASH_COUNTERS,
+        MEMBERS,
+        ORDERED,
+        TOUCHED,
+    ]
+    .contains(&name)
+}
+
 fn edit(path: &[&[u8]], kind: Kind, mutation: Mutation) -> Edit {
     Edit {
         path: path.iter().map(|&name| ByteBuf::from(name)).collect(),

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use serde_json::{Value, json};
 
+use super::fields::is_of_front;
 use super::{Contents, Entry, Fields, ROW_OVERHEAD};
 use crate::resp::double_text;
 use starling::State;
@@ -110,6 +111,7 @@ impl Contents {
     pub fn of_state(state: State) -> Option<Self> {
         match state {
             State::Register(stored) => rmp_serde::from_slice(&stored?).ok(),
+            State::Map(ref all) if !all.iter().all(|field| is_of_front(&field.name)) => None,
             map => Fields::of(map).show(Entry::default(), None).contents(),
         }
     }

@@ -3,6 +3,7 @@
 mod cursor_file;
 mod print;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::redis::keys::Database;
 use cursor_file::CursorFile;
 use starling::wire::{MAX_KEEP_MS, MIN_KEEP_MS};
 use starling::{Client, Event, Key, Watch};
@@ -43,6 +45,9 @@ pub struct WatchOptions {
     /// Replicas that must hold a change before it is printed.
     #[arg(short, long, value_name = "COUNT")]
     r: Option<u8>,
+    /// Show the keys of the Redis front as Redis does: type, time to live and value.
+    #[arg(long, conflicts_with = "sort")]
+    redis: bool,
 }
 
 impl WatchOptions {
@@ -74,10 +79,14 @@ impl WatchOptions {
 pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyhow::Result<Exit> {
     let mut cursors = CursorFile::open(options.cursor.clone())?;
     let mut watch = options.watch(client, &cursors);
+    let database = match options.redis {
+        true => Some(Database::open(client, &options.bucket).await?),
+        false => None,
+    };
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = crate::sigterm::listen()?;
     let result = tokio::select! {
-        result = follow(&mut watch, &mut cursors, options.once, output) => result,
+        result = follow(&mut watch, &mut cursors, options.once, database.as_ref(), output) => result,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     };
@@ -96,6 +105,7 @@ async fn follow(
     watch: &mut Watch,
     cursors: &mut CursorFile,
     is_once: bool,
+    database: Option<&Database>,
     output: Output,
 ) -> anyhow::Result<()> {
     let mut has_caught_up = false;
@@ -115,8 +125,18 @@ async fn follow(
         let has_history = cursors.has_history(changes.partition());
         cursors.begin(changes.partition())?;
         let events = changes.events().iter();
+        let mut printed = BTreeSet::new();
         for event in events.filter(|event| has_history || !matches!(event, Event::Reset)) {
-            print::event(changes.partition(), event, output)?;
+            match database.zip(print::key_of(event)) {
+                // An event has only a part of a key, so the whole key is read, once.
+                Some((database, key)) if printed.insert(key) => {
+                    database
+                        .print_change(changes.partition(), &key.partition, output)
+                        .await?;
+                }
+                Some(_) => {}
+                None => print::event(changes.partition(), event, output)?,
+            }
         }
         cursors.set(changes.partition(), changes.cursor());
         if changes.must_save() {

@@ -57,6 +57,18 @@ pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result
     output.json(&all)
 }
 
+/// Returns the key that an event has changed.
+pub(super) fn key_of(event: &Event) -> Option<&Key> {
+    match event {
+        Event::Changed { key, .. }
+        | Event::Removed { key }
+        | Event::PartChanged { key, .. }
+        | Event::PartRemoved { key, .. }
+        | Event::Cleared { key } => Some(key),
+        _ => None,
+    }
+}
+
 pub(super) fn caught_up(output: Output) -> io::Result<()> {
     if output.is_json() {
         return output.json(&json!({ "v": 1, "event": "caught_up" }));

@@ -1,0 +1,163 @@
+//! `export --redis` and `import --redis`: a database as JSON, with one [key](Record) on each line.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, BufWriter, Read, Write};
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, stream};
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::keys::{Database, ttl};
+use crate::exit::Exit;
+use crate::output::Output;
+use redis_front::{Existing, Record, check_limits};
+use views::text::{escape, group_digits};
+
+type Line = (Vec<u8>, Record);
+
+impl Database {
+    /// A file appears only when it is complete.
+    pub(crate) async fn export(
+        &self,
+        path: Option<&Path>,
+        existing: Existing,
+        output: Output,
+    ) -> anyhow::Result<Exit> {
+        let mut file = path.map(|path| prepare(path, existing)).transpose()?;
+        let (mut cursor, mut count) = (Some(0), 0);
+        while let Some(at) = cursor {
+            let keys;
+            (keys, cursor) = self.keyspace.keys(self.number, at).await?;
+            let read = async |key: bytes::Bytes| {
+                let record = self.keyspace.get(self.number, &key).await;
+                let record = record
+                    .with_context(|| format!("the export has stopped at {}", escape(&key)))?;
+                anyhow::Ok(record.map(|record| record.to_json(&key)))
+            };
+            let mut lines = stream::iter(keys).map(read).buffered(KEYS_AT_ONCE);
+            while let Some(line) = lines.next().await {
+                let Some(line) = line? else { continue };
+                count += 1;
+                match &mut file {
+                    Some(file) => writeln!(file, "{line}")?,
+                    None => output.json(&line)?,
+                }
+            }
+        }
+        if let Some((file, path)) = file.zip(path) {
+            let file = file.into_inner()?;
+            file.as_file().sync_all()?;
+            file.persist(path)?;
+        }
+        match output.is_json() && path.is_some() {
+            true => {
+                output.json(&json!({ "v": 1, "keys": count, "lines": count, "complete": true }))?;
+            }
+            false => output.note(format_args!("exported {} keys", group_digits(count))),
+        }
+        Ok(Exit::Done)
+    }
+
+    /// It checks the whole file before it writes. A repeated import changes nothing.
+    pub(crate) async fn import(
+        &self,
+        path: &Path,
+        existing: Existing,
+        output: Output,
+    ) -> anyhow::Result<Exit> {
+        let checked = lines(path)?.try_for_each(|line| line.map(drop));
+        checked.context("nothing was imported")?;
+        let put = async |line: anyhow::Result<Line>| {
+            let (key, record) = line?;
+            if ttl(&record).is_some_and(|ttl| ttl.is_zero()) {
+                return Ok(false);
+            }
+            let name = || escape(&key);
+            let is_written = self
+                .keyspace
+                .put(self.number, &key, &record, existing)
+                .await;
+            ensure!(
+                is_written.with_context(name)?,
+                "{} has another value: pass --replace",
+                name()
+            );
+            Ok(true)
+        };
+        let mut results = stream::iter(lines(path)?).map(put).buffered(KEYS_AT_ONCE);
+        let (mut written, mut ended, mut errors) = (0, 0, 0);
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(true) => written += 1,
+                Ok(false) => ended += 1,
+                Err(error) => {
+                    errors += 1;
+                    output.note(format_args!("{error:#}"));
+                    ensure!(
+                        errors < MAX_ERRORS,
+                        "the import has stopped; it can be repeated"
+                    );
+                }
+            }
+        }
+        if output.is_json() {
+            output
+                .json(&json!({ "v": 1, "written": written, "ended": ended, "errors": errors }))?;
+        } else {
+            let [written, ended, errors] = [written, ended, errors].map(group_digits);
+            output.line(format_args!(
+                "{written} keys imported, {ended} expired, {errors} errors"
+            ))?;
+        }
+        Ok(if errors == 0 {
+            Exit::Done
+        } else {
+            Exit::Failed
+        })
+    }
+}
+
+fn prepare(path: &Path, existing: Existing) -> anyhow::Result<BufWriter<NamedTempFile>> {
+    let shown = path.display();
+    let is_replaced = existing == Existing::Replace && path.is_file();
+    ensure!(
+        is_replaced || !path.exists(),
+        "{shown} exists; nothing was exported: pass --overwrite for a file"
+    );
+    let directory = std::path::absolute(path)?.with_file_name("");
+    let file = NamedTempFile::with_prefix_in(".starling-", directory);
+    Ok(BufWriter::new(
+        file.with_context(|| format!("{shown} cannot be created"))?,
+    ))
+}
+
+fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
+    ensure!(
+        path.is_file(),
+        "{} is not a file; nothing was imported",
+        path.display()
+    );
+    let mut file = BufReader::new(File::open(path)?);
+    let texts = std::iter::from_fn(move || {
+        let mut text = String::new();
+        let read = (&mut file).take(MAX_LINE).read_line(&mut text);
+        read.map(|length| (length > 0).then_some(text)).transpose()
+    });
+    let parse = |text: std::io::Result<String>| {
+        let (key, record) = Record::from_json(&text?)?;
+        check_limits(&key, &record.contents).map(|()| (key, record))
+    };
+    let is_empty =
+        |text: &std::io::Result<String>| text.as_ref().is_ok_and(|it| it.trim().is_empty());
+    let texts = (1_u64..)
+        .zip(texts)
+        .filter(move |(_, text)| !is_empty(text));
+    Ok(texts.map(move |(number, text)| parse(text).with_context(|| format!("line {number}"))))
+}
+
+const KEYS_AT_ONCE: usize = 64;
+const MAX_ERRORS: u64 = 1_000;
+/// Enough for the largest key, if every byte is escaped.
+const MAX_LINE: u64 = 32 << 20;
