@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::{StreamExt, TryStreamExt};
+
 use super::notes::{Note, Notes};
 use super::{Mode, RestoreOptions};
 use crate::error::{Error, persist};
 use crate::repository::{Manifest, Summary};
 use starling::wire::{BackupBucket, validate_bucket_name};
-use starling::{BucketDetails, BucketSetting, Client, ErrorKind, KeyExpiry, NewBucket, Siblings};
+use starling::{
+    BucketDetails, BucketSetting, Client, ErrorKind, Key, KeyExpiry, NewBucket, Siblings,
+};
 
 /// A bucket of the backup, and the live one that it goes into.
 #[derive(Debug)]
@@ -17,6 +21,9 @@ pub(super) struct Target {
     pub(super) name: String,
     /// The live bucket had no keys at the start, so none has to be read.
     pub(super) is_empty: bool,
+    /// It has only the settings that a Redis front stores when it starts. Those of the backup
+    /// replace them, because they tell where the restored keys are.
+    pub(super) has_front_settings: bool,
     /// What earlier restores have noted.
     pub(super) notes: BTreeSet<Note>,
     /// `None` if it has to be created.
@@ -70,6 +77,7 @@ pub(super) async fn check(
             saved: Arc::new(saved),
             name,
             is_empty: live.is_none(),
+            has_front_settings: false,
             notes: BTreeSet::new(),
             live,
         };
@@ -187,8 +195,21 @@ impl Target {
             return Ok(());
         };
         self.is_empty = !self.notes.contains(&filling);
-        let first_key = async |_| client.bucket(&self.name).keys().try_next().await;
-        if self.is_empty && persist(first_key).await?.is_some() {
+        let first_keys = async |_| {
+            let keys = client.bucket(&self.name).keys().stream();
+            keys.take(FRONT_SETTINGS.len() + 1)
+                .try_collect::<Vec<_>>()
+                .await
+        };
+        let is_settings = self.name.ends_with("-settings");
+        let keys = match self.is_empty || is_settings {
+            true => persist(first_keys).await?,
+            false => Vec::new(),
+        };
+        let is_of_front = |key: &Key| FRONT_SETTINGS.map(Key::from).contains(key);
+        self.has_front_settings = is_settings && !keys.is_empty() && keys.iter().all(is_of_front);
+        self.is_empty &= !self.has_front_settings;
+        if self.is_empty && !keys.is_empty() {
             return Err(refused(
                 &format!("bucket {} has keys", self.name),
                 "choose --missing, --replace, --undo or --since, or another name with --into",
@@ -273,6 +294,7 @@ fn refused(what: &str, advice: &str) -> Error {
     Error::Refused(format!("{what}; nothing was written: {advice}"))
 }
 
+const FRONT_SETTINGS: [&str; 2] = ["strong-prefixes", "upgraded"];
 const UNDO_ADVICE: &str = "--backup names the backup before the mistake, and --undo the backup \
     after it";
 const SINCE_ADVICE: &str = "--since names the backup that was restored, and --backup a later \

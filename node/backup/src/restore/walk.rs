@@ -233,6 +233,7 @@ impl Restore<'_> {
         };
         let rules = KeyRules {
             overwrites: match options.mode {
+                Mode::Empty if target.has_front_settings => Overwrites::Any,
                 Mode::Empty => Overwrites::Unwritten,
                 Mode::Missing => Overwrites::Missing,
                 Mode::Replace { .. } => Overwrites::Any,
