@@ -73,7 +73,12 @@ pub async fn run(
         Progress::Resumes(id) => bar.suspend(|| {
             output.note(format_args!("builds on the unfinished run {id}"));
         }),
-        Progress::First => output.note("this is the first backup in this repository"),
+        Progress::First => {
+            output.note("this is the first backup in this repository");
+            if !options.repository.is_encrypted() {
+                output.note(NOT_ENCRYPTED);
+            }
+        }
         Progress::Warning(text) => bar.suspend(|| output.note(format_args!("warning: {text}"))),
         Progress::Read(bytes) => bar.set_message(size(bytes)),
         Progress::Finished { done, all } => {
@@ -135,3 +140,6 @@ fn print(manifest: &Manifest, output: Output) -> anyhow::Result<Exit> {
         Exit::Done
     })
 }
+
+const NOT_ENCRYPTED: &str = "warning: the repository is not encrypted, so anyone who can read it \
+                             can read all data. To encrypt, start another one with --key-file";

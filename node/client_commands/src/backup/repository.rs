@@ -30,6 +30,10 @@ pub struct RepositoryOptions {
 }
 
 impl RepositoryOptions {
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.key_file.is_some()
+    }
+
     /// Opens the repository. With `creates`, its directory need not exist.
     pub(super) async fn open(&self, creates: bool) -> anyhow::Result<Repository> {
         let location = self
