@@ -16,8 +16,9 @@ use views::clock;
 #[command(next_help_heading = "Options of all commands")]
 pub struct GlobalOptions {
     /// A node to connect to first: `host:port` (repeatable), or one URL such as
-    /// `starling://h1:7401,h2:7401/?ca=FILE&cert=FILE&key=FILE`. One reachable node is enough. The
-    /// option overrides the whole variable, including the files that it names.
+    /// `starling://h1:7401,h2:7401/?ca=FILE&cert=FILE&key=FILE`. One reachable node is enough. With
+    /// `host:port`, the files of the variable still apply. On a node, the default is that node, with
+    /// its certificate.
     #[arg(
         short,
         long = "seed",
@@ -149,7 +150,20 @@ impl GlobalOptions {
         }
     }
 
+    /// Returns whether an option or a variable names a certificate.
+    pub fn names_certificates(&self) -> bool {
+        self.names_files() || parameters_of_variable().is_some()
+    }
+
+    fn names_files(&self) -> bool {
+        self.ca.is_some() || self.cert.is_some() || self.key.is_some()
+    }
+
     fn builder_for(&self, seeds: Vec<String>) -> anyhow::Result<ClientBuilder> {
+        if let Some(parameters) = parameters_of_variable().filter(|_| !self.names_files()) {
+            let url = format!("{SCHEME}{}/?{parameters}", seeds.join(","));
+            return Ok(self.adjust(Client::builder_of_url(&url)?));
+        }
         let Some(ca) = &self.ca else {
             bail!(UsageError(NO_CA.to_owned()))
         };
@@ -226,6 +240,13 @@ impl RequestOptions {
             None => Ok(()),
         }
     }
+}
+
+/// Returns what follows the `?` in `STARLING_URL`.
+fn parameters_of_variable() -> Option<String> {
+    let url = std::env::var("STARLING_URL").ok()?;
+    let (_, parameters) = url.trim().strip_prefix(SCHEME)?.split_once('?')?;
+    (!parameters.is_empty()).then(|| parameters.to_owned())
 }
 
 /// Finds a node by its name, or by the first digits of its id.

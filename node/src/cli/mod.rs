@@ -26,7 +26,9 @@ use client_commands::{
     status, top, upgrade,
 };
 pub use examples::{GROUPS, Group};
-use node_commands::{cert, config, demo, doctor, gateway, init, redis, server, setup, version};
+use node_commands::{
+    cert, config, demo, doctor, gateway, init, local_node, redis, server, setup, version,
+};
 use runtime::config::Config;
 use starling::Client;
 
@@ -269,7 +271,8 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Server(options) => server::run(&options),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
         Command::Redis(options) => redis::run(options, &global),
-        Command::RedisMove(command) => block_on(command.run(&global))?,
+        Command::RedisMove(command @ MoveCommand::Check { .. }) => block_on(command.run(&global))?,
+        Command::RedisMove(command) => block_on(command.run(&local_node::complete(&global)?))?,
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Doctor(options) => doctor::run(&options, &global),
         Command::Config(command) => command.run(output),
@@ -329,7 +332,7 @@ fn with_client<T>(
     work: impl AsyncFnOnce(Client) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     block_on(async {
-        let client = global.connect().await?;
+        let client = local_node::complete(global)?.connect().await?;
         let result = work(client.clone()).await;
         client.close().await;
         result

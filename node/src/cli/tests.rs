@@ -142,6 +142,6 @@ fn an_error_shows_the_usage_of_its_command() {
     );
     assert!(matches!(
         parse("status").expect("it is a command").command,
-        Command::Status
+        Command::Status(_)
     ));
 }

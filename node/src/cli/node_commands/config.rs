@@ -27,6 +27,14 @@ pub(crate) struct ConfigPath {
     pub(crate) config: PathBuf,
 }
 
+impl Default for ConfigPath {
+    fn default() -> Self {
+        Self {
+            config: DEFAULT_FILE.into(),
+        }
+    }
+}
+
 impl ConfigPath {
     /// Returns whether a file or a variable configures a node.
     pub(crate) fn exists(&self) -> bool {

@@ -8,6 +8,7 @@ pub(super) mod doctor;
 mod exposure;
 pub(super) mod gateway;
 pub(super) mod init;
+pub(super) mod local_node;
 pub(super) mod redis;
 pub(super) mod server;
 pub(super) mod setup;

@@ -4,10 +4,11 @@ use std::fs;
 
 use rustix::process::{Resource, getrlimit};
 
-use super::{DAY, Finding, Report, as_node};
+use super::{DAY, Finding, Report};
 use crate::cli::node_commands::config::{ConfigPath, seeds_mismatch};
 use runtime::FILES_NEEDED;
 use runtime::config::Config;
+use starling::{Client, Tls};
 use views::clock;
 
 /// Returns the configuration, if it can be read.
@@ -32,7 +33,8 @@ pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
     });
     report.add("configuration", problems.into_iter().map(invalid));
     let now = clock::wall();
-    let expiries = as_node(&config).certificate_expiries();
+    let tls = Tls::ca_file(&config.tls.ca).identity_files(&config.tls.cert, &config.tls.key);
+    let expiries = Client::builder().tls(tls).certificate_expiries();
     let near = expiries
         .iter()
         .filter(|expiry| expiry.at.as_secs() < now.as_secs() + 30 * DAY);

@@ -5,7 +5,6 @@ mod cluster;
 mod machine;
 
 use std::fmt::Display;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,13 +12,12 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::config::ConfigPath;
+use super::local_node::{as_node, reachable};
 use crate::cli::block_on;
 use client_commands::backup::newest_age;
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::Exit;
 use client_commands::output::{Output, Style};
-use runtime::config::Config;
-use starling::{Client, ClientBuilder, Tls};
 
 /// What to check.
 #[derive(Debug, Clone, Args)]
@@ -62,7 +60,7 @@ pub(crate) fn run(options: &DoctorOptions, global: &GlobalOptions) -> anyhow::Re
         None
     };
     let builder = match &config {
-        Some(config) if global.seeds.is_empty() => Some(as_node(config)),
+        Some(config) if global.seeds.is_empty() => Some(as_node(global, config).builder()?),
         None if global.seeds.is_empty() && options.file.exists() => None,
         _ => Some(global.builder()?),
     };
@@ -88,23 +86,6 @@ pub(crate) fn run(options: &DoctorOptions, global: &GlobalOptions) -> anyhow::Re
             .all(|(_, findings)| findings.is_empty());
         Ok(if is_clean { Exit::Done } else { Exit::Degraded })
     })?
-}
-
-/// Returns a client of the node on this machine, with that node's certificate.
-fn as_node(config: &Config) -> ClientBuilder {
-    let tls = Tls::ca_file(&config.tls.ca).identity_files(&config.tls.cert, &config.tls.key);
-    Client::builder()
-        .seeds([reachable(config.listen.quic).to_string()])
-        .tls(tls)
-}
-
-/// Returns where this machine reaches one of its own sockets.
-fn reachable(listening: SocketAddr) -> SocketAddr {
-    match listening {
-        _ if !listening.ip().is_unspecified() => listening,
-        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, listening.port()).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, listening.port()).into(),
-    }
 }
 
 async fn check_backups(repository: &str) -> Option<Finding> {
