@@ -10,7 +10,10 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::ValueEnum;
-use comfy_table::{Attribute, Cell, CellAlignment, Color as CellColor, Table, presets};
+use comfy_table::{
+    Attribute, Cell, CellAlignment, Color as CellColor, ColumnConstraint, ContentArrangement,
+    Table, presets,
+};
 use serde::Serialize;
 
 use super::terminal::{Content, escape_controls};
@@ -127,6 +130,52 @@ impl Output {
     /// Prints a table, with numbers aligned to the right. It has no borders, so that `cut` and
     /// `awk` can read it.
     pub(crate) fn table(self, headings: &[&str], rows: Vec<Vec<TableCell>>) -> io::Result<()> {
+        Self::print_table(&self.lay_out(headings, rows))
+    }
+
+    /// The same within 80 columns, or those of a wider terminal. The cells of the first `wrapped`
+    /// columns take several lines if they must.
+    pub(crate) fn narrow_table(
+        self,
+        headings: &[&str],
+        rows: Vec<Vec<TableCell>>,
+        wrapped: usize,
+    ) -> io::Result<()> {
+        let mut table = self.lay_out(headings, rows);
+        table
+            .set_content_arrangement(ContentArrangement::Dynamic)
+            .set_width(self.width());
+        for column in table.column_iter_mut().skip(wrapped) {
+            column.set_constraint(ColumnConstraint::ContentWidth);
+        }
+        Self::print_table(&table)
+    }
+
+    /// Prints text for people. On a terminal its lines are broken between words, but never within
+    /// a command that follows `Next:`.
+    pub(crate) fn paragraph(self, style: Option<Style>, text: &str) -> io::Result<()> {
+        let width = if self.is_terminal {
+            self.width().into()
+        } else {
+            usize::MAX
+        };
+        let text = wrap(text, width);
+        self.line(style.map_or_else(|| text.clone(), |style| self.styled(style, &text)))
+    }
+
+    fn width(self) -> u16 {
+        let size = rustix::termios::tcgetwinsize(io::stdout()).ok();
+        size.filter(|_| self.is_terminal)
+            .map_or(0, |size| size.ws_col)
+            .max(80)
+    }
+
+    fn print_table(table: &Table) -> io::Result<()> {
+        // The cells are escaped already, and the remaining escape sequences are the table's own.
+        printing(|| writeln!(io::stdout().lock(), "{}", table.trim_fmt()))
+    }
+
+    fn lay_out(self, headings: &[&str], rows: Vec<Vec<TableCell>>) -> Table {
         let mut table = Table::new();
         table.load_style(presets::NOTHING);
         let heading = |text: &&str| {
@@ -165,8 +214,7 @@ impl Output {
             };
             table.add_row(row.into_iter().map(cell).collect::<Vec<_>>());
         }
-        // The cells are escaped already, and the remaining escape sequences are the table's own.
-        printing(|| writeln!(io::stdout().lock(), "{}", table.trim_fmt()))
+        table
     }
 
     fn cell_text(self, text: String) -> String {
@@ -232,6 +280,24 @@ fn printing(print: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     result
 }
 
+fn wrap(text: &str, width: usize) -> String {
+    let mut lines = Vec::new();
+    for paragraph in text.lines() {
+        let command = paragraph.rfind(": starling ").map(|colon| colon + 1);
+        let (prose, command) = paragraph.split_at(command.unwrap_or(paragraph.len()));
+        let mut words = prose.split(' ').chain(command.strip_prefix(' '));
+        let mut line = words.next().unwrap_or_default().to_owned();
+        for word in words {
+            if line.chars().count() + word.chars().count() >= width {
+                lines.push(std::mem::replace(&mut line, " ".to_owned()));
+            }
+            line.extend([" ", word]);
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
+}
+
 /// Turns the marks of [`Output::styled`] into escape sequences.
 fn with_colors(text: &str) -> String {
     text.replace(&*STYLE_MARK, "\u{1b}[")
@@ -243,3 +309,14 @@ static PRINTING: AtomicUsize = AtomicUsize::new(0);
 /// Stands for the start of a style's escape sequence until the text around it is escaped. It is
 /// random, so that no user's text can contain it.
 static STYLE_MARK: LazyLock<String> = LazyLock::new(|| format!("<{:032x}>", fastrand::u128(..)));
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_paragraph_is_broken_between_words_but_not_within_its_command() {
+        let text = "n1 is down.\n  Next: see: starling node info n1";
+        assert_eq!(super::wrap(text, 99), text);
+        let wrapped = "n1 is\n  down.\n  Next:\n  see:\n  starling node info n1";
+        assert_eq!(super::wrap(text, 8), wrapped);
+    }
+}

@@ -1,6 +1,7 @@
 //! `starling status`: the state of the cluster, and the next command to type.
 
 use bytesize::ByteSize;
+use clap::Args;
 
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
@@ -13,13 +14,21 @@ use views::ring_view::under_way;
 use views::status::{ClusterStatus, collect_with_seeds};
 use views::text::group_digits;
 
+/// The options of `status`.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct StatusOptions {
+    /// Also show the layout, and each node's id, address, vnodes, requests and round-trip time.
+    #[arg(long)]
+    wide: bool,
+}
+
 /// Prints the state of the cluster. The exit code tells its health.
-pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, options: StatusOptions, output: Output) -> anyhow::Result<Exit> {
     let cluster = collect_with_seeds(client).await?;
     if output.is_json() {
         output.json(&ClusterStatus::of(&cluster))?;
     } else {
-        print(&cluster, output)?;
+        print(&cluster, options, output)?;
     }
     Ok(match cluster.health.verdict {
         Verdict::Healthy => Exit::Done,
@@ -28,32 +37,39 @@ pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
     })
 }
 
-fn print(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
+fn print(cluster: &ClusterReport, options: StatusOptions, output: Output) -> anyhow::Result<()> {
     let members = &cluster.status.members;
     let reachable = members.iter().filter(|member| member.reachable).count();
     let id = hex(&cluster.status.cluster);
     let (style, health) = cluster.health_word();
     let nodes = if members.len() == 1 { "node" } else { "nodes" };
+    let layout = options
+        .wide
+        .then(|| format!("layout {}   ", cluster.status.layout));
     output.line(format_args!(
-        "cluster {}   {}   layout {}   {} partitions   {} {nodes}, {reachable} reachable",
+        "cluster {}   {}   {}{} partitions   {} {nodes}, {reachable} reachable",
         id.get(..8).unwrap_or(&id),
         output.styled(style, health),
-        cluster.status.layout,
+        layout.unwrap_or_default(),
         cluster.status.partitions,
         members.len()
     ))?;
-    let rows = members.iter().map(|member| row(member, cluster)).collect();
-    output.table(&HEADINGS, rows)?;
+    let rows = members.iter().map(|member| row(member, cluster));
+    if options.wide {
+        output.table(&HEADINGS, rows.collect())?;
+    } else {
+        output.narrow_table(&narrow(HEADINGS), rows.map(narrow).collect(), 3)?;
+    }
     print_regions(cluster, output)?;
     print_partitions(cluster, output)?;
     if let Some(change) = under_way(cluster) {
-        output.line(format_args!("the ring is changing: {change}"))?;
+        output.paragraph(None, &format!("the ring is changing: {change}"))?;
     }
     for note in cluster.notes() {
-        output.line(note)?;
+        output.paragraph(None, &note)?;
     }
     for advice in cluster.advice() {
-        output.line(output.styled(Style::Warning, advice))?;
+        output.paragraph(Some(Style::Warning), &advice)?;
     }
     Ok(())
 }
@@ -83,13 +99,19 @@ fn print_partitions(cluster: &ClusterReport, output: Output) -> anyhow::Result<(
         part,
         whole: coverage.all,
     };
-    output.line(format_args!(
-        "partitions   complete {}   below n {}   below quorum {}   unavailable {}",
-        share(coverage.complete),
-        share(coverage.below_n),
-        share(coverage.below_quorum),
-        share(coverage.unavailable)
-    ))?;
+    let impaired = [
+        ("below n", coverage.below_n),
+        ("below quorum", coverage.below_quorum),
+        ("unavailable", coverage.unavailable),
+    ];
+    let impaired = impaired.into_iter().filter(|&(_, count)| count > 0);
+    let impaired =
+        String::from_iter(impaired.map(|(state, count)| format!("   {state} {}", share(count))));
+    let line = format!(
+        "partitions   complete {}{impaired}",
+        share(coverage.complete)
+    );
+    output.paragraph(None, &line)?;
     Ok(())
 }
 
@@ -127,6 +149,14 @@ fn row(member: &MemberStatus, cluster: &ClusterReport) -> Vec<TableCell> {
     row
 }
 
+/// Returns the cells of a row that fit into 80 columns.
+fn narrow<T>(row: impl IntoIterator<Item = T>) -> Vec<T> {
+    let cells = row.into_iter().zip(HEADINGS);
+    let kept = cells.filter(|(_, heading)| !ONLY_WIDE.contains(heading));
+    kept.map(|(cell, _)| cell).collect()
+}
+
+const ONLY_WIDE: [&str; 6] = ["ID", "ADDRESS", "VNODES", "READS", "WRITES", "RTT"];
 const HEADINGS: [&str; 14] = [
     "ID", "NAME", "ZONE", "ADDRESS", "STATE", "PHI", "VNODES", "ROWS", "DISK", "READS", "WRITES",
     "RTT", "LACKS", "HINTS",

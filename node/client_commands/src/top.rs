@@ -55,7 +55,7 @@ fn print(traffic: &Traffic, output: Output) -> anyhow::Result<()> {
     output.line("The requests of the last 10 seconds, estimated from samples.")?;
     for node in &traffic.missing {
         let text = format!("Without those of {}: {}", node.name, node.error);
-        output.line(output.styled(Style::Warning, text))?;
+        output.paragraph(Some(Style::Warning), &text)?;
     }
     let rows = |loads: &[Load]| {
         loads
@@ -92,7 +92,7 @@ fn table(names: &[&str], rows: Vec<Vec<TableCell>>, output: Output) -> anyhow::R
         .collect();
     if !rows.is_empty() {
         output.line("")?;
-        output.table(&headings, rows)?;
+        output.narrow_table(&headings, rows, names.len())?;
     }
     Ok(())
 }

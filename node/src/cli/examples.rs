@@ -147,6 +147,7 @@ pub const GROUPS: &[Group] = &[
         examples: &[
             "status",
             "top",
+            "shell",
             "doctor",
             "doctor --backups s3://backups/shop --bundle report.json",
             "node info kv-1",

@@ -88,10 +88,15 @@ enum Command {
     /// Create, show and revoke certificates.
     #[command(subcommand)]
     Cert(cert::CertCommand),
+    /// Open a shell with the commands for data and for operators.
+    ///
+    /// It keeps one connection to the cluster. Without a terminal, it runs the lines of standard
+    /// input, and exits with code 1 if one of them fails.
+    Shell,
     /// Show the state of the cluster.
     ///
     /// Exit code 0: healthy, 2: degraded, 3: unavailable.
-    Status,
+    Status(status::StatusOptions),
     /// Show the load by node, bucket and client, and the hottest keys.
     ///
     /// The figures are estimates for the last 10 seconds. It needs the right `monitor`, and shows
@@ -299,7 +304,8 @@ async fn run_as_client(
 ) -> anyhow::Result<Exit> {
     match command {
         Command::Watch(options) => watch::run(client, options, output).await,
-        Command::Status => status::run(client, output).await,
+        Command::Shell => demo::shell::run(client, None, output).await,
+        Command::Status(options) => status::run(client, options, output).await,
         Command::Top(options) => top::run(client, options, output).await,
         Command::Node(command) => command.run(client, output).await,
         Command::Hints(command) => command.run(client, output).await,

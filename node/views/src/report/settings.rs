@@ -76,7 +76,7 @@ impl ClusterReport {
             false => "access rules need a finished upgrade",
         };
         Some(format!(
-            "the cluster is open: every client may do everything; {next}"
+            "the cluster is open: every client may do everything\n  Next: {next}"
         ))
     }
 

@@ -16,7 +16,7 @@ mod packages;
 mod ports;
 mod ready_file;
 mod ring_changes;
-mod shell;
+pub(crate) mod shell;
 mod steps;
 mod stop;
 mod word_count;
@@ -144,8 +144,12 @@ async fn run_on(
             file.write(&line)?;
         }
         if after_job == AfterJob::Shell {
+            let demo = shell::Demo {
+                cluster,
+                dashboard: &mut dashboard,
+            };
             tokio::select! {
-                result = shell::run(&client, cluster, &mut dashboard, output) => result?,
+                result = shell::run(&client, Some(demo), output) => result.map(drop)?,
                 // The prompt has no line feed.
                 () = stop.next() => output.note("\nstopping the nodes"),
             }

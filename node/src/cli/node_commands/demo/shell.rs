@@ -1,4 +1,4 @@
-//! The demo's shell: the data commands of the command line, and a few for the nodes.
+//! The shell: the commands of the command line, and in a demo a few for its nodes.
 //!
 //! Lines are read on a separate thread, so that the client keeps its connections alive while the
 //! shell waits for input.
@@ -22,7 +22,7 @@ use crate::cli::{examples, inspect, report, status};
 use client_commands::bucket::BucketCommand;
 use client_commands::connect::RequestOptions;
 use client_commands::data::{DataCommand, KeyArgs};
-use client_commands::exit::UsageError;
+use client_commands::exit::{Exit, UsageError};
 use client_commands::hints::HintsCommand;
 use client_commands::node::NodeCommand;
 use client_commands::output::{Output, Style};
@@ -75,8 +75,8 @@ enum ShellCommand {
     Nodes(NodesCommand),
     /// Show the state of the cluster.
     #[command(name = r"\status", alias = "status")]
-    Status,
-    /// Stop the nodes and leave.
+    Status(status::StatusOptions),
+    /// Leave, and stop the nodes of a demo.
     #[command(name = r"\quit", aliases = [r"\q", "quit", "exit"])]
     Quit,
     /// Show this list.
@@ -116,34 +116,62 @@ enum NodesCommand {
     },
 }
 
+/// What the shell of a demo can change.
+pub(crate) struct Demo<'a> {
+    pub(super) cluster: &'a mut DemoCluster,
+    pub(super) dashboard: &'a mut Dashboard,
+}
+
 /// Reads and runs lines until `\quit`, the end of the input, or the end of the terminal.
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &Client,
-    cluster: &mut DemoCluster,
-    dashboard: &mut Dashboard,
+    mut demo: Option<Demo<'_>>,
     output: Output,
-) -> anyhow::Result<()> {
-    output.line(introduction(&suggestions(client, cluster.len()), output))?;
+) -> anyhow::Result<Exit> {
+    let is_terminal = std::io::stdin().is_terminal();
+    match &demo {
+        Some(demo) => output.line(introduction(
+            &suggestions(client, demo.cluster.len()),
+            output,
+        ))?,
+        None if is_terminal => output.line(r"\help lists the commands, and \quit leaves.")?,
+        None => {}
+    }
     let _mode = TerminalMode::save();
-    let (mut lines, next_line) = read_lines();
+    let (mut lines, next_line) = read_lines(if demo.is_some() { "demo" } else { "starling" });
+    let mut exit = Exit::Done;
     while next_line.send(()).is_ok() {
         let line = loop {
+            let control = async {
+                match &mut demo {
+                    Some(demo) => (demo.dashboard.next().await, &mut *demo.cluster),
+                    None => std::future::pending().await,
+                }
+            };
             tokio::select! {
                 line = lines.recv() => break line,
                 () = terminal_closed() => break None,
-                pressed = dashboard.next() => obey(pressed, client, cluster).await,
+                (pressed, cluster) = control => obey(pressed, client, cluster).await,
             }
         };
         let Some(line) = line else {
             break;
         };
+        let cluster = demo.as_mut().map(|demo| &mut *demo.cluster);
         match execute(&line, client, cluster, output).await {
-            Ok(true) => {}
-            Ok(false) => break,
+            Ok(None) => break,
+            Ok(Some(Exit::Done)) => continue,
+            Ok(Some(_)) => {}
             Err(error) => report(&error, output),
         }
+        // A person has seen the failure, and a script has not.
+        exit = if is_terminal {
+            Exit::Done
+        } else {
+            Exit::Failed
+        };
     }
-    Ok(())
+    Ok(exit)
 }
 
 /// The mode that the terminal had at the start, restored on drop. The line editor changes the mode
@@ -202,15 +230,15 @@ fn parse(line: &str, output: Output) -> anyhow::Result<Option<ShellLine>> {
     }
 }
 
-/// Runs one line. Returns whether the shell continues.
+/// Runs one line. Returns `None` if the shell ends.
 async fn execute(
     line: &str,
     client: &Client,
-    cluster: &mut DemoCluster,
+    cluster: Option<&mut DemoCluster>,
     output: Output,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Option<Exit>> {
     let Some(ShellLine { request, command }) = parse(line, output)? else {
-        return Ok(true);
+        return Ok(Some(Exit::Done));
     };
     let output = if request.json {
         output.in_json()
@@ -226,23 +254,30 @@ async fn execute(
             .await
             .ok();
     }
-    // The shell has no use for the exit code.
-    match command {
-        ShellCommand::Data(command) => command.run(client, &request, output).await.map(drop)?,
-        ShellCommand::Bucket(command) => command.run(client, output).await.map(drop)?,
-        ShellCommand::Inspect { target } => {
-            inspect::run(client, &target, output).await.map(drop)?;
+    let exit = match command {
+        ShellCommand::Data(command) => command.run(client, &request, output).await,
+        ShellCommand::Bucket(command) => command.run(client, output).await,
+        ShellCommand::Inspect { target } => inspect::run(client, &target, output).await,
+        ShellCommand::Ring(command) => command.run(client, output).await,
+        ShellCommand::Node(command) => command.run(client, output).await,
+        ShellCommand::Hints(command) => command.run(client, output).await,
+        ShellCommand::Repair(command) => command.run(client, output).await,
+        ShellCommand::Nodes(command) => {
+            let cluster = cluster.ok_or_else(|| UsageError(NO_DEMO.to_owned()))?;
+            command
+                .run(client, cluster, output)
+                .await
+                .map(|()| Exit::Done)
         }
-        ShellCommand::Ring(command) => command.run(client, output).await.map(drop)?,
-        ShellCommand::Node(command) => command.run(client, output).await.map(drop)?,
-        ShellCommand::Hints(command) => command.run(client, output).await.map(drop)?,
-        ShellCommand::Repair(command) => command.run(client, output).await.map(drop)?,
-        ShellCommand::Nodes(command) => command.run(client, cluster, output).await?,
-        ShellCommand::Status => status::run(client, output).await.map(drop)?,
-        ShellCommand::Quit => return Ok(false),
-        ShellCommand::Help => output.line(help(output))?,
-    }
-    Ok(true)
+        ShellCommand::Status(options) => status::run(client, options, output).await,
+        ShellCommand::Quit => return Ok(None),
+        ShellCommand::Help => {
+            let nodes = if cluster.is_some() { NODES_HELP } else { "" };
+            output.line(help(nodes, output))?;
+            Ok(Exit::Done)
+        }
+    };
+    exit.map(Some)
 }
 
 impl NodesCommand {
@@ -307,27 +342,35 @@ fn introduction(lines: &[Suggestion], output: Output) -> String {
 }
 
 /// Lists the commands in groups, each with an example.
-fn help(output: Output) -> String {
-    examples::list(&ShellLine::command(), output) + HELP
+fn help(nodes: &str, output: Output) -> String {
+    examples::list(&ShellLine::command(), output) + nodes + HELP
 }
 
 /// Starts a thread that reads a line whenever it is asked for one. It ends at the end of the input,
 /// or when the sender is dropped.
-fn read_lines() -> (mpsc::UnboundedReceiver<String>, std_mpsc::Sender<()>) {
+fn read_lines(name: &'static str) -> (mpsc::UnboundedReceiver<String>, std_mpsc::Sender<()>) {
     let (sender, lines) = mpsc::unbounded_channel();
     let (next_line, requests) = std_mpsc::channel();
     std::thread::spawn(move || {
         let mut editor = Reedline::create();
         let prompt = DefaultPrompt::new(
-            DefaultPromptSegment::Basic("demo".to_owned()),
+            DefaultPromptSegment::Basic(name.to_owned()),
             DefaultPromptSegment::Empty,
         );
         while requests.recv().is_ok() {
-            let line = match editor.read_line(&prompt) {
-                Ok(Signal::Success(line)) => line,
+            let read = match std::io::stdin().is_terminal() {
+                true => editor.read_line(&prompt).ok(),
+                false => std::io::stdin()
+                    .lines()
+                    .next()
+                    .and_then(Result::ok)
+                    .map(Signal::Success),
+            };
+            let line = match read {
+                Some(Signal::Success(line)) => line,
                 // Ctrl-C discards what was typed.
-                Ok(Signal::CtrlC) => String::new(),
-                Ok(_) | Err(_) => break,
+                Some(Signal::CtrlC) => String::new(),
+                Some(_) | None => break,
             };
             if sender.send(line).is_err() {
                 break;
@@ -371,9 +414,13 @@ const REFRESH_WITHIN: Duration = Duration::from_secs(1);
 /// How often to check that the terminal is still open.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-const HELP: &str = r#"
+const NO_DEMO: &str = "only a demo starts and stops its nodes; nothing was done";
+const NODES_HELP: &str = r"
 Nodes
-  \kill N   \start N   \join   \leave N   \replace N   \status   \help   \quit
+  \kill N   \start N   \join   \leave N   \replace N";
+const HELP: &str = r#"
+Shell
+  \status   \help   \quit
 
 All options of the command line work here, too. Put words with spaces in 'quotes' or "quotes"."#;
 const WITH_DATA: Stages = (
@@ -440,12 +487,12 @@ mod tests {
             ShellCommand::Inspect { .. }
         ));
         assert!(matches!(parse(r"\q"), ShellCommand::Quit));
-        assert!(matches!(parse("starling status"), ShellCommand::Status));
+        assert!(matches!(parse("starling status"), ShellCommand::Status(_)));
     }
 
     #[test]
     fn the_help_shows_valid_lines_with_descriptions() {
-        let help = help(Output::new(false, Color::Never));
+        let help = help("", Output::new(false, Color::Never));
         let shell = ShellLine::command();
         for row in GROUPS.iter().flat_map(|group| group.examples_for(&shell)) {
             let (_, behind) = help.split_once(&format!("  {row}\n")).unwrap();
