@@ -84,10 +84,8 @@ async fn a_demo_without_a_terminal_runs_until_it_receives_a_signal() -> anyhow::
         command.arg(&file).args(json).stdin(Stdio::null());
         let mut demo = Demo::start(command)?;
         let line = demo.ready().await?;
-        ensure!(
-            fs::read_to_string(&file)? == line,
-            "the ready file differs from the output"
-        );
+        let written = fs::read_to_string(&file)?;
+        ensure!(written.contains("http://127.0.0.1:") && written.contains("redis://default:"));
         let url = match json {
             Some(_) => {
                 let ready: serde_json::Value = serde_json::from_str(&line)?;
@@ -98,6 +96,7 @@ async fn a_demo_without_a_terminal_runs_until_it_receives_a_signal() -> anyhow::
                 String::from_utf8(output.stdout)?
             }
         };
+        ensure!(written.contains(&url), "the ready file has another URL");
         let mut list = Command::new(starling()?);
         let listed = list.args(["bucket", "list", "--seed", &url]).output();
         ensure!(

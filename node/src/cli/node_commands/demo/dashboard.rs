@@ -25,6 +25,8 @@ pub(super) struct Dashboard {
     link: String,
     token_file: String,
     redis_port: u16,
+    /// How programs in other languages connect.
+    pub(super) variables: [(&'static str, String); 3],
     controls: mpsc::Receiver<Pressed>,
     _tasks: JoinSet<()>,
 }
@@ -67,6 +69,7 @@ impl Dashboard {
         } else {
             server.url()
         };
+        let gateway_url = server.url();
         let mut tasks = JoinSet::new();
         tasks.spawn(server.serve(std::future::pending()));
         let front = redis_front::Server::bind(
@@ -89,6 +92,14 @@ impl Dashboard {
             link,
             token_file: file.display().to_string(),
             redis_port,
+            variables: [
+                ("GATEWAY_URL", gateway_url),
+                (
+                    "REDIS_URL",
+                    format!("redis://default:{token}@127.0.0.1:{redis_port}/0"),
+                ),
+                ("TOKEN", token),
+            ],
             controls,
             _tasks: tasks,
         })

@@ -61,8 +61,9 @@ pub(crate) struct DemoOptions {
     /// runs until the demo receives a signal.
     #[arg(long)]
     no_shell: bool,
-    /// When the cluster is ready, also write the line that sets `STARLING_URL` to this file. The
-    /// file is removed when the demo ends.
+    /// When the cluster is ready, write a line to this file that sets `STARLING_URL`,
+    /// `STARLING_GATEWAY_URL`, `STARLING_REDIS_URL` and `STARLING_TOKEN`. The file is removed when
+    /// the demo ends.
     #[arg(long, value_name = "FILE", conflicts_with = "no_shell")]
     ready_file: Option<PathBuf>,
     /// Open no shell, and stop when standard input is closed, which happens when the parent process
@@ -141,7 +142,11 @@ async fn run_on(
     if after_job != AfterJob::Stop && (exit == Exit::Done || after_job == AfterJob::Shell) {
         let line = ready_file::line(&cluster.url(), output.is_json());
         if let Some(file) = &mut ready {
-            file.write(&line)?;
+            file.write(&ready_file::line_with(
+                &cluster.url(),
+                &dashboard.variables,
+                output.is_json(),
+            ))?;
         }
         if after_job == AfterJob::Shell {
             let demo = shell::Demo {

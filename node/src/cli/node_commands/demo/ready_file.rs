@@ -6,6 +6,8 @@
 //!   {"url":"starling://127.0.0.1:20417,..","v":1}           with --json
 //! ```
 //!
+//! The line in the file also names the gateway, the Redis front and their token.
+//!
 //! The file appears complete when the cluster is ready, and is removed before the cluster stops.
 
 use std::fs;
@@ -28,11 +30,22 @@ pub(super) struct ReadyFile {
 
 /// Formats the line that tells other programs how to connect.
 pub(super) fn line(url: &str, is_json: bool) -> String {
+    line_with(url, &[], is_json)
+}
+
+/// The same for the file, with further variables: pairs of a name without `STARLING_`, and a value.
+pub(super) fn line_with(url: &str, others: &[(&str, String)], is_json: bool) -> String {
     if is_json {
-        json!({ "v": 1, "url": url }).to_string()
-    } else {
-        format!("{EXPORT}'{url}'")
+        let mut all = json!({ "v": 1, "url": url });
+        for (name, value) in others {
+            all[name.to_lowercase()] = json!(value);
+        }
+        return all.to_string();
     }
+    let others = others
+        .iter()
+        .map(|(name, value)| format!(" STARLING_{name}='{value}'"));
+    format!("{EXPORT}'{url}'{}", String::from_iter(others))
 }
 
 impl ReadyFile {
