@@ -35,7 +35,7 @@ lay_out() {
     local usr=$root/usr doc=$root/usr/share/doc/starling
     "$deploy/install.sh" "$binary" "$usr"
     strip "$usr/bin/starling"
-    install -D -m 644 -t "$usr/lib/systemd/system" "$deploy"/systemd/*.service
+    install -D -m 644 -t "$usr/lib/systemd/system" "$deploy"/systemd/*.{service,timer}
     install -D -m 644 -t "$usr/share/starling" "$deploy"/systemd/*.env \
         "$deploy"/prometheus/{alerts.yaml,grafana.json}
     install -D -m 644 "$deploy/systemd/back-off.conf" "$usr/share/starling/back-off.conf"
@@ -74,7 +74,9 @@ make_deb() {
     install -m 755 "$deploy"/debian/{postinst,prerm,postrm} "$root/DEBIAN"
     install -D -m 644 "$deploy/systemd/gateway.env" "$root/etc/starling-gateway/environment"
     install -D -m 644 "$deploy/systemd/redis.env" "$root/etc/starling-redis/environment"
-    printf '%s\n' /etc/starling/starling.toml /etc/starling-{gateway,redis}/environment \
+    # It will hold the credentials for S3.
+    install -D -m 600 "$deploy/systemd/backup.env" "$root/etc/starling-backup/environment"
+    printf '%s\n' /etc/starling/starling.toml /etc/starling-{backup,gateway,redis}/environment \
         >"$root/DEBIAN/conffiles"
     sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" \
         -e "s/@LIBRARIES@/$(libraries)/" -e "s/@SIZE@/$(du -sk "$root" | cut -f 1)/" \

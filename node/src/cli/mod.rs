@@ -53,9 +53,9 @@ enum Command {
     Demo(demo::DemoOptions),
     /// Write all certificates and configurations for a new cluster.
     ///
-    /// The directory gets an authority, the files of each node and of a gateway, an admin, and a
-    /// configuration for Prometheus. No machine is contacted. The nodes form the cluster when all
-    /// of them run, and enforce access rules from the start.
+    /// The directory gets an authority, the files of each node, of a gateway and of a Redis front,
+    /// an admin, and a configuration for Prometheus. No machine is contacted. The nodes form the
+    /// cluster when all of them run, and enforce access rules from the start.
     Setup(setup::SetupOptions),
     /// Run a node.
     ///

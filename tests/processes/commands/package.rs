@@ -83,6 +83,8 @@ async fn verify_unit(root: &Path) -> anyhow::Result<()> {
             "starling.service",
             "starling-gateway.service",
             "starling-redis.service",
+            "starling-backup.service",
+            "starling-backup.timer",
         ])
         .output()
         .await

@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 
 use super::page::{Page, root, run};
 use starling_tests::cluster::{Port, outside_program};
@@ -17,12 +17,23 @@ has_stopped() { for lock in "$work"/*.log; do flock --nonblock "$lock" true || r
 ssh() {
     machine=$work/$1
     shift
-    mkdir -p "$machine/etc/starling" "$machine/etc/starling-gateway"
-    eval "$(echo "$*" | sed "s|/etc/|$machine/etc/|g; s|/usr/share/starling|$packaged|")"
+    for service in "" -gateway -redis -backup; do mkdir -p "$machine/etc/starling$service"; done
+    cp -n "$deploy/systemd/backup.env" "$machine/etc/starling-backup/environment" || true
+    eval "$(echo "$*" | sed "s|/etc/|$machine/etc/|g; s|/usr/share/starling|$deploy/prometheus|")"
 }
 sudo() { "$@"; }
 chown() { shift; ls "$@" >/dev/null; }
-systemctl() { (start_service "$3") </dev/null >"$machine.$3.log" 2>&1 & echo $! >>"$work/pids"; }
+systemctl() {
+    if [ "$3" = starling-backup.timer ]; then (run_backup); return; fi
+    (start_service "$3") </dev/null >"$machine.$3.log" 2>&1 & echo $! >>"$work/pids"
+}
+run_backup() {
+    set -a
+    eval "$(sed "s|/etc/|$machine/etc/|; s|127.0.0.1:7401|${machine##*/}|; s|s3://|$work/s3/|" \
+        "$machine/etc/starling-backup/environment")"
+    mkdir -p "$work/s3/backups"
+    eval "$(sed -n 's|^ExecStart=/usr/bin/||p' "$deploy/systemd/starling-backup.service")"
+}
 start_service() {
     flock 1
     unset STARLING_URL
@@ -32,21 +43,25 @@ start_service() {
         exec starling server -c "$machine/etc/starling/starling.toml"
     fi
     set -a
-    eval "$(sed "s|/etc/|$machine/etc/|; s|127.0.0.1:7490|$gateway|" \
-        "$machine/etc/$1/environment")"
-    exec starling gateway $OPTIONS
+    eval "$(sed "s|/etc/|$machine/etc/|; s|127.0.0.1:7490|$gateway|; s|:7491|:0|" \
+        "$machine/etc/$1/environment" | sed "s|127.0.0.1:6379|$front|")"
+    exec starling "${1#starling-}" $OPTIONS
 }
 "#;
 
-/// What the reader would see in the browser.
-const USE_GATEWAY: &str = r#"
+/// What the reader would see in the browser, and with a Redis client.
+const USE_SERVERS: &str = r#"
 curl --silent --show-error --fail --retry 100 --retry-delay 1 --retry-all-errors \
     -H "Authorization: Bearer $(cat gateway/token)" "http://$gateway/v1/buckets/carts"
+until REDISCLI_AUTH=$(cat redis/token) valkey-cli -p "${front#*:}" SET lock:a 1 | grep OK; do
+    sleep 1; [ $((waits += 1)) -lt 200 ]
+done
+starling keys redis-0-strong
 "#;
 
 #[tokio::test]
 async fn the_way_to_production_works_as_printed() -> anyhow::Result<()> {
-    let Some(promtool) = outside_program("promtool")? else {
+    let Some(programs) = outside_program("promtool")?.zip(outside_program("valkey-cli")?) else {
         return Ok(());
     };
     let page = Page::read("docs/production.md")?;
@@ -60,24 +75,26 @@ async fn the_way_to_production_works_as_printed() -> anyhow::Result<()> {
     }
     // A cluster that never forms must fail the script, so that its nodes are stopped.
     let commands = commands.replace("sleep 2;", "sleep 2; [ $((waits += 1)) -lt 100 ];");
-    let gateway = Port::reserve()?;
-    let variables = variables(gateway.address(), &promtool)?;
-    let script = format!("{variables}{MACHINES}{commands}{USE_GATEWAY}");
+    let (gateway, front) = (Port::reserve()?, Port::reserve()?);
+    let variables = variables(gateway.address(), front.address(), programs.into());
+    let script = format!("{variables}{MACHINES}{commands}{USE_SERVERS}");
     let directory = tempfile::tempdir()?;
     let out = run(&script, directory.path()).await?;
     ensure!(
-        out.contains("SUCCESS") && out.contains(r#""kind":"map""#),
+        out.contains("SUCCESS") && out.contains(r#""kind":"map""#) && out.contains("lock:a"),
         "{out}"
     );
-    ensure!(fs::read_dir(directory.path().join("backups"))?.count() > 0);
+    for repository in ["backups", "s3/backups/shop"] {
+        ensure!(fs::read_dir(directory.path().join(repository))?.count() > 0);
+    }
     Ok(())
 }
 
-fn variables(gateway: SocketAddr, promtool: &Path) -> anyhow::Result<String> {
-    let programs = promtool.parent().context("promtool is in a directory")?;
-    Ok(format!(
-        "gateway={gateway} packaged='{}' PATH=\"$PATH:{}\"\n",
-        root().join("deploy/prometheus").display(),
-        programs.display()
-    ))
+fn variables(gateway: SocketAddr, front: SocketAddr, programs: [PathBuf; 2]) -> String {
+    let folders = programs.map(|program| program.with_file_name("").display().to_string());
+    format!(
+        "gateway={gateway} front={front} deploy='{}' PATH=\"$PATH:{}\"\n",
+        root().join("deploy").display(),
+        folders.join(":")
+    )
 }

@@ -30,8 +30,8 @@ pub(crate) struct RedisOptions {
     /// The same for the keys that match this pattern, as KEYS takes it: '*_LOCK'.
     #[arg(long = "strong-pattern", value_name = "PATTERN", value_parser = parse_pattern)]
     strong_patterns: Vec<String>,
-    /// Turn on sorted sets, lists and --strong-pattern for all fronts, in an installation of version
-    /// 0.2.0. Fronts of that version then no longer run, and this cannot be undone.
+    /// Turn on sorted sets, lists and --strong-pattern for all fronts, in an installation of
+    /// version 0.2.0. Fronts of that version then no longer run, and this cannot be undone.
     #[arg(long)]
     finish_upgrade: bool,
     /// Run Lua scripts on one key. This is the default.
@@ -55,7 +55,7 @@ pub(crate) struct RedisOptions {
 }
 
 /// A pattern would match no key, and the locks would silently be ordinary keys.
-fn parse_prefix(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.contains('*') {
         return Err("give a prefix such as `lock:`; it is not a pattern, unlike --strong-pattern");
     }
@@ -63,7 +63,7 @@ fn parse_prefix(text: &str) -> Result<String, &'static str> {
 }
 
 /// A prefix would match only one key, with the same effect.
-fn parse_pattern(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_pattern(text: &str) -> Result<String, &'static str> {
     if text.len() > 256 || !text.contains(['*', '?', '[']) {
         return Err("give a pattern of up to 256 bytes, such as '*_LOCK'; --strong takes a prefix");
     }

@@ -16,6 +16,8 @@ use views::clock;
 pub(super) struct ClusterFiles<'a> {
     pub(super) options: &'a SetupOptions,
     pub(super) nodes: &'a [PlannedNode],
+    /// The options that name the strong keys of the Redis front, each after a space.
+    pub(super) strong: &'a str,
     /// Where they are written.
     pub(super) staging: &'a Path,
     /// The absolute path that they will have.
@@ -41,7 +43,18 @@ impl ClusterFiles<'_> {
         for name in &self.options.clients {
             self.write_client(name, &authority.issue_client(name, validity)?)?;
         }
-        self.write_gateway(&authority, &authority.issue_client(GATEWAY, validity)?)?;
+        let front = format!(
+            "--listen 127.0.0.1:6379 --http 127.0.0.1:7491{}",
+            self.strong
+        );
+        for (command, name, options) in [
+            (GATEWAY, GATEWAY, "--listen 127.0.0.1:7490"),
+            (REDIS, FRONT, &front),
+        ] {
+            let issued = authority.issue_client(name, validity)?;
+            issued.save(&certs, name)?;
+            self.write_server(command, options, &authority, &issued)?;
+        }
         write_public(&self.staging.join(PROMETHEUS), &self.prometheus_config())
     }
 
@@ -75,9 +88,15 @@ impl ClusterFiles<'_> {
         write_public(&self.staging.join(format!("{name}.env")), &line)
     }
 
-    fn write_gateway(&self, authority: &Authority, issued: &Issued) -> anyhow::Result<()> {
-        issued.save(&self.staging.join(CERTS), GATEWAY)?;
-        let directory = self.staging.join(GATEWAY);
+    /// Writes the directory of `starling gateway` or `starling redis`.
+    fn write_server(
+        &self,
+        command: &str,
+        options: &str,
+        authority: &Authority,
+        issued: &Issued,
+    ) -> anyhow::Result<()> {
+        let directory = self.staging.join(command);
         copy(authority, issued, &directory, "client")?;
         let token = format!("{:016x}{:016x}\n", getrandom::u64()?, getrandom::u64()?);
         replace_file(
@@ -85,15 +104,15 @@ impl ClusterFiles<'_> {
             token.as_bytes(),
             FileAccess::Owner,
         )?;
-        let installed = "/etc/starling-gateway";
+        let installed = format!("/etc/starling-{command}");
         let environment = format!(
             "STARLING_URL=starling://{}\n\
              STARLING_CA={installed}/{CA_CERTIFICATE}\n\
              STARLING_CERT={installed}/client.pem\n\
              STARLING_KEY={installed}/client.key\n\
              STARLING_TOKEN_FILE={installed}/token\n\
-             # See `starling gateway --help`.\n\
-             OPTIONS=\"--listen 127.0.0.1:7490\"\n",
+             # See `starling {command} --help`.\n\
+             OPTIONS=\"{options}\"\n",
             self.seeds().join(",")
         );
         write_public(&directory.join("environment"), &environment)
@@ -136,5 +155,8 @@ pub(super) const CERTS: &str = "certs";
 pub(super) const NODES: &str = "nodes";
 pub(super) const ADMIN: &str = "admin";
 pub(super) const GATEWAY: &str = "gateway";
+pub(super) const REDIS: &str = "redis";
+/// The name of its certificate. A program or a machine may well be named `redis`.
+pub(super) const FRONT: &str = "redis-front";
 pub(super) const PROMETHEUS: &str = "prometheus.yml";
 const CA_DAYS: u32 = 3650;

@@ -7,6 +7,7 @@ mod machines;
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
+use std::io::{IsTerminal, stdin, stdout};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf, absolute};
@@ -17,9 +18,10 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::cli::node_commands::cert::parse_days;
+use crate::cli::node_commands::redis::{parse_pattern, parse_prefix};
 use client_commands::exit::{Exit, UsageError};
 use client_commands::output::Output;
-use files::{ADMIN, CERTS, ClusterFiles, GATEWAY, NODES, PROMETHEUS};
+use files::{ADMIN, CERTS, ClusterFiles, FRONT, GATEWAY, NODES, PROMETHEUS, REDIS};
 use machines::{Machine, PlannedNode};
 use ring::{QBits, Zone};
 use runtime::config::parse_listen_address;
@@ -37,6 +39,13 @@ pub(crate) struct SetupOptions {
     /// Programs that need a certificate, separated by commas or spaces.
     #[arg(long = "client", value_name = "NAME", value_delimiter = ',', num_args = 1..)]
     clients: Vec<String>,
+    /// The prefix of the locks that programs take through the Redis front; repeat it for several.
+    /// Without this option or the next, a terminal is asked.
+    #[arg(long = "strong", value_name = "PREFIX", value_parser = parse_prefix)]
+    strong_prefixes: Vec<String>,
+    /// The same as a pattern, such as '*_LOCK'.
+    #[arg(long = "strong-pattern", value_name = "PATTERN", value_parser = parse_pattern)]
+    strong_patterns: Vec<String>,
     /// The zones of the machines, in their order; a shorter list is repeated. By default, each
     /// machine is a zone of its own.
     #[arg(long, value_name = "ZONE", value_delimiter = ',', num_args = 1..)]
@@ -69,8 +78,15 @@ pub(crate) fn run(options: &SetupOptions, output: Output) -> anyhow::Result<Exit
              that exists"
         );
     }
-    create(options, &nodes).with_context(|| format!("{shown} was not created"))?;
+    let strong = strong_options(options, output)?;
+    create(options, &nodes, &strong).with_context(|| format!("{shown} was not created"))?;
     print(&options.directory, &nodes, output)?;
+    if strong.is_empty() {
+        output.note(format_args!(
+            "note: if programs take locks through the Redis front, add --strong PREFIX to \
+             {REDIS}/environment before its first start, which stores the prefixes"
+        ));
+    }
     if options.http.ip().is_loopback() {
         output.note(format_args!(
             "note: the nodes serve their metrics on loopback only, so {PROMETHEUS} does not work \
@@ -80,24 +96,54 @@ pub(crate) fn run(options: &SetupOptions, output: Output) -> anyhow::Result<Exit
     Ok(Exit::Done)
 }
 
+/// Returns the options that tell the front which keys are locks, each after a space.
+fn strong_options(options: &SetupOptions, output: Output) -> anyhow::Result<String> {
+    let mut words = [&options.strong_prefixes[..], &options.strong_patterns].concat();
+    if words.is_empty() && !output.is_json() && stdin().is_terminal() && stdout().is_terminal() {
+        output.note(QUESTION);
+        let answer = stdin().lines().next().transpose()?.unwrap_or_default();
+        words.extend(answer.split_whitespace().map(str::to_owned));
+    }
+    let option = |word: &String| {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"'`$\\".contains(&byte);
+        let is_pattern = word.contains('*') || options.strong_patterns.contains(word);
+        let name = if is_pattern {
+            "strong-pattern"
+        } else {
+            "strong"
+        };
+        (word
+            .bytes()
+            .all(is_plain)
+            .then(|| format!(" --{name}={word}")))
+        .ok_or_else(|| {
+            UsageError(format!(
+                "{word} needs quoting; nothing was written: leave it out, and add it to \
+                 {REDIS}/environment yourself"
+            ))
+        })
+    };
+    Ok(words.iter().map(option).collect::<Result<_, _>>()?)
+}
+
 fn parse_zone(text: &str) -> Result<Zone, ring::InvalidZone> {
     Zone::new(text)
 }
 
 /// Refuses names whose certificates would have the same file.
 fn check_names(nodes: &[PlannedNode], clients: &[String]) -> Result<(), UsageError> {
-    let mut taken = BTreeSet::from(["ca", ADMIN, GATEWAY]);
+    let mut taken = BTreeSet::from(["ca", ADMIN, GATEWAY, FRONT]);
     let mut names = nodes.iter().map(|node| &node.name).chain(clients);
     match names.find(|name| !taken.insert(name)) {
         None => Ok(()),
         Some(name) => Err(UsageError(format!(
             "two certificates would be named {name}; nothing was written: choose another name. The \
-             certificates ca, {ADMIN} and {GATEWAY} are always created"
+             certificates ca, {ADMIN}, {GATEWAY} and {FRONT} are always created"
         ))),
     }
 }
 
-fn create(options: &SetupOptions, nodes: &[PlannedNode]) -> anyhow::Result<()> {
+fn create(options: &SetupOptions, nodes: &[PlannedNode], strong: &str) -> anyhow::Result<()> {
     let directory = absolute(&options.directory)?;
     let parent = directory.parent().context("it is the root directory")?;
     fs::create_dir_all(parent)?;
@@ -106,6 +152,7 @@ fn create(options: &SetupOptions, nodes: &[PlannedNode]) -> anyhow::Result<()> {
     let files = ClusterFiles {
         options,
         nodes,
+        strong,
         staging: staging.path(),
         directory: &directory,
     };
@@ -136,6 +183,7 @@ fn print(directory: &Path, nodes: &[PlannedNode], output: Output) -> anyhow::Res
     });
     let others = [
         (GATEWAY, "copy its files to /etc/starling-gateway"),
+        (REDIS, "copy its files to /etc/starling-redis"),
         ("admin.env", "source this file to connect as the admin"),
         (PROMETHEUS, "the nodes as targets of Prometheus"),
         (
@@ -154,3 +202,7 @@ fn print(directory: &Path, nodes: &[PlannedNode], output: Output) -> anyhow::Res
     }
     Ok(())
 }
+
+const QUESTION: &str = "Will programs take locks through the Redis front? Then enter the prefixes \
+    of their keys, such as `lock:`,\nor patterns such as `*_LOCK`, with spaces between them. \
+    Otherwise just press Enter.";
