@@ -30,6 +30,7 @@ main() {
         tests)
             install_test_programs
             install_test_servers
+            install_redis
             install_promtool
             return
             ;;
@@ -164,6 +165,17 @@ install_test_servers() {
             "${missing[@]}" >"$cache/micromamba.log" 2>&1 ||
         say "note: that failed (see the logs in $cache), so some tests will not run. Install" \
             "micromamba, or put these programs on the PATH."
+}
+
+# Valkey's package has a program named redis-server too, so Redis gets its own prefix and name.
+install_redis() {
+    local link="$cache/programs/bin/real-redis-server"
+    if [ -x "$link" ]; then return 0; fi
+    say "installing redis-server with micromamba, for the tests"
+    micromamba create --yes --prefix "$cache/redis" --override-channels --channel conda-forge \
+        redis-server >"$cache/micromamba.log" 2>&1 && mkdir -p "${link%/*}" &&
+        ln -sf "$cache/redis/bin/redis-server" "$link" ||
+        say "note: that failed (see the logs in $cache), so some tests will not run."
 }
 
 # Debian 12 has it only in the package of the server, which would start a service if installed.

@@ -4,9 +4,11 @@ mod connection;
 mod histories;
 mod libraries;
 mod limits;
+mod moving;
 mod neighbours;
 mod oracle;
 mod process;
+mod server;
 mod transactions;
 mod versions;
 

@@ -6,35 +6,22 @@ mod forms;
 mod scripts;
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::ensure;
 use fastrand::Rng;
-use tokio::process::Command;
 
+use super::server::{Server, VALKEY};
 use super::{Connection, Reply, start};
 use forms::{ANY_KEYS, EQUAL_SCORES, LISTS, ONE_KEY, SCRIPTS, SORTED_SETS, UNORDERED};
-use starling_tests::cluster::{Port, outside_program, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_commands_get_the_replies_of_valkey() -> anyhow::Result<()> {
-    let Some(program) = outside_program("valkey-server")? else {
+    let (cluster, front) = start(3).await?;
+    let Some(valkey) = Server::start(VALKEY, cluster.directory(), "").await? else {
         return Ok(());
     };
-    let (cluster, front) = start(3).await?;
-    let port = Port::reserve()?;
-    let _valkey = Command::new(program)
-        .args(["--bind", &port.address().ip().to_string(), "--save", ""])
-        .args(["--port", &port.address().port().to_string()])
-        .current_dir(cluster.directory())
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()?;
-    let valkey = until("Valkey listens", async || {
-        Connection::open(port.address()).await.ok()
-    });
-    let mut both = [front.connect().await?, valkey.await?];
+    let mut both = [front.connect().await?, valkey.connect().await?];
     refuses_the_other_commands(&mut both).await?;
     let seed = std::env::var("STARLING_REDIS_SEED").map_or(Ok(1), |seed| seed.parse())?;
     let mut generator = Generator::new(seed);

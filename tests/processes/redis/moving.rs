@@ -1,0 +1,348 @@
+//! `starling redis-move`, with real servers.
+
+use std::collections::BTreeMap;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+use anyhow::{Context, ensure};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+
+use super::server::{REDIS, Server, VALKEY};
+use super::transactions::run;
+use super::{Connection, Front, Reply, TOKEN, start};
+use starling_tests::cluster::{Cluster, PATIENCE, Port, Signal, starling, until};
+
+/// A command that goes on, and prints its progress as JSON.
+struct Running {
+    process: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Result<()> {
+    let (cluster, front) = start(3).await?;
+    let Some(redis) = Server::start(REDIS, cluster.directory(), "").await? else {
+        return Ok(());
+    };
+    let manual = include_str!("../../../docs/redis-move.md");
+    let lines = manual
+        .lines()
+        .filter_map(|line| line.strip_prefix("$ starling "));
+    let lines = lines.map(|line| {
+        line.replace(
+            "redis://old:6379 --password-file password",
+            &redis.options(),
+        )
+    });
+    let [check, follow, finish, back] = &Vec::from_iter(lines)[..] else {
+        anyhow::bail!("the manual has other steps");
+    };
+    let mut source = redis.connect().await?;
+    run(&mut source, "flushed", "SELECT 5 = +OK; SET key 1 = +OK").await?;
+    let is_stopped = AtomicBool::new(false);
+    let load = async {
+        let mut connection = redis.connect().await?;
+        while !is_stopped.load(SeqCst) {
+            change_something(&mut connection).await?;
+            front.connect().await?.ask("GET k1").await?;
+        }
+        anyhow::Ok(())
+    };
+    let operator = async {
+        cluster
+            .run_line(check)
+            .await?
+            .expect(0, &["nothing that was seen"])?;
+        let mut follower = Running::start(&cluster, follow)?;
+        follower.until("following").await?;
+        for accident in [
+            "FLUSHDB",
+            &format!("CLIENT KILL LADDR {}", redis.tls.address()),
+        ] {
+            source.ask(accident).await?;
+            follower.until("comparing").await?;
+            follower.until("following").await?;
+        }
+        // The follower is left running, but does not notice in time that it was replaced.
+        let id = follower.process.id().context("it has ended")?;
+        Signal::Stop.send(id)?;
+        let mut finisher = Running::start(&cluster, finish)?;
+        finisher.until("following").await?;
+        is_stopped.store(true, SeqCst);
+        anyhow::Ok((follower, finisher, id))
+    };
+    let ((), (mut follower, mut finisher, id)) = tokio::try_join!(load, operator)?;
+    finisher
+        .process
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(b"\n")
+        .await?;
+    ensure!(finisher.process.wait().await?.success());
+    let moved = contents(&mut redis.connect().await?).await?;
+    ensure!(moved.len() > 20 && moved == contents(&mut front.connect().await?).await?);
+
+    let mut application = front.connect().await?;
+    run(
+        &mut application,
+        "",
+        "SET k1 new = +OK; SET lock:1 new = +OK; SET fresh 1 = +OK",
+    )
+    .await?;
+    application.ask("DEL k2").await?;
+    run(
+        &mut source,
+        "",
+        "SELECT 0 = +OK; MSET k1 old k2 old lock:1 old = +OK",
+    )
+    .await?;
+    Signal::Continue.send(id)?;
+    ensure!(!follower.process.wait().await?.success());
+    for again in [follow, &format!("{follow} --replace")] {
+        cluster
+            .run_line(again)
+            .await?
+            .expect(1, &["the move was finished"])?;
+    }
+    run(
+        &mut application,
+        "",
+        "MGET k1 k2 lock:1 fresh = [new nil new 1]",
+    )
+    .await?;
+
+    cluster
+        .run_line(&back.replace(" --replace", ""))
+        .await?
+        .expect(1, &["Redis has keys"])?;
+    cluster.run_line(back).await?.expect(0, &[])?;
+    ensure!(contents(&mut source).await? == contents(&mut application).await?);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
+-> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let Some(valkey) = Server::start(VALKEY, cluster.directory(), "--databases 20").await? else {
+        return Ok(());
+    };
+    let (mut source, mut target) = (valkey.connect().await?, front.connect().await?);
+    let step = async |words: &str| {
+        cluster
+            .run_line(&format!("redis-move {words} --from {}", valkey.options()))
+            .await
+    };
+    let keys = "SET visits 11 EX 1000 = +OK; RPUSH recent a b a = :3; SET lock:a 1 = +OK; \
+                XADD jobs 1-1 a b = 1-1; HSET cart tea 1 = :1; HEXPIRE cart 900 FIELDS 1 tea = [:1]; \
+                SETRANGE large 2000000 x = :2000001; SET lock:long 1 EX 90000000 = +OK; \
+                SELECT 17 = +OK; SET far 1 = +OK; SELECT 0 = +OK";
+    run(&mut source, "", keys).await?;
+    let misfits = [
+        "stream",
+        "time to live of its own",
+        "more than 1 MiB",
+        "database 17",
+    ];
+    step("check")
+        .await?
+        .expect(2, &[&misfits[..], &["XADD, 1 calls", "space"]].concat())?;
+
+    target.expect("SET own 1", "+OK").await?;
+    step("copy")
+        .await?
+        .expect(1, &["keys that are not from this Redis"])?;
+    let changes = source.ask("INFO persistence").await?;
+    let listed = [&misfits[..], &["lock:long", "3 keys written, 1 deleted"]].concat();
+    step("copy --replace").await?.expect(1, &listed)?;
+    step("copy").await?.expect(1, &["5 not copied"])?;
+    ensure!(
+        source.ask("INFO persistence").await? == changes,
+        "the source was written"
+    );
+    run(
+        &mut target,
+        "",
+        "MGET visits own = [11 nil]; LRANGE recent 0 -1 = [a b a]",
+    )
+    .await?;
+    let ttl: u32 = target.ask("TTL visits").await?[1..].parse()?;
+    ensure!((1..=1_005).contains(&ttl), "{ttl}");
+    cluster
+        .run_line("keys redis-0-strong")
+        .await?
+        .expect(0, &["lock:a"])?;
+    step("finish").await?.expect(1, &["--accept-data-loss"])?;
+
+    // The application is switched over without a finish, and a user logs out.
+    run(&mut target, "", "INCR visits = :12; DEL recent = :1").await?;
+    for words in ["copy", "copy --follow", "finish --accept-data-loss"] {
+        step(words)
+            .await?
+            .expect(1, &["an application has written"])?;
+    }
+    run(&mut target, "", "GET visits = 12; EXISTS recent = :0").await?;
+    step("copy --missing")
+        .await?
+        .expect(1, &["1 keys written, 0 deleted"])?;
+    run(&mut target, "", "GET visits = 12; EXISTS recent = :1").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_stops_at_the_first_write_and_a_finish_waits_for_the_writers()
+-> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let Some(valkey) = Server::start(VALKEY, cluster.directory(), "").await? else {
+        return Ok(());
+    };
+    let line = |words| format!("redis-move {words} --from {}", valkey.options());
+    let (finish, mut source) = (line("finish"), valkey.connect().await?);
+    let writer = async {
+        loop {
+            source.ask("INCR visits").await?;
+            front.connect().await?.ask("GET visits").await?;
+        }
+    };
+    tokio::select! {
+        finished = cluster.run_line(&finish) => finished?.expect(1, &["keys still change"])?,
+        failed = writer => return failed,
+    }
+    let mut follower = Running::start(&cluster, &line("copy --follow"))?;
+    source.expect("SET visits old", "+OK").await?;
+    until_value(&front, "old").await?;
+    front
+        .connect()
+        .await?
+        .expect("SET visits new", "+OK")
+        .await?;
+    source.expect("DEL visits", ":1").await?;
+    ensure!(!follower.process.wait().await?.success());
+    front.connect().await?.expect("GET visits", "new").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_mode_and_wrong_logins_are_refused_without_showing_the_password()
+-> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let bus = Port::reserve()?;
+    let options = format!(
+        "--cluster-enabled yes --cluster-port {}",
+        bus.address().port()
+    );
+    let Some(valkey) = Server::start(VALKEY, directory.path(), &options).await? else {
+        return Ok(());
+    };
+    let options = valkey.options();
+    let in_url = options
+        .replace("--password-file password", "")
+        .replace("//", "//:wrong-secret@");
+    for (options, says) in [
+        (&*options, "is in cluster mode"),
+        (&in_url, "cannot be used"),
+        (
+            &options.replace("--redis-ca redis.pem", ""),
+            "cannot be used",
+        ),
+        ("http://:wrong-secret@old", "must be like"),
+    ] {
+        let mut command = Command::new(starling()?);
+        command
+            .args(["redis-move", "check", "--from"])
+            .args(options.split_whitespace());
+        let error = String::from_utf8(command.current_dir(&directory).output().await?.stderr)?;
+        ensure!(
+            error.contains(says) && !error.contains("secret") && !error.contains(TOKEN),
+            "{error}"
+        );
+    }
+    Ok(())
+}
+
+impl Running {
+    fn start(cluster: &Cluster, line: &str) -> anyhow::Result<Self> {
+        let mut process = Command::new(starling()?)
+            .args(line.split(' '))
+            .args(["--json", "--seed", &cluster.url()])
+            .current_dir(cluster.directory())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let lines = BufReader::new(process.stdout.take().unwrap()).lines();
+        Ok(Self { process, lines })
+    }
+
+    async fn until(&mut self, event: &str) -> anyhow::Result<()> {
+        let next = async {
+            while !self
+                .lines
+                .next_line()
+                .await?
+                .context("it has ended")?
+                .contains(event)
+            {}
+            Ok(())
+        };
+        tokio::time::timeout(PATIENCE, next)
+            .await
+            .with_context(|| format!("no {event}"))?
+    }
+}
+
+async fn until_value(front: &Front, value: &str) -> anyhow::Result<()> {
+    until("the key is copied", async || {
+        front
+            .connect()
+            .await
+            .ok()?
+            .expect("GET visits", value)
+            .await
+            .ok()
+    })
+    .await
+}
+
+/// Each name keeps one type until it is deleted, so most commands succeed.
+async fn change_something(redis: &mut Connection) -> anyhow::Result<()> {
+    let (number, value) = (fastrand::usize(..40), fastrand::u8(..9));
+    let key = format!("{}{number}", if number % 7 == 1 { "lock:" } else { "k" });
+    let line = match (fastrand::u8(..10), number % 5) {
+        (0, _) => format!("DEL {key}"),
+        (1, _) => format!("EXPIRE {key} 100000"),
+        (2, _) => format!("SELECT {}", value % 2 * 3),
+        (_, 0) => format!("INCR {key}"),
+        (_, 1) => format!("HSET {key} f{} {value}", value % 3),
+        (_, 2) => format!("SADD {key} {value}"),
+        (_, 3) => format!("ZADD {key} {value}.5 m{}", value % 3),
+        _ => format!("LPUSH {key} {value}"),
+    };
+    redis.ask(&line).await.map(drop)
+}
+
+/// Returns the value of every key, and whether it expires. It leaves database 0 selected.
+async fn contents(redis: &mut Connection) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut all = BTreeMap::new();
+    for database in [5, 3, 0] {
+        redis.ask(&format!("SELECT {database}")).await?;
+        let Reply::Many(_, keys) = redis.call(&["KEYS", "*"]).await? else {
+            anyhow::bail!("KEYS has failed");
+        };
+        for key in keys.iter().map(Reply::text) {
+            let read = match &*redis.ask(&format!("TYPE {key}")).await? {
+                "+hash" => "HMGET key f0 f1 f2",
+                "+set" => "SMISMEMBER key 0 1 2 3 4 5 6 7 8",
+                "+zset" => "ZRANGE key 0 -1 WITHSCORES",
+                "+list" => "LRANGE key 0 -1",
+                _ => "GET key",
+            };
+            let value = redis.ask(&read.replace("key", &key)).await?;
+            let expires = redis.ask(&format!("TTL {key}")).await? != ":-1";
+            all.insert(format!("{database} {key}"), format!("{value} {expires}"));
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,73 @@
+//! A real Valkey or Redis, with a password, on a plain port and a TLS port.
+
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+
+use tokio::process::{Child, Command};
+
+use super::{Connection, TOKEN};
+use starling_tests::cluster::{Port, outside_program, until};
+
+pub(super) const VALKEY: &str = "valkey-server";
+pub(super) const REDIS: &str = "real-redis-server";
+
+pub(super) struct Server {
+    plain: Port,
+    pub(super) tls: Port,
+    _process: Child,
+}
+
+impl Server {
+    /// Writes the files `password` and `redis.pem`. Returns `None` if the program is missing.
+    pub(super) async fn start(
+        name: &str,
+        directory: &Path,
+        options: &str,
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(program) = outside_program(name)? else {
+            return Ok(None);
+        };
+        let (plain, tls) = (Port::reserve()?, Port::reserve()?);
+        let certified = rcgen::generate_simple_self_signed([tls.address().ip().to_string()])?;
+        fs::write(
+            directory.join("redis.key"),
+            certified.signing_key.serialize_pem(),
+        )?;
+        fs::write(directory.join("redis.pem"), certified.cert.pem())?;
+        fs::write(directory.join("password"), format!("{TOKEN}\n"))?;
+        let options = format!(
+            "--bind {} --port {} --tls-port {} --tls-cert-file redis.pem --tls-key-file redis.key \
+             --tls-auth-clients no --requirepass {TOKEN} {options}",
+            plain.address().ip(),
+            plain.address().port(),
+            tls.address().port()
+        );
+        let process = Command::new(program)
+            .args(["--save", ""])
+            .args(options.split_whitespace())
+            .current_dir(directory)
+            .stdout(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
+        let server = Self {
+            plain,
+            tls,
+            _process: process,
+        };
+        until("the server listens", async || server.connect().await.ok()).await?;
+        Ok(Some(server))
+    }
+
+    pub(super) async fn connect(&self) -> anyhow::Result<Connection> {
+        Connection::with_token(self.plain.address()).await
+    }
+
+    /// Returns the value of `--from` or `--to`, and the options for the login.
+    pub(super) fn options(&self) -> String {
+        format!(
+            "rediss://{} --password-file password --redis-ca redis.pem",
+            self.tls.address()
+        )
+    }
+}
