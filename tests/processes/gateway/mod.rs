@@ -11,6 +11,7 @@ mod many_keys;
 mod neighbours;
 mod proxy;
 mod standards;
+mod users;
 mod watches;
 
 use std::net::Ipv4Addr;

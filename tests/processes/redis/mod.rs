@@ -10,6 +10,7 @@ mod oracle;
 mod process;
 mod server;
 mod transactions;
+mod users;
 mod versions;
 
 use std::fs;
@@ -32,6 +33,7 @@ pub(crate) struct Front {
     pub(crate) address: SocketAddr,
     http: SocketAddr,
     log: PathBuf,
+    certificate: PathBuf,
     pub(crate) process: Child,
 }
 
@@ -82,6 +84,7 @@ impl Front {
             address: address("url")?,
             http: address("http")?,
             log,
+            certificate: user.certificate,
             process,
         })
     }
