@@ -4,6 +4,7 @@
 mod bench;
 mod buckets;
 mod certificates;
+mod on_call;
 mod package;
 mod ring_changes;
 mod size_limits;

@@ -1,5 +1,6 @@
 //! `starling redis`. `chaos/redis.rs` runs it in two regions, with faults.
 
+mod commands;
 mod connection;
 mod histories;
 mod libraries;
