@@ -18,7 +18,13 @@ async fn the_alerts_pass_their_tests_and_name_real_metrics_and_headings() -> any
     let metrics = fs::read_to_string(root().join("docs/reference/metrics.md"))?;
     let words = rules.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
     for name in words.filter(|word| word.starts_with("starling_")) {
-        ensure!(metrics.contains(&format!("| `{name}`")), "{name}");
+        let histogram = name
+            .strip_suffix("_bucket")
+            .map(|it| format!("| `{it}` (histogram)"));
+        ensure!(
+            metrics.contains(&histogram.unwrap_or(format!("| `{name}`"))),
+            "{name}"
+        );
     }
     for rule in rules.split("- alert:").skip(1) {
         let (_, link) = rule.split_once("runbook_url: ").context("no link")?;
