@@ -20,7 +20,7 @@ pub struct Keyspace {
     pub(crate) store: Arc<Store>,
 }
 
-/// Returns the name of the fronts and the number of the database, for `redis-0` or `redis-0-strong`.
+/// Returns the fronts' name and the database's number, for `redis-0` or `redis-0-strong`.
 #[must_use]
 pub fn database_of(bucket: &str) -> Option<(&str, u8)> {
     let (name, digits) = bucket
@@ -92,6 +92,20 @@ impl Keyspace {
             keys,
             Some(next.map_err(Reply::into_error)?).filter(|&it| it != 0),
         ))
+    }
+
+    /// Counts the keys of all databases, but no further than necessary.
+    pub(crate) async fn has_more_keys_than(&self, limit: u64) -> anyhow::Result<bool> {
+        let mut count = 0;
+        for database in 0..DATABASES {
+            let mut cursor = Some(0);
+            while let Some(at) = cursor.filter(|_| count <= limit) {
+                let keys;
+                (keys, cursor) = self.keys(database, at).await?;
+                count += keys.len() as u64;
+            }
+        }
+        Ok(count > limit)
     }
 }
 

@@ -225,6 +225,46 @@ async fn a_follower_stops_at_the_first_write_and_a_finish_waits_for_the_writers(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_that_restarts_without_its_keys_does_not_empty_the_copy() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let Some(mut valkey) = Server::start(VALKEY, cluster.directory(), "").await? else {
+        return Ok(());
+    };
+    let options = valkey.options();
+    let line = |words| format!("redis-move {words} --from {options}");
+    let keys = "MSET a 1 b 1 visits old = +OK; SAVE = +OK";
+    run(&mut valkey.connect().await?, "", keys).await?;
+    let mut follower = Running::start(&cluster, &line("copy --follow"))?;
+    follower.until("following").await?;
+    valkey.restart().await?;
+    valkey
+        .connect()
+        .await?
+        .expect("SET visits new", "+OK")
+        .await?;
+    until_value(&front, "new").await?;
+
+    std::fs::remove_file(cluster.directory().join("dump.rdb"))?;
+    valkey.restart().await?;
+    valkey.connect().await?.expect("SET fresh 1", "+OK").await?;
+    ensure!(!follower.process.wait().await?.success());
+    for words in ["copy", "finish"] {
+        cluster
+            .run_line(&line(words))
+            .await?
+            .expect(1, &["Redis has restarted"])?;
+    }
+    front
+        .connect()
+        .await?
+        .expect("MGET a visits", "[1 new]")
+        .await?;
+    let replaced = cluster.run_line(&line("copy --replace")).await?;
+    replaced.expect(0, &["1 keys written, 3 deleted"])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_mode_and_wrong_logins_are_refused_without_showing_the_password()
 -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;

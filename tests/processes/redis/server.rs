@@ -15,7 +15,8 @@ pub(super) const REDIS: &str = "real-redis-server";
 pub(super) struct Server {
     plain: Port,
     pub(super) tls: Port,
-    _process: Child,
+    command: Command,
+    process: Child,
 }
 
 impl Server {
@@ -43,7 +44,8 @@ impl Server {
             plain.address().port(),
             tls.address().port()
         );
-        let process = Command::new(program)
+        let mut command = Command::new(program);
+        let process = command
             .args(["--save", ""])
             .args(options.split_whitespace())
             .current_dir(directory)
@@ -53,10 +55,30 @@ impl Server {
         let server = Self {
             plain,
             tls,
-            _process: process,
+            command,
+            process,
         };
-        until("the server listens", async || server.connect().await.ok()).await?;
+        server.until_listening().await?;
         Ok(Some(server))
+    }
+
+    /// It keeps only what `SAVE` has written.
+    pub(super) async fn restart(&mut self) -> anyhow::Result<()> {
+        self.process.kill().await?;
+        self.process = self.command.spawn()?;
+        self.until_listening().await
+    }
+
+    async fn until_listening(&self) -> anyhow::Result<()> {
+        let ping = async || {
+            self.connect()
+                .await
+                .ok()?
+                .expect("PING", "+PONG")
+                .await
+                .ok()
+        };
+        until("the server listens", ping).await
     }
 
     pub(super) async fn connect(&self) -> anyhow::Result<Connection> {

@@ -2,7 +2,7 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `move` | the number of the run that may copy, a space, and the address of its source |
+//! | `move` | the number of the run that may copy, and the address and `run_id` of its source |
 //! | `move-ended` | `finished`, or `written` if an application has written first |
 //!
 //! A front ends the move before its first write. A copy reads its keys, then these two, and writes
@@ -19,6 +19,13 @@ use starling::{Error, Scope};
 pub(crate) enum Ending {
     Finished,
     Written,
+}
+
+/// A run that has claimed the move. Its source is empty unless all keys are copies from there.
+pub(crate) struct Run {
+    pub(crate) number: u64,
+    pub(crate) address: String,
+    pub(crate) source_id: String,
 }
 
 impl Store {
@@ -60,21 +67,30 @@ impl Store {
         })
     }
 
-    /// Returns the number and the source of each run that has claimed the move.
-    pub(crate) async fn move_runs(&self) -> Result<Vec<(u64, String)>, Error> {
+    pub(crate) async fn move_runs(&self) -> Result<Vec<Run>, Error> {
         let parse = |stored: &Bytes| {
             let (run, source) = str::from_utf8(stored).ok()?.split_once(' ')?;
-            Some((run.parse().ok()?, source.to_owned()))
+            let (address, source_id) = source.rsplit_once(' ')?;
+            Some(Run {
+                number: run.parse().ok()?,
+                address: address.to_owned(),
+                source_id: source_id.to_owned(),
+            })
         };
         let stored = self.setting(MOVE, Scope::Each).await?;
         Ok(stored.iter().filter_map(parse).collect())
     }
 
     /// Makes this the only run that may copy. A source says that all keys here are its copies.
-    pub(crate) async fn claim_move(&self, run: u64, source: Option<&str>) -> Result<(), Error> {
+    pub(crate) async fn claim_move(
+        &self,
+        run: u64,
+        source: Option<(&str, &str)>,
+    ) -> Result<(), Error> {
         let bucket = self.settings_bucket();
         let read = bucket.get(MOVE).scope(Scope::Each).await?;
-        let put = bucket.put(MOVE, format!("{run} {}", source.unwrap_or_default()));
+        let (address, source_id) = source.unwrap_or_default();
+        let put = bucket.put(MOVE, format!("{run} {address} {source_id}"));
         put.context(read.context())
             .scope(Scope::Each)
             .await

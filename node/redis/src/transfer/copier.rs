@@ -1,7 +1,6 @@
 //! Makes keys in Starling equal to those in a Redis, for as long as this run may.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +22,8 @@ pub(super) struct Copier<'a> {
     pub(super) options: CopyOptions<'a>,
     /// Its number in the [claim](Store::claim_move).
     pub(super) run: u64,
+    /// The process of the source from which the target's keys were copied.
+    pub(super) source_id: Option<String>,
     pub(super) summary: Summary,
     pace: Pace,
     connections: BTreeMap<u8, Database>,
@@ -53,6 +54,7 @@ impl<'a> Copier<'a> {
             target,
             options,
             run: fastrand::u64(..),
+            source_id: None,
             summary: Summary::default(),
             pace: Pace::new(options.rate),
             connections: BTreeMap::new(),
@@ -77,7 +79,7 @@ impl<'a> Copier<'a> {
             _ if self.options.mode == Mode::Missing => {}
             Some(Ending::Written) => bail!(Stopped(WRITTEN)),
             None => ensure!(
-                matches!(runs[..], [(run, _)] if run == self.run),
+                matches!(&runs[..], [run] if run.number == self.run),
                 Stopped(TAKEN_OVER)
             ),
         }
@@ -261,13 +263,23 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    async fn connection(&mut self, database: u8) -> anyhow::Result<Database> {
-        Ok(match self.connections.entry(database) {
-            Entry::Occupied(open) => open.get().clone(),
-            Entry::Vacant(place) => place
-                .insert(self.source.database(database.into()).await?)
-                .clone(),
-        })
+    /// A source that has restarted without its data must not empty what may be the only copy.
+    pub(super) async fn connection(&mut self, database: u8) -> anyhow::Result<Database> {
+        if let Some(open) = self.connections.get(&database) {
+            return Ok(open.clone());
+        }
+        let new = self.source.database(database.into()).await?;
+        let id = new.process_id().await?;
+        if self.source_id.as_ref().is_some_and(|known| *known != id) {
+            // This fails while the server still loads its keys.
+            new.has(b"").await?;
+            let left: u64 = new.sizes().await?.values().sum();
+            let has_lost_keys = self.target.has_more_keys_than(left * 2).await?;
+            ensure!(!has_lost_keys, Stopped(RESTARTED));
+        }
+        self.source_id = Some(id);
+        self.connections.insert(database, new.clone());
+        Ok(new)
     }
 }
 
@@ -316,6 +328,9 @@ pub(super) const FINISHED: &str = "the move was finished, and the keys now belon
 pub(super) const WRITTEN: &str = "an application has written to Starling since the move began; \
     nothing more was copied. `copy --missing` adds the keys that Starling lacks, and `copy \
     --replace` discards what the application has written";
+const RESTARTED: &str = "Redis has restarted with fewer than half of the keys; the copy has \
+    stopped, and Starling still has them. To keep them, start the application with the URL of a \
+    front. To delete them, run `copy --replace`";
 const TAKEN_OVER: &str = "another `starling redis-move` has taken over; this one has stopped";
 const TOO_MANY: &str = "more than 100,000 keys do not fit, so the copy has stopped: see `starling \
                         redis-move check`";

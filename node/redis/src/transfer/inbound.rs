@@ -14,7 +14,6 @@ use super::redis_server::RedisServer;
 use super::report::{CopyOptions, Mode, Progress, Summary};
 use crate::keyspace::Keyspace;
 use crate::store::Ending;
-use listener::DATABASES;
 use views::clock::Stopwatch;
 
 /// A run that may copy from a Redis into Starling.
@@ -28,7 +27,7 @@ impl<'a> Inbound<'a> {
         target: &'a Keyspace,
         options: CopyOptions<'a>,
     ) -> anyhow::Result<Self> {
-        let copier = Copier::new(source, target, options);
+        let mut copier = Copier::new(source, target, options);
         let (store, address) = (copier.store(), source.address());
         ensure!(store.is_upgraded(), NOT_UPGRADED);
         store.write_as_copy();
@@ -40,13 +39,18 @@ impl<'a> Inbound<'a> {
             _ => {}
         }
         let runs = store.move_runs().await?;
-        let is_continued = !runs.is_empty() && runs.iter().all(|run| run.1 == address);
+        let is_continued = !runs.is_empty() && runs.iter().all(|run| run.address == address);
+        if is_continued && options.mode == Mode::Empty {
+            copier.source_id = runs.first().map(|run| run.source_id.clone());
+        }
+        copier.connection(0).await?;
+        let origin = (&*address, copier.source_id.as_deref().unwrap_or_default());
         let must_be_empty = options.mode == Mode::Empty && !is_continued;
         if must_be_empty {
-            ensure!(is_empty(target).await?, HAS_KEYS);
+            ensure!(!target.has_more_keys_than(0).await?, HAS_KEYS);
         }
         store
-            .claim_move(copier.run, (!must_be_empty).then_some(&address))
+            .claim_move(copier.run, (!must_be_empty).then_some(origin))
             .await?;
         if ending.is_some() {
             store.reopen_move().await?;
@@ -54,9 +58,9 @@ impl<'a> Inbound<'a> {
         sleep(Duration::from_millis(CLAIM_MS)).await;
         // A front may have written before it noticed the claim.
         if must_be_empty {
-            ensure!(is_empty(target).await?, HAS_KEYS);
+            ensure!(!target.has_more_keys_than(0).await?, HAS_KEYS);
             copier.check_claim().await?;
-            store.claim_move(copier.run, Some(&address)).await?;
+            store.claim_move(copier.run, Some(origin)).await?;
         }
         Ok(Self(copier))
     }
@@ -178,20 +182,6 @@ impl<'a> Inbound<'a> {
         }
         Ok(is_written_to)
     }
-}
-
-async fn is_empty(target: &Keyspace) -> anyhow::Result<bool> {
-    for database in 0..DATABASES {
-        let mut cursor = Some(0);
-        while let Some(at) = cursor {
-            let keys;
-            (keys, cursor) = target.keys(database, at).await?;
-            if !keys.is_empty() {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(true)
 }
 
 const ROUND: Duration = Duration::from_millis(100);

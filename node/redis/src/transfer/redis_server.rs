@@ -143,6 +143,11 @@ impl Database {
         self.ask(cmd("INFO").arg(section)).await
     }
 
+    /// Returns what changes at every start of the server.
+    pub(super) async fn process_id(&self) -> anyhow::Result<String> {
+        Ok(self.info("server").await?.get("run_id").unwrap_or_default())
+    }
+
     /// Returns the number of keys in each database of its server that has some.
     pub(super) async fn sizes(&self) -> anyhow::Result<BTreeMap<u32, u64>> {
         let info = self.info("keyspace").await?;
