@@ -57,6 +57,7 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
         let mut follower = Running::start(&cluster, follow)?;
         follower.until("following").await?;
         for accident in [
+            "SWAPDB 3 5",
             "FLUSHDB",
             &format!("CLIENT KILL LADDR {}", redis.tls.address()),
         ] {

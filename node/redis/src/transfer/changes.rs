@@ -8,14 +8,16 @@ use std::sync::{Arc, Mutex};
 use anyhow::Context;
 use bytes::Bytes;
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, Value, cmd};
+use redis::{AsyncConnectionConfig, InfoDict, ProtocolVersion, PushInfo, PushKind, Value, cmd};
 
-use super::redis_server::{RedisServer, plain};
+use super::redis_server::{RedisServer, figure, plain};
 use crate::mutex::lock;
 
 pub(super) struct Subscription {
     connection: MultiplexedConnection,
     changes: Arc<Mutex<Changes>>,
+    /// How often the server has run `SWAPDB`, for which it sends no message.
+    swaps: Option<u64>,
 }
 
 /// What has changed since it was last taken.
@@ -23,7 +25,7 @@ pub(super) struct Subscription {
 pub(super) struct Changes {
     pub(super) names: BTreeSet<Bytes>,
     bytes: usize,
-    /// A database was flushed, or the names have become too many.
+    /// A database was flushed or swapped, or the names have become too many.
     pub(super) is_everything: bool,
 }
 
@@ -37,15 +39,13 @@ impl Subscription {
             }
             Ok::<_, Infallible>(())
         });
-        let subscribe = async {
-            let mut connection = server.connect(0, ProtocolVersion::RESP3, config).await?;
-            let mut command = cmd("CLIENT");
-            command.arg(&["TRACKING", "ON", "BCAST"]);
-            command.exec_async(&mut connection).await.map_err(plain)?;
-            anyhow::Ok(connection)
-        };
-        let connection = subscribe.await.context(NO_TRACKING)?;
+        let mut connection = server.connect(0, ProtocolVersion::RESP3, config).await?;
+        let mut command = cmd("CLIENT");
+        command.arg(&["TRACKING", "ON", "BCAST"]);
+        let subscribed = command.exec_async(&mut connection).await;
+        subscribed.map_err(plain).context(NO_TRACKING)?;
         Ok(Self {
+            swaps: swaps(&mut connection).await,
             connection,
             changes,
         })
@@ -53,6 +53,7 @@ impl Subscription {
 
     /// Returns all changes up to now. Fails if the connection was lost, and some with it.
     pub(super) async fn take(&mut self) -> anyhow::Result<Changes> {
+        let swaps = swaps(&mut self.connection).await;
         // The server sends its messages after a round of commands, so the first reply may overtake
         // them.
         for _ in 0..2 {
@@ -61,7 +62,9 @@ impl Subscription {
                 .await
                 .map_err(plain)?;
         }
-        Ok(std::mem::take(&mut lock(&self.changes)))
+        let mut changes = std::mem::take(&mut *lock(&self.changes));
+        changes.is_everything |= std::mem::replace(&mut self.swaps, swaps) != swaps;
+        Ok(changes)
     }
 
     pub(super) fn waiting(&self) -> usize {
@@ -92,6 +95,16 @@ impl Changes {
             };
         }
     }
+}
+
+/// Hosted servers may deny the statistics.
+async fn swaps(connection: &mut MultiplexedConnection) -> Option<u64> {
+    let statistics = cmd("INFO")
+        .arg("commandstats")
+        .query_async(connection)
+        .await;
+    let statistics: InfoDict = statistics.ok()?;
+    figure(&statistics.get::<String>("cmdstat_swapdb")?, "calls")
 }
 
 const MAX_BYTES: usize = 256 << 20;
