@@ -151,6 +151,11 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
         .await?
         .expect(2, &[&misfits[..], &["XADD, 1 calls", "space"]].concat())?;
 
+    let back = format!("redis-move copy --replace --to {}", valkey.options());
+    cluster
+        .run_line(&back)
+        .await?
+        .expect(1, &["Starling has no keys"])?;
     target.expect("SET own 1", "+OK").await?;
     step("copy")
         .await?
@@ -176,6 +181,7 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
         .await?
         .expect(0, &["lock:a"])?;
     step("finish").await?.expect(1, &["--accept-data-loss"])?;
+    cluster.run_line(&back).await?.expect(1, &["use --from"])?;
 
     // The application is switched over without a finish, and a user logs out.
     run(&mut target, "", "INCR visits = :12; DEL recent = :1").await?;
@@ -189,6 +195,17 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
         .await?
         .expect(1, &["1 keys written, 0 deleted"])?;
     run(&mut target, "", "GET visits = 12; EXISTS recent = :1").await?;
+
+    cluster
+        .run_line(&back)
+        .await?
+        .expect(0, &["1 keys written"])?;
+    run(
+        &mut source,
+        "",
+        "GET visits = 12; EXISTS jobs cart large = :3",
+    )
+    .await?;
     cluster.finish()
 }
 

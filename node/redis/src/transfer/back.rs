@@ -4,9 +4,10 @@ use anyhow::ensure;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use super::redis_server::{Database, RedisServer};
+use super::copier::is_copy;
+use super::redis_server::{Database, Found, RedisServer};
 use super::report::{CopyOptions, Mode, Pace, Progress, Summary};
-use crate::keyspace::{Keyspace, is_valid_key};
+use crate::keyspace::Keyspace;
 use listener::DATABASES;
 
 /// Copies all databases once.
@@ -15,6 +16,14 @@ pub async fn copy_back(
     target: &RedisServer,
     options: CopyOptions<'_>,
 ) -> anyhow::Result<Summary> {
+    ensure!(source.has_more_keys_than(0).await?, NO_KEYS);
+    if source.store.move_ending().await?.is_none() {
+        let runs = source.store.move_runs().await?;
+        ensure!(
+            runs.iter().all(|run| run.address != target.address()),
+            IS_SOURCE
+        );
+    }
     let sizes = target.database(0).await?.sizes().await?;
     ensure!(sizes.is_empty() || options.mode != Mode::Empty, HAS_KEYS);
     let (mut summary, mut pace) = (Summary::default(), Pace::new(options.rate));
@@ -28,13 +37,16 @@ pub async fn copy_back(
             if options.mode == Mode::Missing && target.has(key).await? {
                 return anyhow::Ok(Ok(false));
             }
-            Ok(match source.get(database, key).await {
-                Ok(record) => target
-                    .write(key, record.as_ref())
-                    .await
-                    .map(|()| Ok(true))?,
-                Err(error) => Err(error),
-            })
+            let record = match source.get(database, key).await {
+                Ok(record) => record,
+                Err(error) => return Ok(Err(error)),
+            };
+            if let (Some(wanted), Found::Record(found)) = (&record, target.read(key).await?)
+                && is_copy(wanted, &found)
+            {
+                return Ok(Ok(false));
+            }
+            target.write(key, record.as_ref()).await.map(|()| Ok(true))
         };
         let mut cursor = Some(0);
         while let Some(at) = cursor {
@@ -74,8 +86,9 @@ async fn delete_extra_keys(
     pace: &mut Pace,
 ) -> anyhow::Result<u64> {
     let delete = async |key: &Bytes| {
-        // Starling cannot even be asked for such a name.
-        let is_extra = !is_valid_key(key) || source.get(database, key).await?.is_none();
+        // What Starling cannot hold was never moved, so this is its only copy.
+        let is_extra = matches!(target.read(key).await?, Found::Record(_))
+            && source.get(database, key).await?.is_none();
         if is_extra {
             target.write(key, None).await?;
         }
@@ -98,5 +111,8 @@ async fn delete_extra_keys(
 
 /// So many keys that cannot be read mean that the cluster is failing.
 const MAX_FAILURES: usize = 1_000;
+const NO_KEYS: &str = "Starling has no keys; nothing was copied. To copy from Redis, use --from";
+const IS_SOURCE: &str = "this Redis is the source of a move that is not finished, so its keys are \
+                         the newer ones; nothing was copied. To copy from it, use --from";
 const HAS_KEYS: &str = "Redis has keys; nothing was copied. --missing keeps them, and --replace \
                         overwrites and deletes them";

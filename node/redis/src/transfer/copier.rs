@@ -292,13 +292,7 @@ impl Pair {
         match (&self.wanted, self.found()) {
             (None, None) => false,
             (_, Some(_)) if mode == Mode::Missing => false,
-            (Some(wanted), Some(found)) => {
-                let is_end_equal = match (wanted.expires_ms, found.expires_ms) {
-                    (Some(wanted), Some(found)) => wanted.abs_diff(found) < TOLERANCE_MS,
-                    (wanted, found) => wanted == found,
-                };
-                !is_end_equal || wanted.contents != found.contents
-            }
+            (Some(wanted), Some(found)) => !is_copy(wanted, found),
             (Some(_), None) | (None, Some(_)) => true,
         }
     }
@@ -308,6 +302,14 @@ impl Pair {
         let would_last = |found: &Record| found.expires_ms.is_none_or(|at_ms| at_ms > soon_ms);
         self.wanted.is_some() || self.misfit.is_some() || self.found().is_some_and(would_last)
     }
+}
+
+pub(super) fn is_copy(wanted: &Record, found: &Record) -> bool {
+    let is_end_equal = match (wanted.expires_ms, found.expires_ms) {
+        (Some(wanted), Some(found)) => wanted.abs_diff(found) < TOLERANCE_MS,
+        (wanted, found) => wanted == found,
+    };
+    is_end_equal && wanted.contents == found.contents
 }
 
 fn is_limit(error: &Reply) -> bool {
