@@ -137,7 +137,8 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
             .await
     };
     let keys = "SET visits 11 EX 1000 = +OK; RPUSH recent a b a = :3; SET lock:a 1 = +OK; \
-                XADD jobs 1-1 a b = 1-1; HSET cart tea 1 = :1; HEXPIRE cart 900 FIELDS 1 tea = [:1]; \
+                XADD jobs 1-1 a b = 1-1; HSET cart tea 1 = :1; \
+                HEXPIRE cart 900 FIELDS 1 tea = [:1]; \
                 SETRANGE large 2000000 x = :2000001; SET lock:long 1 EX 90000000 = +OK; \
                 SELECT 17 = +OK; SET far 1 = +OK; SELECT 0 = +OK";
     run(&mut source, "", keys).await?;
@@ -228,6 +229,9 @@ async fn a_follower_stops_at_the_first_write_and_a_finish_waits_for_the_writers(
         finished = cluster.run_line(&finish) => finished?.expect(1, &["keys still change"])?,
         failed = writer => return failed,
     }
+    let mut without_input = Running::start(&cluster, &line("finish --wait"))?;
+    drop(without_input.process.stdin.take());
+    ensure!(!without_input.process.wait().await?.success());
     let mut follower = Running::start(&cluster, &line("copy --follow"))?;
     source.expect("SET visits old", "+OK").await?;
     until_value(&front, "old").await?;
@@ -301,6 +305,10 @@ async fn cluster_mode_and_wrong_logins_are_refused_without_showing_the_password(
     for (options, says) in [
         (&*options, "is in cluster mode"),
         (&in_url, "cannot be used"),
+        (
+            &options.replace("--password-file password", ""),
+            "pass --password-file",
+        ),
         (
             &options.replace("--redis-ca redis.pem", ""),
             "cannot be used",

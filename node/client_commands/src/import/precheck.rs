@@ -99,5 +99,5 @@ pub(super) fn exported_kind(source: &SourceFile) -> anyhow::Result<Option<Kind>>
     }
 }
 
-const NO_EXPORT: &str =
-    "if this file is not an export, name the field that holds the key with --key-field";
+const NO_EXPORT: &str = "for a file from `export --redis`, pass --redis. For one that is no \
+    export, name the field that holds the key with --key-field";

@@ -108,7 +108,7 @@ struct Sides {
 /// How to log in at Redis.
 #[derive(Debug, Clone, Args)]
 pub struct RedisLogin {
-    /// Read the password of Redis from this file. Other users of the machine can see one in the URL.
+    /// Read the password of Redis from this file. One in the URL is visible to other users.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// The authority of Redis's certificate, PEM; by default those of the system.
@@ -273,7 +273,12 @@ impl Display {
             }
             Progress::Following(keys, behind) => (
                 format!("following: {} behind, {keys} keys waiting", seconds(behind)),
-                json!({ "v": 1, "event": "following", "keys": keys, "behind_ms": milliseconds(behind) }),
+                json!({
+                    "v": 1,
+                    "event": "following",
+                    "keys": keys,
+                    "behind_ms": milliseconds(behind),
+                }),
             ),
             Progress::Interrupted(why) => {
                 self.printed.set(None);
@@ -321,7 +326,13 @@ impl Display {
         for ((database, key), why) in refused {
             if self.output.is_json() {
                 let key = key.as_deref().map(bytes_json);
-                self.output.json(&json!({ "v": 1, "event": "refused", "database": database, "key": key, "reason": why }))?;
+                self.output.json(&json!({
+                    "v": 1,
+                    "event": "refused",
+                    "database": database,
+                    "key": key,
+                    "reason": why,
+                }))?;
             } else {
                 let key = key.as_ref().map(|key| format!(", key {}", escape(key)));
                 let key = key.unwrap_or_default();
@@ -342,7 +353,8 @@ impl Display {
             let [written, deleted, unchanged, refused] =
                 [*written, *deleted, *unchanged, refused.len() as u64].map(group_digits);
             self.output.line(format_args!(
-                "{written} keys written, {deleted} deleted, {unchanged} unchanged, {refused} not copied"
+                "{written} keys written, {deleted} deleted, {unchanged} unchanged, \
+                 {refused} not copied"
             ))?;
         }
         Ok(if refused.is_empty() {
@@ -368,12 +380,14 @@ async fn follow(inbound: &mut Inbound<'_>, display: &Display) -> anyhow::Result<
     Ok(())
 }
 
-/// Completes when a line, or the end of the input, is read.
-async fn enter() {
+/// Completes when a line is read.
+async fn enter() -> anyhow::Result<()> {
     let (pressed, wait) = oneshot::channel();
     // A read of standard input cannot be cancelled, so it must not keep the runtime alive.
     std::thread::spawn(move || pressed.send(std::io::stdin().lines().next()));
-    wait.await.ok();
+    wait.await?
+        .context("the input has ended before Enter, so the move is not finished")??;
+    Ok(())
 }
 
 fn print_fit(fit: &Fit, output: Output) -> anyhow::Result<Exit> {

@@ -1,6 +1,7 @@
 //! Tells from the statistics of a running Redis, and from some of its keys, whether it would fit.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use redis::InfoDict;
@@ -9,7 +10,7 @@ use serde::Serialize;
 use super::redis_server::{Found, RedisServer, figure};
 use crate::commands::{Command, why_refused};
 use listener::DATABASES;
-use views::text::{excerpt, group_digits};
+use views::text::{excerpt, format_ttl, group_digits};
 
 /// What would not work.
 #[derive(Debug, Default, Serialize)]
@@ -51,9 +52,9 @@ pub async fn check(server: &RedisServer, sample: usize) -> anyhow::Result<Fit> {
     let general = server.info("default").await?;
     if let Some(seconds) = general.get::<u64>("uptime_in_seconds") {
         fit.unseen.push(format!(
-            "Commands are known only since the server started {} hours ago, or since its \
+            "Commands are known only since the server started {} ago, or since its \
              statistics were reset. Its replicas count their own.",
-            group_digits(seconds / 3_600)
+            format_ttl(Duration::from_secs(seconds))
         ));
     }
     if general

@@ -145,8 +145,11 @@ impl<'a> Copier<'a> {
             for pair in &mut pairs {
                 self.note_misfit(database, &pair.key, pair.misfit.take())?;
             }
-            pairs.retain(|pair| pair.needs_write(self.options.mode));
-            self.summary.unchanged += (left.len() - pairs.len()) as u64;
+            pairs.retain(|pair| {
+                let needs_write = pair.needs_write(self.options.mode);
+                self.summary.unchanged += u64::from(!needs_write && pair.wanted.is_some());
+                needs_write
+            });
             let before = left.len();
             let error;
             (left, error) = self.write(database, pairs).await?;
@@ -327,9 +330,10 @@ const PAUSE: Duration = Duration::from_millis(250);
 const MAX_MISFITS: usize = 100_000;
 pub(super) const FINISHED: &str = "the move was finished, and the keys now belong to the \
     application; nothing more was copied";
-pub(super) const WRITTEN: &str = "an application has written to Starling since the move began; \
-    nothing more was copied. `copy --missing` adds the keys that Starling lacks, and `copy \
-    --replace` discards what the application has written";
+pub(super) const WRITTEN: &str = "an application has written to Starling, which has ended the \
+    move; nothing more was copied, and no `finish` is needed. `copy --missing` adds the keys that \
+    Starling lacks, even deleted ones. `copy --replace` discards the application's writes, and \
+    reopens the move";
 const RESTARTED: &str = "Redis has restarted with fewer than half of the keys; the copy has \
     stopped, and Starling still has them. To keep them, start the application with the URL of a \
     front. To delete them, run `copy --replace`";

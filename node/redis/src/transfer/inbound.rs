@@ -110,7 +110,7 @@ impl<'a> Inbound<'a> {
     /// the source until that completes, so the writers need not wait for the comparison.
     pub async fn verify(
         &mut self,
-        writers_stopped: Option<impl Future<Output = ()>>,
+        writers_stopped: Option<impl Future<Output = anyhow::Result<()>>>,
     ) -> anyhow::Result<()> {
         let mut changes = Subscription::open(self.0.source).await?;
         self.0.compare_everything().await?;
@@ -134,7 +134,7 @@ impl<'a> Inbound<'a> {
     async fn follow_until(
         &mut self,
         changes: &mut Subscription,
-        end: impl Future<Output = ()>,
+        end: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<()> {
         let mut end = pin!(end);
         let (mut complete_at, mut checked) = (Stopwatch::start(), Stopwatch::start());
@@ -151,7 +151,7 @@ impl<'a> Inbound<'a> {
                 checked = Stopwatch::start();
             }
             sleep(ROUND).await;
-            has_ended = (&mut end).now_or_never().is_some();
+            has_ended = (&mut end).now_or_never().transpose()?.is_some();
         }
     }
 

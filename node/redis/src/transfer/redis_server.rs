@@ -293,7 +293,10 @@ pub(super) fn now_ms() -> i64 {
 
 /// Its message contains those of its causes already.
 pub(super) fn plain(error: impl std::fmt::Display) -> anyhow::Error {
-    anyhow!("Redis has failed: {error}")
+    match error.to_string() {
+        text if text.contains("NOAUTH") => anyhow!("Redis needs a password: pass --password-file"),
+        text => anyhow!("Redis has failed: {text}"),
+    }
 }
 
 fn contents_of(type_name: &str, value: Value) -> RedisResult<Contents> {
