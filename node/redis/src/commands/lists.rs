@@ -50,6 +50,9 @@ pub(super) fn ltrim(entry: &mut Entry, words: &[Bytes]) -> Outcome {
 /// A negative count removes from the end, and 0 removes all.
 pub(super) fn lrem(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     let count = integer(&words[0])?;
+    if count == i64::MIN {
+        return Err(Reply::error("value is out of range"));
+    }
     entry.change_list(|list| {
         let is_equal = |item: &Item| item.bytes == words[1];
         let equal = list.iter().filter(|item| is_equal(item)).count();

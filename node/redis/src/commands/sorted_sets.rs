@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::ranges::in_order;
-use super::{Outcome, refused, upper_case};
+use super::{Outcome, upper_case};
 use crate::entry::{Entry, MAX_MEMBER, Scored, score};
 use crate::resp::Reply;
 
@@ -15,7 +15,9 @@ pub(super) fn zadd(entry: &mut Entry, words: &[Bytes]) -> Outcome {
         return Err(Reply::syntax_error());
     };
     if increments {
-        return Err(refused::unknown("ZINCRBY"));
+        return Err(Reply::unsupported(
+            "ZADD with INCR: floating-point increments are not supported",
+        ));
     } else if (nx && (xx || gt || lt)) || (gt && lt) {
         return Err(Reply::error(
             "XX, GT, LT, and/or NX options at the same time are not compatible",

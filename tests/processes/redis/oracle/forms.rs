@@ -100,6 +100,7 @@ pub(super) const LISTS: &[&str] = &[
     "LTRIM key index index",
     "LTRIM key 0 4",
     "LREM key index name",
+    "LREM key -9223372036854775808 name",
     "LRANGE key index index",
     "LRANGE key 0 -1",
     "LINDEX key index",
