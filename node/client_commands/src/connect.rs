@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::bail;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use super::exit::UsageError;
 use super::output::{Color, Output};
@@ -17,8 +18,8 @@ use views::clock;
 pub struct GlobalOptions {
     /// A node to connect to first: `host:port` (repeatable), or one URL such as
     /// `starling://h1:7401,h2:7401/?ca=FILE&cert=FILE&key=FILE`. One reachable node is enough. With
-    /// `host:port`, the files of the variable still apply. On a node, the default is that node, with
-    /// its certificate.
+    /// `host:port`, the files of the variable still apply. --ca, --cert and --key override the
+    /// files of a URL. On a node, the default is that node, with its certificate.
     #[arg(
         short,
         long = "seed",
@@ -140,9 +141,7 @@ impl GlobalOptions {
             ));
         }
         match url.split_once('?') {
-            Some((_, query)) if !query.is_empty() => {
-                Ok(self.adjust(Client::builder_of_url(first)?))
-            }
+            Some((nodes, query)) if !query.is_empty() => self.builder_with(nodes, query),
             _ => {
                 let seeds = url.trim_end_matches(['/', '?']).split(',');
                 self.builder_for(seeds.map(str::to_owned).collect())
@@ -152,17 +151,35 @@ impl GlobalOptions {
 
     /// Returns whether an option or a variable names a certificate.
     pub fn names_certificates(&self) -> bool {
-        self.names_files() || parameters_of_variable().is_some()
+        self.ca.is_some()
+            || self.cert.is_some()
+            || self.key.is_some()
+            || parameters_of_variable().is_some()
     }
 
-    fn names_files(&self) -> bool {
-        self.ca.is_some() || self.cert.is_some() || self.key.is_some()
+    /// An option overrides the URL's file, and that overrides a variable such as `STARLING_CERT`.
+    fn builder_with(&self, nodes: &str, query: &str) -> anyhow::Result<ClientBuilder> {
+        let mut parameters = Vec::from_iter(query.split('&').map(str::to_owned));
+        for (name, file) in [
+            ("ca=", &self.ca),
+            ("cert=", &self.cert),
+            ("key=", &self.key),
+        ] {
+            let variable = format!("STARLING_{}", name.trim_end_matches('=').to_uppercase());
+            let variable = std::env::var_os(variable).map(PathBuf::from);
+            if let Some(file) = file.as_ref().filter(|_| *file != variable) {
+                let path = percent_encode(file.as_os_str().as_encoded_bytes(), NON_ALPHANUMERIC);
+                parameters.retain(|parameter| !parameter.starts_with(name));
+                parameters.push(format!("{name}{path}"));
+            }
+        }
+        let url = format!("{SCHEME}{nodes}?{}", parameters.join("&"));
+        Ok(self.adjust(Client::builder_of_url(&url)?))
     }
 
     fn builder_for(&self, seeds: Vec<String>) -> anyhow::Result<ClientBuilder> {
-        if let Some(parameters) = parameters_of_variable().filter(|_| !self.names_files()) {
-            let url = format!("{SCHEME}{}/?{parameters}", seeds.join(","));
-            return Ok(self.adjust(Client::builder_of_url(&url)?));
+        if let Some(parameters) = parameters_of_variable().filter(|_| self.ca.is_none()) {
+            return self.builder_with(&seeds.join(","), &parameters);
         }
         let Some(ca) = &self.ca else {
             bail!(UsageError(NO_CA.to_owned()))

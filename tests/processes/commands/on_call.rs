@@ -78,6 +78,20 @@ async fn status_needs_no_option_on_a_node_and_its_advice_runs() -> anyhow::Resul
     cluster.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_option_overrides_the_certificate_in_a_url() -> anyhow::Result<()> {
+    let cluster = Cluster::start(in_memory()).await?;
+    let mut variables = vec![("STARLING_URL", cluster.url())];
+    for seed in ["", " --seed 127.0.0.1:1"] {
+        let line = format!("status --cert /no/shop.pem --key /no/shop.key{seed}");
+        let error = String::from_utf8(run(&line, &variables, "").await?.stderr)?;
+        ensure!(error.contains("/no/shop."), "{error}");
+    }
+    variables.push(("STARLING_CERT", "/no/shop.pem".to_owned()));
+    ensure!(run("status", &variables, "").await?.status.success());
+    cluster.finish()
+}
+
 async fn run(line: &str, variables: &[(&str, String)], input: &str) -> anyhow::Result<Output> {
     let mut command = Command::new(starling()?);
     command
