@@ -83,10 +83,22 @@ pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyh
         true => Some(Database::open(client, &options.bucket).await?),
         false => None,
     };
+    let strong = format!("{}-strong", options.bucket);
+    if options.redis
+        && client
+            .topology()
+            .buckets()
+            .any(|bucket| bucket.name == strong)
+    {
+        output.note(format_args!(
+            "strong keys are not included: to see them, watch {strong}"
+        ));
+    }
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = crate::sigterm::listen()?;
+    let database = database.as_ref();
     let result = tokio::select! {
-        result = follow(&mut watch, &mut cursors, options.once, database.as_ref(), output) => result,
+        result = follow(&mut watch, &mut cursors, options.once, database, output) => result,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     };
