@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::duration::format_duration;
 use super::requests::{Durability, OperationId};
 use super::responses::Bucket;
 use super::siblings::Siblings;
@@ -124,12 +125,30 @@ impl fmt::Display for BucketSetting {
             Self::Durability(Durability::Memory) => f.write_str("durability=memory"),
             Self::Durability(Durability::Wal) => f.write_str("durability=wal"),
             Self::Durability(Durability::Synced) => f.write_str("durability=synced"),
-            Self::Ttl(Some(ttl)) => write!(f, "ttl={}", humantime::format_duration(*ttl)),
+            Self::Ttl(Some(ttl)) => write!(f, "ttl={}", format_duration(*ttl)),
             Self::Ttl(None) => f.write_str("ttl=never"),
-            Self::MaxSize(Some(bytes)) => write!(f, "max-size={bytes}B"),
+            Self::MaxSize(Some(bytes)) => write!(f, "max-size={}", exact_size(*bytes)),
             Self::MaxSize(None) => f.write_str("max-size=none"),
             Self::Sloppy(sloppy) => write!(f, "sloppy={sloppy}"),
             Self::Siblings(siblings) => write!(f, "siblings={siblings}"),
         }
     }
 }
+
+/// Uses the largest unit that needs no rounding.
+fn exact_size(bytes: u64) -> String {
+    let mut units = UNITS.iter().filter(|(size, _)| bytes.is_multiple_of(*size));
+    let shown = units.find_map(|(size, unit)| Some(format!("{}{unit}", bytes.checked_div(*size)?)));
+    shown.unwrap_or_else(|| format!("{bytes}B"))
+}
+
+const UNITS: [(u64, &str); 8] = [
+    (1 << 40, "TiB"),
+    (1_000_000_000_000, "TB"),
+    (1 << 30, "GiB"),
+    (1_000_000_000, "GB"),
+    (1 << 20, "MiB"),
+    (1_000_000, "MB"),
+    (1 << 10, "KiB"),
+    (1_000, "kB"),
+];

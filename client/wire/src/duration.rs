@@ -44,6 +44,24 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
     })
 }
 
+/// Writes a duration as [`parse_duration`] reads it, to the millisecond: `250ms`, `1h30m`, `3000d`.
+#[must_use]
+pub fn format_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let parts = [
+        (seconds / 86_400, "d"),
+        (seconds / 3_600 % 24, "h"),
+        (seconds / 60 % 60, "m"),
+        (seconds % 60, "s"),
+        (duration.subsec_millis().into(), "ms"),
+    ];
+    let parts = parts.iter().filter(|(amount, _)| *amount > 0);
+    match String::from_iter(parts.map(|(amount, unit)| format!("{amount}{unit}"))) {
+        text if text.is_empty() => "0s".to_owned(),
+        text => text,
+    }
+}
+
 /// A text that is not a duration, or is ambiguous.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BadDuration {
@@ -65,11 +83,18 @@ const MOST_SHOWN: usize = 64;
 mod tests {
     use std::time::Duration;
 
-    use super::parse_duration;
+    use super::{format_duration, parse_duration};
 
     const MINUTE: u64 = 60;
     const HOUR: u64 = 60 * MINUTE;
     const DAY: u64 = 24 * HOUR;
+
+    #[test]
+    fn durations_are_written_as_people_type_them() {
+        for text in ["0s", "250ms", "1h30m", "3000d", "1d1s5ms"] {
+            assert_eq!(format_duration(parse_duration(text).unwrap()), text);
+        }
+    }
 
     #[test]
     fn durations_are_read_as_people_write_them() {

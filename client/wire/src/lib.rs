@@ -67,7 +67,7 @@ pub use codec::{
     Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, trailing_bytes,
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
-pub use duration::{BadDuration, parse_duration};
+pub use duration::{BadDuration, format_duration, parse_duration};
 pub use excerpt::{Pick, Requirement};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};

@@ -70,6 +70,12 @@ impl BucketView {
         Ok(views.into_iter().flatten().collect())
     }
 
+    /// Returns its setting for siblings, unless its kind has none.
+    #[must_use]
+    pub fn siblings_if_any(&self) -> Option<&str> {
+        matches!(&*self.kind, "value" | "map").then_some(&self.siblings)
+    }
+
     /// Returns the view of a bucket.
     pub fn of(bucket: &BucketProperties, ttl: BucketTtl) -> Self {
         Self {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use starling::wire::format_duration;
+
 /// Formats all bytes on one line. Bytes that are not printable are escaped.
 pub fn escape(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
@@ -70,22 +72,12 @@ pub fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Formats the time that a key has left: `29m 59s`, or `250ms` in its last second.
+/// Formats the time that a key has left: `29m59s`, or `250ms` in its last second.
 pub fn format_ttl(ttl: Duration) -> String {
-    match ttl.as_secs() {
-        0 => format!("{}ms", ttl.as_millis()),
-        seconds => {
-            let units = [
-                (86_400, u64::MAX, "d"),
-                (3_600, 24, "h"),
-                (60, 60, "m"),
-                (1, 60, "s"),
-            ];
-            let amounts = units.map(|(size, wraps_at, unit)| (seconds / size % wraps_at, unit));
-            let shown = amounts.iter().filter(|(amount, _)| *amount > 0);
-            Vec::from_iter(shown.map(|(amount, unit)| format!("{amount}{unit}"))).join(" ")
-        }
-    }
+    format_duration(match ttl.as_secs() {
+        0 => ttl,
+        seconds => Duration::from_secs(seconds),
+    })
 }
 
 /// Formats a name of a field as it appears in a path.

@@ -156,7 +156,7 @@ async fn list(
     {
         output.note(format_args!(
             "no backup began within {}: check the job that takes them",
-            humantime::format_duration(max_age)
+            starling::wire::format_duration(max_age)
         ));
         exit = Exit::Degraded;
     }

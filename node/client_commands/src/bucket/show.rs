@@ -102,7 +102,7 @@ pub(super) fn list(buckets: &[BucketView], output: Output) -> anyhow::Result<()>
 }
 
 fn cells(bucket: &BucketView) -> [String; HEADINGS.len()] {
-    let ttl = |ttl_ms| humantime::format_duration(Duration::from_millis(ttl_ms)).to_string();
+    let ttl = |ttl_ms| starling::wire::format_duration(Duration::from_millis(ttl_ms));
     [
         bucket.name.clone(),
         bucket.kind.clone(),
@@ -110,7 +110,7 @@ fn cells(bucket: &BucketView) -> [String; HEADINGS.len()] {
         bucket.r.to_string(),
         bucket.w.to_string(),
         bucket.durability.to_owned(),
-        bucket.siblings.clone(),
+        bucket.siblings_if_any().unwrap_or("-").to_owned(),
         if bucket.sloppy { "yes" } else { "no" }.to_owned(),
         bucket.ttl_ms.map_or_else(|| "never".to_owned(), ttl),
         bucket.key_expiry.unwrap_or("no").to_owned(),

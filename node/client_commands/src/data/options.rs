@@ -69,9 +69,9 @@ pub struct WriteOptions {
     /// counts as a change. Without --context, write only if the key is empty.
     #[arg(long, conflicts_with = "if_current")]
     if_unchanged: bool,
-    /// Time to live, 1ms to 10years. In a bucket with --key-expiry, it applies to the whole key.
+    /// Time to live, 1ms to 10y. In a bucket with --key-expiry, it applies to the whole key.
     /// Elsewhere it applies to the written value, register, list items, or elements of `set` and
-    /// `grow-set`. A strong key takes up to 366days.
+    /// `grow-set`. A strong key takes up to 366d.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     pub(super) ttl: Option<Duration>,
     /// Set the key's time to live, unless the key already has one. Needs a bucket with

@@ -62,7 +62,7 @@ fn row(bucket: &BucketView, size: Option<&BucketSize>) -> Markup {
             td { (bucket.kind) }
             td { (bucket.n) " / " (bucket.r) " / " (bucket.w) }
             td { (bucket.durability) }
-            td { @if ["value", "map"].contains(&&*bucket.kind) { (bucket.siblings) } @else { "–" } }
+            td { (bucket.siblings_if_any().unwrap_or("–")) }
             td { @if bucket.sloppy { "yes" } @else { "no" } }
             td {
                 @match bucket.ttl_ms {
