@@ -61,7 +61,7 @@ impl fmt::Display for Notice {
         match self {
             Self::FormedAgain { old, new } => write!(
                 f,
-                "the cluster has formed again (forming {new}, before {old}) and has none of its \
+                "the cluster has formed again (instance {new}, before {old}) and has none of its \
                  former data; this client continues with the new cluster, which refuses the \
                  contexts, sessions and cursors of the old cluster"
             ),

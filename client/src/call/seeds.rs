@@ -227,7 +227,7 @@ fn no_seed_accepts(errors: Vec<NodeError>) -> Error {
 fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Error {
     let describe = |(forming, nodes): (&FormingId, &BTreeMap<NodeId, String>)| {
         let names: Vec<&str> = nodes.values().map(String::as_str).collect();
-        format!("{} in forming {forming}", names.join(" and "))
+        format!("{} in instance {forming}", names.join(" and "))
     };
     let formings: Vec<String> = formings.iter().map(describe).collect();
     let message = format!(

@@ -151,7 +151,7 @@ fn name(request: &Request) -> &'static str {
     match request {
         Request::Topology => "map of the cluster",
         Request::Unreachable => "unreachable nodes",
-        Request::Forming => "forming of the cluster",
+        Request::Forming => "instance id of the cluster",
         Request::Time => "time of the cluster",
         Request::Traffic => "`top`",
         Request::Restore(restore) if restore.action == RestoreAction::ReadNotes => {

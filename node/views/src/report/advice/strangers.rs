@@ -26,10 +26,11 @@ pub(super) fn foreign_advice(cluster: &ClusterReport) -> Vec<String> {
         };
         format!(
             "→ {} {verb} to another cluster, which has formed separately with the same \
-             certificates (forming {forming}). Its nodes count as down here. The two exchange no \
-             data, and clients may have written to either.\n  Next: decide which cluster to keep, \
-             and export what you need from the other. Then stop the other cluster's nodes, empty \
-             their data directories, and start them with the node.seeds of the cluster that stays",
+             certificates (instance {forming}). Its nodes count as down here. The two exchange \
+             no data, and clients may have written to either.\n  Next: decide which cluster to \
+             keep, and export what you need from the other. Then stop the other cluster's nodes, \
+             empty their data directories, and start them with the node.seeds of the cluster that \
+             stays",
             join_names(&names)
         )
     };

@@ -113,7 +113,7 @@ fn a_node_of_another_forming_is_named_and_nobody_is_told_to_start_it() {
     };
     assert_advice(
         with_foreign(without(&[3], 3), 3),
-        &["n3 belongs to another cluster", "forming 000000000000000b"],
+        &["n3 belongs to another cluster", "instance 000000000000000b"],
     );
     let beside_stranger = cluster(with_foreign(reports(&[1, 2, 3], 3), 9));
     assert_eq!(beside_stranger.health.verdict, Verdict::Degraded);
