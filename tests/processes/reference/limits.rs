@@ -137,7 +137,8 @@ fn keys() -> Vec<Row> {
             "It may count again: read the key first. `limits.retry_window`",
         ),
         (
-            "writes to one key, sustained for over half an hour",
+            "writes to one partition that [keep a record](clusters.md#which-writes-keep-a-record), \
+             for over half an hour",
             format!("{} per second", count(sustained / 100 * 100)),
             "`Overloaded`. Put several changes into one write",
         ),
