@@ -29,10 +29,11 @@ async fn the_cluster_of_the_manual_forms_and_grows() -> anyhow::Result<()> {
     else {
         return Ok(());
     };
-    let mut page = Page::read("docs/operate.md")?;
+    let mut page = Page::read("docs/reference/clusters.md")?;
     // The blocks are indented as the items of a list.
     page.text = page.text.replace("\n   ", "\n");
-    let [certify, config, connect, ..] = page.blocks_below("Create a cluster")?[..] else {
+    let [certify, config, connect, ..] = page.blocks_below("Create a cluster without `setup`")?[..]
+    else {
         bail!("the manual has other steps");
     };
     let [certify, connect] = [certify, connect].map(|block| block.text.replace("$ ", ""));
