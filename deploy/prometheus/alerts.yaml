@@ -70,7 +70,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than 1 % of the requests at {{ $labels.instance }} take over 250 ms."
-          runbook_url: docs/observe.md#who-causes-the-load
+          runbook_url: docs/troubleshoot.md#requests-have-become-slow
       - alert: StarlingDiskFull
         expr: starling_disk_full > 0
         for: 1m

@@ -259,4 +259,4 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: More than 1 % of the requests at a take over 250 ms.
-              runbook_url: docs/observe.md#who-causes-the-load
+              runbook_url: docs/troubleshoot.md#requests-have-become-slow

@@ -170,7 +170,8 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
 /// The examples of the client library are run by another test.
 #[test]
 fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
-    let mut examples = Vec::new();
+    let python = fs::read_to_string(root().join("node/gateway/examples/recipes.py"))?;
+    let mut examples = vec![without_indentation(&python)];
     for entry in fs::read_dir(root().join("client/examples"))? {
         examples.push(without_indentation(&fs::read_to_string(entry?.path())?));
     }
@@ -188,7 +189,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         for block in page
             .blocks()
             .iter()
-            .filter(|block| block.language == "rust")
+            .filter(|block| ["rust", "python"].contains(&block.language))
         {
             let program = without_indentation(block.text);
             let is_run = examples.iter().any(|example| example.contains(&program));
