@@ -159,19 +159,22 @@ impl GlobalOptions {
 
     /// An option overrides the URL's file, and that overrides a variable such as `STARLING_CERT`.
     fn builder_with(&self, nodes: &str, query: &str) -> anyhow::Result<ClientBuilder> {
-        let mut parameters = Vec::from_iter(query.split('&').map(str::to_owned));
-        for (name, file) in [
-            ("ca=", &self.ca),
-            ("cert=", &self.cert),
-            ("key=", &self.key),
-        ] {
-            let variable = format!("STARLING_{}", name.trim_end_matches('=').to_uppercase());
+        let option = |file: &Option<PathBuf>, variable| {
             let variable = std::env::var_os(variable).map(PathBuf::from);
-            if let Some(file) = file.as_ref().filter(|_| *file != variable) {
-                let path = percent_encode(file.as_os_str().as_encoded_bytes(), NON_ALPHANUMERIC);
-                parameters.retain(|parameter| !parameter.starts_with(name));
-                parameters.push(format!("{name}{path}"));
-            }
+            file.clone().filter(|_| *file != variable)
+        };
+        let ca = option(&self.ca, "STARLING_CA");
+        let cert = option(&self.cert, "STARLING_CERT");
+        let key = option(&self.key, "STARLING_KEY");
+        if cert.is_some() != key.is_some() {
+            bail!(UsageError(UNPAIRED_KEY.to_owned()));
+        }
+        let mut parameters = Vec::from_iter(query.split('&').map(str::to_owned));
+        for (name, file) in [("ca=", ca), ("cert=", cert), ("key=", key)] {
+            let Some(file) = file else { continue };
+            let path = percent_encode(file.as_os_str().as_encoded_bytes(), NON_ALPHANUMERIC);
+            parameters.retain(|parameter| !parameter.starts_with(name));
+            parameters.push(format!("{name}{path}"));
         }
         let url = format!("{SCHEME}{nodes}?{}", parameters.join("&"));
         Ok(self.adjust(Client::builder_of_url(&url)?))
@@ -300,6 +303,6 @@ const NO_SESSION: &str =
 const NO_CA: &str = "no certificate authority was specified, so nothing was sent: use --ca FILE, \
                      or set STARLING_CA (connections always use TLS)";
 const UNPAIRED_KEY: &str = "--cert and --key must be used together; nothing was sent: pass both or \
-                            neither";
+                            neither. The key that encrypts backups is --key-file";
 const NO_SCOPE: &str =
     "a watch shows the writes of other regions as they arrive; nothing was done: omit --scope";

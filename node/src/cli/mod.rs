@@ -319,7 +319,7 @@ async fn run_as_client(
         Command::Import(options) => import::run(client, options, output).await,
         Command::Export(options) => export::run(client, options, output).await,
         Command::Backup(backup::BackupCommand::Create(options)) => {
-            backup::create::run(client, &options, global, output).await
+            backup::create::run(client, &options, output).await
         }
         Command::Restore(options) => backup::restore::run(client, &options, output).await,
         Command::Bench(options) => bench::run(client, options, configured_port, output).await,

@@ -9,7 +9,6 @@ use clap::Args;
 use super::repository::RepositoryOptions;
 use super::{manifest_json, size};
 use crate::confirmation::explain_older_node;
-use crate::connect::GlobalOptions;
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
 use crate::progress_bar;
@@ -45,23 +44,12 @@ pub struct Options {
 }
 
 /// Takes a backup.
-pub async fn run(
-    client: &Client,
-    options: &Options,
-    global: &GlobalOptions,
-    output: Output,
-) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::Result<Exit> {
     if options.keep_journal > Duration::from_millis(MAX_KEEP_MS)
         || options.rate.is_some_and(|rate| rate < ByteSize::kb(10))
     {
         bail!(UsageError(
             "--keep-journal is 7d at most, and --rate 10kB at least; nothing was done".to_owned()
-        ));
-    }
-    if global.key.is_some() && global.cert.is_none() {
-        bail!(UsageError(
-            "--key is the key of a certificate; nothing was done: encrypt with --key-file"
-                .to_owned()
         ));
     }
     let repository = options.repository.open(true).await?;
