@@ -34,7 +34,9 @@ pub(super) fn warnings(definition: impl FnOnce() -> Command) -> Vec<String> {
 /// Returns the variables of all options and of all keys of the configuration.
 fn known(definition: &Command) -> BTreeSet<String> {
     let mut known: BTreeSet<String> = Config::variable_names().collect();
-    known.extend(["STARLING_LOG", "STARLING_FENCING_TOKEN"].map(str::to_owned));
+    // `lock` and the demo set all but the first, for other programs.
+    let others = ["LOG", "FENCING_TOKEN", "GATEWAY_URL", "REDIS_URL", "TOKEN"];
+    known.extend(others.map(|name| format!("{PREFIX}{name}")));
     let mut commands = vec![definition];
     while let Some(command) = commands.pop() {
         let names = command

@@ -97,6 +97,10 @@ async fn a_demo_without_a_terminal_runs_until_it_receives_a_signal() -> anyhow::
             }
         };
         ensure!(written.contains(&url), "the ready file has another URL");
+        let mut shell = Command::new("sh");
+        let shell = shell.args(["-c", r#". "$1"; "$0" bucket list"#]);
+        let errors = shell.arg(starling()?).arg(&file).output().await?.stderr;
+        ensure!(!String::from_utf8(errors)?.contains("is ignored"));
         let mut list = Command::new(starling()?);
         let listed = list.args(["bucket", "list", "--seed", &url]).output();
         ensure!(
