@@ -17,6 +17,7 @@ use protocol::disk_space::{Room, RoomGauge};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{ReadRows, Refusal, Selection};
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig, WriteError};
+use protocol::server::Statistics;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Rejected};
 use ring::{BucketId, NodeId, Token};
@@ -45,7 +46,8 @@ impl Case {
             NOT_KNOWN => Err(std::io::ErrorKind::Other.into()),
             free => Ok(free),
         });
-        let statistics = SharedStatistics::new(1);
+        let statistics = SharedStatistics::new(2);
+        statistics.publish(OTHER_SHARD, Statistics::default());
         let store = store(&engine, &openings);
         let parts = CommitterParts {
             replica: Replica::new(
@@ -197,6 +199,29 @@ fn growth_is_refused_before_the_disk_is_full_and_goes_on_by_itself() {
 }
 
 #[test]
+fn a_shard_refuses_writes_as_soon_as_another_one_has_found_the_disk_full() {
+    let mut case = Case::new();
+    assert_eq!(case.write(put()), Ok(()));
+    eventually("both shards have published", || {
+        case.statistics.latest().vnodes > 0
+    });
+    let refused = Err(WriteError::Rejected(Rejected::DiskFull));
+    for (room, expected) in [
+        (Room::Scarce, refused),
+        (Room::Spent, refused),
+        (Room::Ample, Ok(())),
+    ] {
+        let statistics = Statistics {
+            room,
+            ..Statistics::default()
+        };
+        case.statistics.publish(OTHER_SHARD, statistics);
+        assert_eq!(case.write(put()), expected, "{room:?}");
+    }
+    case.committer.stop().expect("an orderly end");
+}
+
+#[test]
 fn a_store_that_met_a_full_disk_answers_reads_and_is_opened_again() {
     let mut case = Case::new();
     assert_eq!(case.write(put()), Ok(()));
@@ -266,5 +291,6 @@ fn put() -> Action {
     Action::Put(Bytes::from_static(b"value"))
 }
 
+const OTHER_SHARD: usize = 1;
 const ROOMY: u64 = 1 << 40;
 const NOT_KNOWN: u64 = u64::MAX;

@@ -198,9 +198,12 @@ impl Worker {
     }
 
     /// Tells the replica how much free space there is.
-    fn show_room(&mut self) {
+    pub(super) fn show_room(&mut self) {
         if let Some(disk) = &self.disk {
-            self.parts.replica.set_room(disk.room());
+            // Another shard may have found the disk full up to a second before this one measures
+            // it. Once the node reports that, none of its shards may take a write.
+            let reported = self.parts.statistics.latest().room;
+            self.parts.replica.set_room(disk.room().max(reported));
         }
     }
 

@@ -190,6 +190,7 @@ impl Worker {
         let reshapes = inputs.iter().any(is_topology);
         let count = inputs.len();
         self.count_known(&inputs);
+        self.show_room();
         let now = self.parts.clock.own();
         let expired = self.parts.replica.expired();
         let handled = self.parts.replica.handle_batch(now, inputs, engine);
