@@ -255,7 +255,7 @@ impl From<ShardCount> for u32 {
     }
 }
 
-/// A length of time, written as `"30s"` or `"1h 30m"`.
+/// A length of time, written as `"30s"` or `"1h30m"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TimeSpan(Duration);
@@ -303,7 +303,7 @@ impl From<TimeSpan> for String {
 
 impl fmt::Display for TimeSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        humantime::format_duration(self.0).fmt(f)
+        wire::format_duration(self.0).fmt(f)
     }
 }
 
@@ -331,6 +331,7 @@ mod tests {
             assert_eq!(Size::try_from(size.to_string()), Ok(size));
         }
         let span = TimeSpan::seconds(5400);
+        assert_eq!(span.to_string(), "1h30m");
         assert_eq!(TimeSpan::try_from(span.to_string()), Ok(span));
     }
 }
