@@ -12,7 +12,7 @@ use views::bytes::hex;
 use views::report::{ClusterReport, RegionSummary, full_zone, hint_count, phi};
 use views::ring_view::under_way;
 use views::status::{ClusterStatus, collect_with_seeds};
-use views::text::group_digits;
+use views::text::{group_digits, quantity};
 
 /// The options of `status`.
 #[derive(Debug, Clone, Copy, Args)]
@@ -42,17 +42,16 @@ fn print(cluster: &ClusterReport, options: StatusOptions, output: Output) -> any
     let reachable = members.iter().filter(|member| member.reachable).count();
     let id = hex(&cluster.status.cluster);
     let (style, health) = cluster.health_word();
-    let nodes = if members.len() == 1 { "node" } else { "nodes" };
     let layout = options
         .wide
         .then(|| format!("layout {}   ", cluster.status.layout));
     output.line(format_args!(
-        "cluster {}   {}   {}{} partitions   {} {nodes}, {reachable} reachable",
+        "cluster {}   {}   {}{} partitions   {}, {reachable} reachable",
         id.get(..8).unwrap_or(&id),
         output.styled(style, health),
         layout.unwrap_or_default(),
         cluster.status.partitions,
-        members.len()
+        quantity(members.len() as u64, "node")
     ))?;
     let rows = members.iter().map(|member| row(member, cluster));
     if options.wide {

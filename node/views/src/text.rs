@@ -43,6 +43,12 @@ pub fn group_digits(number: u64) -> String {
     text
 }
 
+/// Formats a number with a noun whose plural ends in "s": `1 key`, `60,000 keys`.
+pub fn quantity(number: u64, noun: &str) -> String {
+    let ending = if number == 1 { "" } else { "s" };
+    format!("{} {noun}{ending}", group_digits(number))
+}
+
 /// Formats a rate, in whole operations per second.
 pub fn per_second(count: u64, elapsed: Duration) -> String {
     let millis = u64::try_from(elapsed.as_millis())
@@ -129,7 +135,13 @@ fn printable(c: char) -> Vec<char> {
 
 #[cfg(test)]
 mod tests {
-    use super::{excerpt, format_age, group_digits};
+    use super::{excerpt, format_age, group_digits, quantity};
+
+    #[test]
+    fn only_a_quantity_of_one_is_singular() {
+        let texts = [0, 1, 60_000].map(|number| quantity(number, "key"));
+        assert_eq!(texts, ["0 keys", "1 key", "60,000 keys"]);
+    }
 
     #[test]
     fn an_excerpt_fits_in_its_line() {

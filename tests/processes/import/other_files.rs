@@ -28,7 +28,7 @@ async fn a_progress_file_replaces_no_other_file() -> anyhow::Result<()> {
         let output = cluster
             .run_line(&format!("{import} --progress-file own"))
             .await?;
-        ensure!(output.out.starts_with("1 records written"), "{output:?}");
+        ensure!(output.out.starts_with("1 record written"), "{output:?}");
     }
     cluster.finish()
 }

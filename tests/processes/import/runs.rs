@@ -158,7 +158,7 @@ async fn an_import_that_is_killed_again_and_again_counts_once() -> anyhow::Resul
             .await?;
             import.kill().await?;
         }
-        ensure!(cluster.run_line(&line).await?.out.contains(" 1 errors"));
+        ensure!(cluster.run_line(&line).await?.out.contains(" 1 error\n"));
         let table = expect(&cluster, &format!("export {kind} --format csv"))
             .await?
             .out;

@@ -150,7 +150,7 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
     ];
     step("check")
         .await?
-        .expect(2, &[&misfits[..], &["XADD, 1 calls", "space"]].concat())?;
+        .expect(2, &[&misfits[..], &["XADD, 1 call:", "space"]].concat())?;
 
     let back = format!("redis-move copy --replace --to {}", valkey.options());
     cluster
@@ -194,13 +194,13 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
     run(&mut target, "", "GET visits = 12; EXISTS recent = :0").await?;
     step("copy --missing")
         .await?
-        .expect(1, &["1 keys written, 0 deleted"])?;
+        .expect(1, &["1 key written, 0 deleted"])?;
     run(&mut target, "", "GET visits = 12; EXISTS recent = :1").await?;
 
     cluster
         .run_line(&back)
         .await?
-        .expect(0, &["1 keys written"])?;
+        .expect(0, &["1 key written"])?;
     run(
         &mut source,
         "",
@@ -282,7 +282,7 @@ async fn a_source_that_restarts_without_its_keys_does_not_empty_the_copy() -> an
         .expect("MGET a visits", "[1 new]")
         .await?;
     let replaced = cluster.run_line(&line("copy --replace")).await?;
-    replaced.expect(0, &["1 keys written, 3 deleted"])?;
+    replaced.expect(0, &["1 key written, 3 deleted"])?;
     cluster.finish()
 }
 

@@ -9,7 +9,7 @@ use crate::output::{Output, TableCell};
 use starling::{BucketSize, Client};
 use views::bucket::BucketView;
 use views::clock::wall;
-use views::text::{format_age, group_digits};
+use views::text::{format_age, quantity};
 
 /// Prints the details of a bucket, and its size if that can be found out.
 pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
@@ -70,10 +70,9 @@ pub(super) fn describe(size: &BucketSize) -> String {
         return "too small for the sample, but it may have keys".to_owned();
     }
     let about = if size.is_exact { "" } else { "about " };
-    let keys = group_digits(size.keys);
+    let keys = quantity(size.keys, "key");
     let bytes = ByteSize(size.bytes);
-    let noun = if size.keys == 1 { "key" } else { "keys" };
-    format!("{about}{keys} {noun}, {bytes} at each replica before compression")
+    format!("{about}{keys}, {bytes} at each replica before compression")
 }
 
 /// Prints a table of buckets.

@@ -33,7 +33,7 @@ use sink::{Existing, Sink};
 use starling::{BucketProperties, Client, ErrorKind};
 use table::TableFormat;
 pub(crate) use table::{COLUMNS, ESCAPED, unescape};
-use views::text::{group_digits, seconds};
+use views::text::{quantity, seconds};
 
 /// What to export, and where to.
 #[derive(Debug, Clone, Args)]
@@ -178,11 +178,11 @@ fn print(summary: &ExportSummary, is_in_file: bool, output: Output) -> anyhow::R
         return Ok(());
     }
     output.note(format_args!(
-        "exported {} keys as {} lines in {}, {} errors",
-        group_digits(summary.keys),
-        group_digits(summary.lines),
+        "exported {} as {} in {}, {}",
+        quantity(summary.keys, "key"),
+        quantity(summary.lines, "line"),
         seconds(summary.elapsed),
-        group_digits(summary.errors)
+        quantity(summary.errors, "error")
     ));
     if !summary.is_complete {
         output.note(if is_in_file {

@@ -48,7 +48,7 @@ pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
 use starling::{BucketTtl, Client, Kind};
 use views::bucket::BucketKind;
-use views::text::{group_digits, per_second, seconds};
+use views::text::{group_digits, per_second, quantity, seconds};
 
 /// What to import, and how.
 #[derive(Debug, Clone, Args)]
@@ -321,13 +321,12 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
     }
     let rate = per_second(summary.written, summary.elapsed);
     output.line(format_args!(
-        "{} records written in {} ({rate} per second), {} of them already present; {} skipped, {} \
-         errors",
-        group_digits(summary.written),
+        "{} written in {} ({rate} per second), {} of them already present; {} skipped, {}",
+        quantity(summary.written, "record"),
         seconds(summary.elapsed),
         group_digits(summary.repeated),
         group_digits(summary.skipped),
-        group_digits(summary.errors)
+        quantity(summary.errors, "error")
     ))?;
     advice(summary).for_each(|advice| output.note(advice));
     Ok(())

@@ -13,7 +13,7 @@ use super::keys::{Database, ttl};
 use crate::exit::Exit;
 use crate::output::Output;
 use redis_front::{Existing, Record, check_limits};
-use views::text::{escape, group_digits};
+use views::text::{escape, group_digits, quantity};
 
 type Line = (Vec<u8>, Record);
 
@@ -55,7 +55,7 @@ impl Database {
             true => {
                 output.json(&json!({ "v": 1, "keys": count, "lines": count, "complete": true }))?;
             }
-            false => output.note(format_args!("exported {} keys", group_digits(count))),
+            false => output.note(format_args!("exported {}", quantity(count, "key"))),
         }
         Ok(Exit::Done)
     }
@@ -106,9 +106,11 @@ impl Database {
             output
                 .json(&json!({ "v": 1, "written": written, "ended": ended, "errors": errors }))?;
         } else {
-            let [written, ended, errors] = [written, ended, errors].map(group_digits);
             output.line(format_args!(
-                "{written} keys imported, {ended} expired, {errors} errors"
+                "{} imported, {} expired, {}",
+                quantity(written, "key"),
+                group_digits(ended),
+                quantity(errors, "error")
             ))?;
         }
         Ok(if errors == 0 {

@@ -24,7 +24,7 @@ use redis_front::transfer::{
     CopyOptions, Fit, Inbound, Mode, Progress, RedisServer, RedisTls, Summary, check, copy_back,
 };
 use views::clock::Stopwatch;
-use views::text::{escape, group_digits, milliseconds, seconds};
+use views::text::{escape, group_digits, milliseconds, quantity, seconds};
 
 /// Check a running Redis, and move its data to Starling or back.
 #[derive(Debug, Clone, Subcommand)]
@@ -272,7 +272,11 @@ impl Display {
                 )
             }
             Progress::Following(keys, behind) => (
-                format!("following: {} behind, {keys} keys waiting", seconds(behind)),
+                format!(
+                    "following: {} behind, {} waiting",
+                    seconds(behind),
+                    quantity(keys as u64, "key")
+                ),
                 json!({
                     "v": 1,
                     "event": "following",
@@ -350,11 +354,11 @@ impl Display {
                 "refused": refused.len(),
             }))?;
         } else {
-            let [written, deleted, unchanged, refused] =
-                [*written, *deleted, *unchanged, refused.len() as u64].map(group_digits);
+            let written = quantity(*written, "key");
+            let [deleted, unchanged, refused] =
+                [*deleted, *unchanged, refused.len() as u64].map(group_digits);
             self.output.line(format_args!(
-                "{written} keys written, {deleted} deleted, {unchanged} unchanged, \
-                 {refused} not copied"
+                "{written} written, {deleted} deleted, {unchanged} unchanged, {refused} not copied"
             ))?;
         }
         Ok(if refused.is_empty() {
@@ -400,9 +404,9 @@ fn print_fit(fit: &Fit, output: Output) -> anyhow::Result<Exit> {
     }
     let refused = output.styled(Style::Warning, "refused");
     for command in &fit.commands {
-        let calls = group_digits(command.count);
+        let calls = quantity(command.count, "call");
         output.line(format_args!(
-            "{refused}  {}, {calls} calls: {}",
+            "{refused}  {}, {calls}: {}",
             command.name, command.reason
         ))?;
     }
@@ -420,9 +424,9 @@ fn print_fit(fit: &Fit, output: Output) -> anyhow::Result<Exit> {
         ))?;
     }
     output.line(format_args!(
-        "space    about {} for three copies of {} keys, before compression",
+        "space    about {} for three copies of {}, before compression",
         ByteSize(fit.bytes.saturating_mul(3)),
-        group_digits(fit.all_keys)
+        quantity(fit.all_keys, "key")
     ))?;
     for text in &fit.unseen {
         output.line(format_args!(

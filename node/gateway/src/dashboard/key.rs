@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::json;
-use super::layout::{badge, count, prose};
+use super::layout::{badge, prose};
 use crate::forms::Contents;
 use crate::problem::Problem;
 use crate::state::Gateway;
@@ -14,7 +14,7 @@ use views::Style;
 use views::bucket::BucketKind;
 use views::bytes::JsonBytes;
 use views::clock::wall;
-use views::text::{excerpt, format_age, format_ttl, path_text};
+use views::text::{excerpt, format_age, format_ttl, path_text, quantity};
 
 pub(super) async fn show(
     gateway: &Gateway,
@@ -112,7 +112,9 @@ fn contents(shown: &Contents) -> Markup {
         .or_else(|| Some(if shown.enabled? { "on" } else { "off" }.to_owned()));
     let all = entries.len() + values.len() + fields.len();
     html! {
-        @if values.len() > 1 { p { (badge(Style::Warning, &count(values.len(), "sibling"))) } }
+        @if values.len() > 1 {
+            p { (badge(Style::Warning, &quantity(values.len() as u64, "sibling"))) }
+        }
         @if !values.is_empty() {
             div.siblings { @for value in values.iter().take(SHOWN) { (block(value)) } }
         }
@@ -152,7 +154,7 @@ fn replica(replica_state: &ReplicaState) -> Markup {
             }
             @for one in replica_state.rows.iter().take(ROWS) { (row(one)) }
             @if replica_state.rows.len() > ROWS {
-                p.muted { "and " (count(replica_state.rows.len() - ROWS, "more row")) }
+                p.muted { "and " (quantity((replica_state.rows.len() - ROWS) as u64, "more row")) }
             }
         }
     }

@@ -126,11 +126,6 @@ pub(super) fn prose(text: &str) -> Markup {
     }
 }
 
-/// Returns `1 node` or `2 nodes`.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// All links are relative, so that the dashboard works below any path.
 const PAGES: [(&str, &str); 6] = [
     ("Overview", "./"),

@@ -5,7 +5,7 @@ use axum::response::Response;
 use bytesize::ByteSize;
 use maud::{Markup, html};
 
-use super::layout::{self, badge, count, member_badge, with_summary};
+use super::layout::{self, badge, member_badge, with_summary};
 use super::plot;
 use crate::monitor::View;
 use crate::state::Shared;
@@ -13,7 +13,7 @@ use ring::detector::DetectorConfig;
 use views::Style;
 use views::clock::wall;
 use views::status::MemberSummary;
-use views::text::{format_age, group_digits};
+use views::text::{format_age, group_digits, quantity};
 
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();
@@ -82,9 +82,9 @@ fn days_left(ends: u64) -> Markup {
     let days = ends
         .checked_sub(wall().as_secs())
         .map(|seconds| seconds / 86_400);
-    match days.map(|days| usize::try_from(days).unwrap_or(usize::MAX)) {
+    match days {
         None => badge(Style::Error, "expired"),
-        Some(days @ ..30) => badge(Style::Warning, &count(days, "day")),
-        Some(days) => html! { (count(days, "day")) },
+        Some(days @ ..30) => badge(Style::Warning, &quantity(days, "day")),
+        Some(days) => html! { (quantity(days, "day")) },
     }
 }

@@ -4,13 +4,14 @@ use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::layout::{self, badge, count, member_badge, prose, tone, verdict, with_summary};
+use super::layout::{self, badge, member_badge, prose, tone, verdict, with_summary};
 use super::{demo, plot};
 use crate::monitor::View;
 use crate::state::Shared;
 use common::health::Verdict;
 use views::Style;
 use views::status::Summary;
+use views::text::quantity;
 
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();
@@ -79,7 +80,7 @@ fn regions(summary: &Summary) -> Markup {
                 ul.tiles {
                     @for region in &summary.regions {
                         @let (style, state) = region.state_word();
-                        @let nodes = count(region.nodes, "node");
+                        @let nodes = quantity(region.nodes as u64, "node");
                         li {
                             div {
                                 strong { (region.name) }
@@ -114,7 +115,7 @@ fn sentence(summary: &Summary) -> String {
     match summary.health.verdict {
         Verdict::Healthy => format!(
             "The cluster is healthy, with {} and {} partitions.",
-            count(all, "node"),
+            quantity(all as u64, "node"),
             partitions.all
         ),
         Verdict::Degraded if !summary.regions.is_empty() => {
