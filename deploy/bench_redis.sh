@@ -7,8 +7,9 @@ set -euo pipefail
 starling=${1:?Usage: deploy/bench_redis.sh BINARY NODE_PID...}
 nodes=("${@:2}")
 count=${COUNT:-40000}
+PATH="${XDG_CACHE_HOME:-$HOME/.cache}/starling/programs/bin:$PATH"
 if ! command -v valkey-benchmark >/dev/null; then
-    printf '\nThe Redis front was not measured: that needs valkey-benchmark.\n' >&2
+    printf '\nThe Redis front was not measured: install Valkey with "make test-programs".\n' >&2
     exit
 fi
 
