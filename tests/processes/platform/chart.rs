@@ -60,7 +60,7 @@ async fn its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up() -> an
         "{status}"
     );
 
-    cluster.kv("access grant client backup,monitor").await?;
+    cluster.kv("access grant client backup").await?;
     let job = cluster.render("backup", 5).await?;
     let mut backup = cluster.command(&job["spec"]["jobTemplate"], 0, 8)?;
     output_of(&mut backup).await?;
