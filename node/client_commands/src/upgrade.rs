@@ -16,7 +16,7 @@ use views::report::ClusterReport;
 pub enum UpgradeCommand {
     /// Show which format each node uses, and which one it supports.
     Status,
-    /// Turn on the newest format, which access rules need. This cannot be undone.
+    /// Turn on the newest format, and the features that need it. This cannot be undone.
     ///
     /// It needs an admin, and every node with a role must answer that it supports the format. Until
     /// then you can go back to the previous version. Afterwards that version refuses to start.

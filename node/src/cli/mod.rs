@@ -66,13 +66,13 @@ enum Command {
     Server(server::ServerOptions),
     /// Serve an HTTP API and a dashboard.
     ///
-    /// It is a client of the cluster, and a single token carries all rights of its certificate.
-    /// The API is described at /v1/openapi.json.
+    /// It is a client of the cluster. Its callers have the rights of its certificate, unless the
+    /// token file names users. The API is described at /v1/openapi.json.
     Gateway(gateway::GatewayOptions),
     /// Serve Redis's protocol, for sessions, rate limits, caches and locks.
     ///
-    /// It is a client of the cluster. A single token is the password, and carries all rights of
-    /// its certificate. There are no queues or pub/sub.
+    /// It is a client of the cluster. Its callers have the rights of its certificate, unless the
+    /// token file names users. There are no queues or pub/sub.
     Redis(redis::RedisOptions),
     /// Check a running Redis, and move its data to Starling or back.
     #[command(subcommand)]
@@ -193,8 +193,8 @@ enum Command {
     /// Restore a backup, a bucket or a key, into any cluster.
     ///
     /// Buckets that do not exist are created. A bucket that has keys is refused, unless --missing,
-    /// --replace or --undo says which to write. The restore makes ordinary writes, so it is not
-    /// atomic, and concurrent writes survive it. Exit code 1 if a key could not be restored.
+    /// --replace, --undo or --since says which to write. The restore makes ordinary writes, so it
+    /// is not atomic, and concurrent writes survive it. Exit code 1 if a key could not be restored.
     Restore(backup::restore::Options),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///

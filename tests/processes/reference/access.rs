@@ -49,11 +49,19 @@ async fn ask_everything() -> anyhow::Result<String> {
         write!(page, " {heading} |")?;
     }
     write!(page, "\n|---|{}", ":-:|".repeat(columns.len()))?;
-    for (row, request) in requests(&admin, &spare)?.iter().enumerate() {
-        write!(page, "\n| {} |", name(request))?;
-        for (_, column) in &columns {
-            page += if column[row] { " yes |" } else { " – |" };
+    let mut rows: Vec<(String, String)> = Vec::new();
+    for (at, request) in requests(&admin, &spare)?.iter().enumerate() {
+        let answers: String = columns
+            .iter()
+            .map(|(_, column)| if column[at] { " yes |" } else { " – |" })
+            .collect();
+        match rows.iter_mut().find(|(_, same)| *same == answers) {
+            Some((names, _)) => write!(names, "; {}", name(request))?,
+            None => rows.push((name(request).to_owned(), answers)),
         }
+    }
+    for (names, answers) in rows {
+        write!(page, "\n| {names} |{answers}")?;
     }
     cluster.finish()?;
     Ok(page)
@@ -172,7 +180,9 @@ fn name(request: &Request) -> &'static str {
         Request::InSession(session) => match &session.work {
             SessionWork::Read(_) => "read in a session",
             SessionWork::Scan(_) => "scan in a session",
-            SessionWork::Write(write) if write.return_value => "the same, returning the value",
+            SessionWork::Write(write) if write.return_value => {
+                "write in a session that returns the value"
+            }
             SessionWork::Write(_) => "write in a session",
         },
         Request::CreateBucket(_) => "`bucket create`",
@@ -540,8 +550,8 @@ const TIMEOUT_MS: u32 = 5_000;
 const INTRODUCTION: &str = "\
 # Who may do what
 
-What a node has answered to each kind of request from each kind of caller. The requests concern \
-the bucket `carts`. The [access rules](../access.md) are enforced in all columns but the first. \
-The client with `read` is named `reader`, and may check its own rights. A dash is the error \
-`Denied`.
+What a node has answered to each kind of request from each kind of caller that connects as a \
+client. The requests concern the bucket `carts`. The [access rules](../access.md) are enforced in \
+all columns but the first. The client with `read` is named `reader`, and may check its own rights. \
+A dash is the error `Denied`.
 ";

@@ -26,7 +26,7 @@ pub enum CounterCommand {
     },
     /// Reset a counter to zero.
     ///
-    /// Removes the increments that the owners have.
+    /// Removes the increments that w owners have.
     Reset {
         #[command(flatten)]
         target: TargetArgs,

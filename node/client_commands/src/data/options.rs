@@ -62,7 +62,7 @@ pub struct WriteOptions {
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
     /// Write only if the context covers everything that the coordinator has. Without --context,
-    /// write only if the coordinator has nothing.
+    /// write only if the key does not exist.
     #[arg(long)]
     if_current: bool,
     /// Write only if the key is exactly as the read of --context returned it. A delete or an expiry

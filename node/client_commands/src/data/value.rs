@@ -49,9 +49,9 @@ pub enum ValueCommand {
         #[command(flatten)]
         options: WriteOptions,
     },
-    /// Delete a key or field of any kind.
+    /// Delete a key or field of any kind that can be deleted.
     ///
-    /// Deletes what --context covers, or without it everything that the owners have.
+    /// Deletes what --context covers, or without it everything that w owners have.
     Delete {
         #[command(flatten)]
         target: TargetArgs,

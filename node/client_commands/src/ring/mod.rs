@@ -88,7 +88,7 @@ pub enum RingCommand {
     Zone {
         /// The node.
         node: String,
-        /// Its failure domain, such as a rack, a room or a data centre.
+        /// Its failure domain, such as a rack or a room.
         zone: String,
         #[command(flatten)]
         now: ApplyOption,

@@ -125,6 +125,10 @@ table! {
         bucket_requests: Family<Names<2>, Counter>;
         /// Bytes of these requests and their responses, by `bucket` and `direction`.
         bucket_bytes: Family<Names<2>, Counter>;
+        /// The share of its limit that a `bucket` uses. At 1, writes that add data fail.
+        bucket_limit_used_ratio: Family<Names<1>, FloatGauge>;
+        /// The bytes of a `bucket` that count towards its limit.
+        bucket_used_bytes: Family<Names<1>, Gauge>;
         /// Requests and connections refused for a missing right, a quota, a revoked key, or because
         /// their node was removed. The audit log says whose.
         refusals: Counter;
@@ -301,10 +305,6 @@ table! {
         /// Nodes with data in another `region` that this node considers up. 0 if the region is down
         /// or cut off.
         region_nodes_up: Family<Names<1>, Gauge>;
-        /// The share of its limit that a `bucket` uses. At 1, writes that add data fail.
-        bucket_limit_used_ratio: Family<Names<1>, FloatGauge>;
-        /// The bytes of a `bucket` that count towards its limit.
-        bucket_used_bytes: Family<Names<1>, Gauge>;
     }
 }
 
