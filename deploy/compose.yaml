@@ -5,7 +5,7 @@
 #   docker compose --file deploy/compose.yaml exec kv-1 starling status
 #
 # All containers share a volume with the keys of all nodes and of the authority. On separate
-# machines, each node only needs its own key: docs/operate.md, "Create a cluster".
+# machines, each node only needs its own key: see docs/production.md.
 name: starling
 
 x-starling: &starling

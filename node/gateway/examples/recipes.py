@@ -1,6 +1,6 @@
 """The recipes of docs/recipes.md in Python: python3 recipes.py URL TOKEN_FILE
 
-`starling_client` is generated from the gateway's /v1/openapi.json, as docs/gateway.md shows.
+`starling_client` is generated from the gateway's /v1/openapi.json, as that page shows.
 """
 
 import sys

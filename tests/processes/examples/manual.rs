@@ -130,6 +130,7 @@ fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
         "docs/upgrade.md",
         "docs/regions.md",
         "docs/reference/clusters.md",
+        "docs/reference/import.md",
         "docs/performance.md",
     ] {
         for block in Page::read(name)?.blocks() {
