@@ -37,6 +37,21 @@ async fn running_nodes_hand_over_their_data_before_they_are_removed() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pause_is_shown_although_nothing_moves() -> anyhow::Result<()> {
+    let cluster = start(1, &[]).await?;
+    run(&cluster, SETTLE, 0).await?;
+    for (command, expected) in [
+        ("ring pause", "will wait for `starling ring resume`"),
+        ("ring transfers", "will wait for `starling ring resume`"),
+        ("ring resume", "every node has its share"),
+    ] {
+        let said = run(&cluster, command, 0).await?;
+        ensure!(said.contains(expected), "{command}: {said}");
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_two_nodes_is_healthy_after_one_is_replaced() -> anyhow::Result<()> {
     let mut cluster = start(2, &[3]).await?;
     add(&mut cluster, "n3").await?;

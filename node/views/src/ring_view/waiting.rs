@@ -90,6 +90,9 @@ pub fn under_way(cluster: &ClusterReport) -> Option<String> {
 /// Says what the ring waits for, and what to do about it.
 pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
     match waiting {
+        Waiting::Nothing if view.report.is_paused => {
+            "nothing is moving, and the next change will wait for `starling ring resume`".to_owned()
+        }
         Waiting::Nothing => "nothing is moving: every node has its share".to_owned(),
         Waiting::Resume => "paused: run `starling ring resume` to continue".to_owned(),
         Waiting::Down(node) => {
