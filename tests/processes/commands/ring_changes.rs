@@ -32,6 +32,7 @@ async fn running_nodes_hand_over_their_data_before_they_are_removed() -> anyhow:
     ensure!(status.contains("zone-n1"), "n4 has its zone: {status}");
     let again = run(&cluster, "ring join n1", 64).await?;
     ensure!(again.contains("there is no node n1"), "{again}");
+    ensure!(again.contains("a new node appears"), "{again}");
     expect_keys(&cluster, &[1, 3]).await?;
     cluster.finish()
 }

@@ -38,8 +38,12 @@ pub(super) fn find(view: &RingView<'_>, text: &str, wanted: Wanted) -> anyhow::R
         ([], _, []) => {
             let names = present.iter().map(|node| node.name.as_str());
             let known = names.collect::<Vec<_>>().join(", ");
+            let hint = match wanted {
+                Wanted::Guest => "; a new node appears a few seconds after its start",
+                Wanted::Member => "",
+            };
             bail!(UsageError(format!(
-                "there is no node {text}; nothing was changed: the nodes are {known}"
+                "there is no node {text}; nothing was changed: the nodes are {known}{hint}"
             )))
         }
         _ => bail!(UsageError(format!(

@@ -21,7 +21,9 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
         Err(error) => {
             let kind = error.downcast_ref().map(starling::Error::kind);
             let next = match kind {
-                Some(ErrorKind::Denied) => "use the certificate of an admin or a node",
+                Some(ErrorKind::Denied) => {
+                    "use the certificate of an admin or a node, and renew it if it has expired"
+                }
                 Some(ErrorKind::Setup | ErrorKind::NotInitialised) => {
                     "correct that, and run this again"
                 }
