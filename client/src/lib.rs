@@ -170,7 +170,8 @@
 //! the client waits for restarting owners until the operation's deadline. After all owners were
 //! asked, it pauses before the next round, with exponential backoff and full jitter. It avoids a
 //! node whose calls fail until a probe succeeds. The error is that of the most informative attempt,
-//! and lists all of them ([`Error::tried`]).
+//! and lists all of them ([`Error::tried`]). If a node reports that a failed write may have been
+//! applied, the client waits 50 ms before it sends that write to another owner.
 //!
 //! The client *hedges* slow operations: it asks a second owner before the first has answered, and
 //! uses the first answer.

@@ -271,7 +271,12 @@ impl RetryState {
         } else {
             Duration::ZERO
         };
-        let at = now.saturating_add(pause);
+        let leaves_attempt = matches!(report.cause, Cause::Failed(_))
+            && self.access == Access::Write
+            && report.outcome != Outcome::NotApplied
+            && !asks_same;
+        let least = leaves_attempt.then_some(PAUSE_BEFORE_DUPLICATE);
+        let at = now.saturating_add(pause.max(least.unwrap_or_default()));
         if at.saturating_add(SHORTEST_USEFUL) > self.deadline {
             return Decision::Stop(StopReason::Deadline);
         }
@@ -385,6 +390,9 @@ pub(crate) const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
 /// An attempt with less time than this is not started.
 const SHORTEST_USEFUL: Duration = Duration::from_millis(1);
+/// A node may keep a write that it has reported as failed. Reads trust a version that only one
+/// owner shows for 40 ms, so it must be older than that before the retry can succeed.
+const PAUSE_BEFORE_DUPLICATE: Duration = Duration::from_millis(50);
 /// The longest first backoff. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(1);

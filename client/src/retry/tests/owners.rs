@@ -1,5 +1,7 @@
 //! Tests that a call reaches an owner that can serve it.
 
+use std::time::Duration;
+
 use super::{A, Access, B, C, Cause, Decision, FailureKind, Outcome, TestCall};
 
 #[test]
@@ -10,6 +12,19 @@ fn an_owner_that_denies_owning_the_key_is_not_asked_again_before_the_others() {
 #[test]
 fn a_write_goes_past_more_than_one_full_disk() {
     assert_eq!(asked_after(FailureKind::DiskFull), [A, B, C]);
+}
+
+#[test]
+fn a_write_that_a_failed_store_may_have_kept_waits_before_it_goes_to_another_owner() {
+    for kind in [FailureKind::DiskFull, FailureKind::Storage] {
+        for (outcome, pause_ms) in [(Outcome::NotApplied, 0), (Outcome::MaybeApplied, 50)] {
+            let mut call = TestCall::new(Access::Write);
+            let first = call.choose();
+            call.fail(first, Cause::Failed(kind), outcome);
+            let expected = Duration::from_millis(pause_ms);
+            assert_eq!((call.choose(), call.now), (B, expected), "{kind:?}");
+        }
+    }
 }
 
 /// Returns the nodes that a write asks if the first two fail in this way.

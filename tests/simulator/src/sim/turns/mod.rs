@@ -26,8 +26,8 @@ use protocol::vnode::Vnode;
 pub(crate) use requests::TurnBucket;
 use requests::Wish;
 use wire::{
-    Durability, Edit, Expiry, Key, OperationId, Outcome, ReadRequest, Request, Response, Scope,
-    State, WriteItem, WriteRequest,
+    Durability, Edit, Expiry, FailureKind, Key, OperationId, Outcome, ReadRequest, Request,
+    Response, Scope, State, WriteItem, WriteRequest,
 };
 
 /// The keys that are used in turns, one in each bucket.
@@ -274,6 +274,7 @@ impl Simulation {
                 self.end_turn(index, current, Some(read.state), read.ttl_ms);
             }
             (Some(mut current), failed) => {
+                let has_store_failed = failed.as_ref().is_some_and(is_failure_of_store);
                 current.may_be_applied |= !matches!(
                     failed,
                     Some(Response::Failed(failure)) if failure.outcome == Outcome::NotApplied
@@ -281,6 +282,10 @@ impl Simulation {
                 if current.tries < 12 && now < current.began + 10 * SECOND {
                     key.current = Some(current);
                     pause = self.up_to(20 * MS);
+                    // The client waits as long.
+                    if has_store_failed {
+                        pause += 50 * MS;
+                    }
                 } else if current.may_be_applied && !current.wish.is_read() {
                     self.leave_turn_key(index);
                 }
@@ -376,6 +381,13 @@ impl Simulation {
         }
         self.run_until_done(20 * SECOND, has_ended).map(drop)
     }
+}
+
+/// Returns whether a store has failed during a write, which it may have kept all the same.
+fn is_failure_of_store(response: &Response) -> bool {
+    matches!(response, Response::Failed(failure)
+        if failure.outcome == Outcome::MaybeApplied
+            && matches!(failure.kind, FailureKind::DiskFull | FailureKind::Storage))
 }
 
 /// For so long after a node has carried out an attempt that nobody waits for, the manual lets a
