@@ -112,6 +112,9 @@ impl Simulation {
         let subject = operation.subject;
         let r = operation.quorum - u8::from(is_alone);
         let is_monotonic = operation.is_monotonic && !is_removed;
+        // If the client has given up on this read, its session has moved on without the answer.
+        let client = &self.clients[attempt.client];
+        let is_awaited = (client.current).is_some_and(|it| it.operation == attempt.operation);
         let answered = AnsweredRead {
             subject,
             quorum: ReadQuorum {
@@ -122,7 +125,7 @@ impl Simulation {
             },
             done,
             is_monotonic,
-            known: self.clients[attempt.client].session.known(subject),
+            known: client.session.known(subject).filter(|_| is_awaited),
         };
         let known = answered.known.map_or(0, |known| known.events.len());
         let sessions = u64::try_from(known).unwrap_or(0);
