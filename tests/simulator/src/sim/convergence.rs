@@ -86,7 +86,8 @@ impl Simulation {
                     to_lose = false;
                     lost = self.lose_row();
                     if lost.is_some() {
-                        timeout = self.queue.now() - healed_at + TIMEOUT;
+                        // The cluster also seems to be at rest between two steps of a fold.
+                        timeout = timeout.max(self.queue.now() - healed_at + TIMEOUT);
                     }
                 }
                 Ok(()) if unchanged >= UNCHANGED_SECONDS => {
