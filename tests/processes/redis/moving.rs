@@ -220,6 +220,8 @@ async fn a_follower_stops_at_the_first_write_and_a_finish_waits_for_the_writers(
     let line = |words| format!("redis-move {words} --from {}", valkey.options());
     let (finish, mut source) = (line("finish"), valkey.connect().await?);
     let writer = async {
+        // A connection of its own, because the writer may be dropped before it has read a reply.
+        let mut source = valkey.connect().await?;
         loop {
             source.ask("INCR visits").await?;
             front.connect().await?.ask("GET visits").await?;
