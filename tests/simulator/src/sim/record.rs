@@ -9,6 +9,7 @@ use super::queue::{Instant, SECOND};
 use super::simulation::Simulation;
 use super::summaries::EventSummary;
 use crate::invariants::Observation;
+use crdt::dots::DotSet;
 use crdt::kinds::counter::Share;
 use crdt::kinds::{Leaf, cleared};
 use crdt::{Context, Dot, Row};
@@ -107,11 +108,34 @@ impl Simulation {
         let row = rows.find_map(|(_, _, stored)| decode_row(key, stored?).ok());
         let visible = row.iter().flat_map(|row| row.versions().keys().copied());
         let gone = vnode.clock().dots().difference(&visible.collect());
+        let gone = gone.difference(&self.removable_by_others(batch, event));
         let event = event.clone();
         let own = row.map(|row| row.only(event.dot)).unwrap_or_default();
         let mut delta = Row::delete(Context::of(gone));
         delta.join(&own);
         self.record_internal_event(&Change { event, delta });
+    }
+
+    /// Returns the versions in the row of a lone event that another event of its batch may have
+    /// removed. A pull in that batch may get the row between the two. Only writes outside the
+    /// ledger matter, because it does not know what those cover.
+    fn removable_by_others(&self, batch: &WriteBatch, lone: &Event) -> DotSet {
+        let logged: DotSet = batch
+            .iter()
+            .filter(|(table, _, value)| *table == Table::Dotlog && value.is_some())
+            .map(|(_, key, _)| dot_of_event_key(key).expect(VALID))
+            .collect();
+        let prefix = lone.row.prefix();
+        let outside: DotSet = (self.ledger.entries_of(&prefix))
+            .filter(|entry| entry.operation.is_none() && entry.event.operation.is_some())
+            .filter(|entry| entry.event.row == lone.row)
+            .map(|entry| entry.event.dot)
+            .collect();
+        if outside.intersection(&logged).is_empty() {
+            DotSet::default()
+        } else {
+            outside
+        }
     }
 
     /// Records the claim or the proposal for which a node asks for votes.
