@@ -22,7 +22,7 @@ async fn it_names_the_hot_key_and_its_client_as_far_as_the_rights_allow() -> any
     for client in ["reader", "writer", "stranger"] {
         everywhere(|| admin.grant(client, &[Right::Monitor], &[])).await?;
     }
-    cluster.run_line("access enforce").await?.expect(0, &[])?;
+    everywhere(|| admin.enforce_access(true)).await?;
     let crawler = cluster.certificates().client("crawler")?;
     let carts = connect(&cluster, &crawler).await?.bucket("carts");
     for (viewer, bucket, key) in [

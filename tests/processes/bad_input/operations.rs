@@ -9,6 +9,7 @@ use crate::bad_input::{Witness, cluster};
 use starling::wire::{
     FailureKind, Kind, Mutation, Outcome, Request, Response, State, WriteResponse,
 };
+use starling_tests::workload::make_bucket;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operation_id_is_accepted_for_one_change_only() -> anyhow::Result<()> {
@@ -17,7 +18,7 @@ async fn an_operation_id_is_accepted_for_one_change_only() -> anyhow::Result<()>
     let client = cluster.client().await?;
     let raw = Raw::client(&cluster).await?;
     for (kind, name) in Kind::ALL {
-        client.create_bucket(name).kind(kind).await?;
+        make_bucket(&cluster, &client, name, kind).await?;
         let empty = state(&raw, kind).await?;
         let [first, second] = changes(kind)?;
         let written = written(&raw, &first).await?;
@@ -83,7 +84,7 @@ async fn written(raw: &Raw, request: &Request) -> anyhow::Result<WriteResponse> 
 
 /// Reads the key from the bucket that has the name of the kind.
 async fn state(raw: &Raw, kind: Kind) -> anyhow::Result<State> {
-    let request = read_of(kind.name(), kind, Some(3), 1_000);
+    let request = read_of(kind.name(), kind, Some(3), 5_000);
     match raw.ask(&request).await? {
         Response::Read(read) => Ok(read.state),
         other => bail!("{other:?}"),

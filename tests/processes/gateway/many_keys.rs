@@ -9,7 +9,8 @@ use serde_json::json;
 use super::{Api, start};
 use crate::access::{connect, everywhere};
 use gateway::Settings;
-use starling::Right;
+use starling::{Kind, Right};
+use starling_tests::workload::make_bucket;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_is_atomic_and_a_read_of_many_keys_keeps_their_order() -> anyhow::Result<()> {
@@ -135,7 +136,7 @@ async fn a_write_returns_its_count_and_says_that_it_made_a_sibling() -> anyhow::
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_never_reads_an_owner_that_lacks_its_write() -> anyhow::Result<()> {
     let (mut cluster, api) = start(3).await?;
-    api.create("b", "register").await?;
+    make_bucket(&cluster, &cluster.client().await?, "b", Kind::Register).await?;
     cluster.node(2).stop().await?;
     let written = api
         .send("PUT b/keys/k", &[(SESSION, "new")], "x", 200)

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{cluster, expect, file};
 use starling::Kind;
 use starling_tests::cluster::{starling, until};
+use starling_tests::workload::make_bucket;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_that_wrote_nothing_can_be_corrected_and_repeated() -> anyhow::Result<()> {
@@ -95,13 +96,7 @@ async fn imported_rows_are_ordered_by_their_sort_keys() -> anyhow::Result<()> {
 async fn an_import_into_an_existing_bucket_needs_no_majority_of_nodes() -> anyhow::Result<()> {
     let mut cluster = cluster(3).await?;
     let path = file(&cluster, "hits.csv", "page\n/a\n")?;
-    ensure!(
-        cluster
-            .run_line("bucket create hits --kind counter")
-            .await?
-            .code
-            == 0
-    );
+    make_bucket(&cluster, &cluster.client().await?, "hits", Kind::Counter).await?;
     for at in [1, 2] {
         cluster.node(at).stop().await?;
     }

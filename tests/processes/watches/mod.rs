@@ -233,7 +233,7 @@ async fn a_watch_from_now_has_its_checkpoint_before_the_program_sees_a_batch() -
 async fn a_watch_ends_when_its_right_is_revoked_or_its_bucket_dropped() -> anyhow::Result<()> {
     let (cluster, admin) = start().await?;
     everywhere(|| admin.grant("reader", &[Right::Read], &[BUCKET])).await?;
-    cluster.run_line("access enforce").await?.expect(0, &[])?;
+    everywhere(|| admin.enforce_access(true)).await?;
     let reader = connect(&cluster, &cluster.certificates().client("reader")?).await?;
     let mut revoked = reader.bucket(BUCKET).live("0").await?;
     let mut dropped = admin.bucket(BUCKET).mirror().await?;
