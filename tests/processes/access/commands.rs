@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 
-use super::{audit_log, connect, denial, everywhere, has_entry};
+use super::{audit_log, connect, denial, everywhere, until_logged};
 use starling::Right;
 use starling_node::authority::CertificateFiles;
 use starling_tests::cluster::{Cluster, Options, until};
@@ -54,7 +54,7 @@ async fn an_open_cluster_is_audited_granted_and_enforced() -> anyhow::Result<()>
     everywhere(|| admin.enforce_access(true)).await?;
     only_its_own_buckets(&cluster, &shop).await?;
     revoke_and_check(&cluster, &shop).await?;
-    check_audit_log(&cluster)?;
+    check_audit_log(&cluster).await?;
     everywhere(|| admin.enforce_access(false)).await?;
     as_shop("delete carts ada").await?.expect(0, &[])?;
     cluster.finish()
@@ -138,8 +138,7 @@ async fn revoke_and_check(cluster: &Cluster, shop: &CertificateFiles) -> anyhow:
     Ok(())
 }
 
-fn check_audit_log(cluster: &Cluster) -> anyhow::Result<()> {
-    let log = audit_log(cluster)?;
+async fn check_audit_log(cluster: &Cluster) -> anyhow::Result<()> {
     for [who, action, details, result] in [
         ["client/shop", "create_bucket", "carts kind=value n=3", "ok"],
         [
@@ -168,10 +167,10 @@ fn check_audit_log(cluster: &Cluster) -> anyhow::Result<()> {
             ("details", details),
             ("result", result),
         ];
-        ensure!(has_entry(&log, &fields), "{fields:?} is not in {log:?}");
+        until_logged(cluster, &fields).await?;
     }
-    ensure!(has_entry(&log, &[("action", "init"), ("result", "ok")]));
-    let text = format!("{log:?}");
+    until_logged(cluster, &[("action", "init"), ("result", "ok")]).await?;
+    let text = format!("{:?}", audit_log(cluster)?);
     ensure!(
         !text.contains("top-secret") && !text.contains("eve\""),
         "{text}"

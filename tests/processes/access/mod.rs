@@ -52,6 +52,16 @@ fn audit_log(cluster: &Cluster) -> anyhow::Result<Vec<Value>> {
     Ok(entries)
 }
 
+/// Waits for an entry. A node writes its audit log in the background, so it may answer first.
+async fn until_logged(cluster: &Cluster, fields: &[(&str, &str)]) -> anyhow::Result<()> {
+    let is_logged = async || {
+        audit_log(cluster)
+            .map(|log| has_entry(&log, fields).then_some(()))
+            .transpose()
+    };
+    until(&format!("the audit log has {fields:?}"), is_logged).await?
+}
+
 /// Returns whether the audit log has an entry with these fields.
 fn has_entry(log: &[Value], fields: &[(&str, &str)]) -> bool {
     let has_fields = |entry: &&Value| fields.iter().all(|(name, value)| entry[name] == *value);

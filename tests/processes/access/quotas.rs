@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 
-use super::{audit_log, connect, everywhere, has_entry};
+use super::{connect, everywhere, until_logged};
 use starling::{Client, ErrorKind, Profile, Quota};
 use starling_tests::cluster::{Cluster, Options, fetch};
 
@@ -50,6 +50,6 @@ async fn a_client_above_its_quota_is_told_to_wait_and_slows_no_other() -> anyhow
         ensure!(metrics.contains(line), "{line} is not in {metrics}");
     }
     let entry = [("who", "client/batch"), ("result", "over_quota")];
-    ensure!(has_entry(&audit_log(&cluster)?, &entry));
+    until_logged(&cluster, &entry).await?;
     cluster.finish()
 }

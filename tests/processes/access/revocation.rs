@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use anyhow::ensure;
 
-use super::{audit_log, connect, denial, everywhere, has_entry};
+use super::{connect, denial, everywhere, until_logged};
 use crate::bad_input::raw::Raw;
 use starling::transport::{Alpn, Pem, TransportError};
 use starling::{Client, Error, ErrorKind, Kind};
@@ -58,7 +58,7 @@ async fn a_key_that_is_revoked_under_load_stops_working_and_no_other_does() -> a
         ("action", "connect"),
         ("result", "denied"),
     ];
-    ensure!(has_entry(&audit_log(&cluster)?, &entry));
+    until_logged(&cluster, &entry).await?;
 
     revoke_while_a_node_is_down(cluster, &leaked, &renewed).await
 }

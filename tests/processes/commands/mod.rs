@@ -15,7 +15,7 @@ mod terminal;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use starling_tests::cluster::{Cluster, Engine, Options};
+use starling_tests::cluster::{Cluster, Engine, Options, until};
 
 /// A command line, its expected exit code, and its expected output (`*` for any).
 type Case = (&'static str, i32, &'static str);
@@ -333,8 +333,16 @@ async fn expect(cluster: &Cluster, cases: &[Case]) -> anyhow::Result<()> {
 /// Checks that `inspect` prints certain texts for the key `k` of each bucket.
 async fn inspected(cluster: &Cluster, all: &[(&str, &[&str])]) -> anyhow::Result<()> {
     for (bucket, words) in all {
-        let output = cluster.run_line(&format!("inspect {bucket} k")).await?;
-        ensure!(output.code == 0, "{bucket}: {}", output.err);
+        let line = format!("inspect {bucket} k");
+        // The exit code is 2 until the last owner has every write.
+        let agreed = async || {
+            cluster
+                .run_line(&line)
+                .await
+                .ok()
+                .filter(|output| output.code == 0)
+        };
+        let output = until(&line, agreed).await?;
         for words in *words {
             ensure!(output.out.contains(words), "{words}: {}", output.out);
         }

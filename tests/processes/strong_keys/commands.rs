@@ -3,6 +3,7 @@
 use anyhow::ensure;
 
 use super::{BUCKET, start, wait_for_status};
+use starling_tests::cluster::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_work_on_strong_keys_and_refuse_what_does_not_apply() -> anyhow::Result<()> {
@@ -44,7 +45,6 @@ async fn commands_work_on_strong_keys_and_refuse_what_does_not_apply() -> anyhow
         ("put weak 7 x --if-absent", 1, "not strong"),
         ("lock weak 7 -- true", 1, "not strong"),
         ("bucket show jobs", 0, "strong"),
-        ("inspect jobs 7", 0, "running"),
         (&format!("export jobs --output {file}"), 0, ""),
         (&format!("import {file} --bucket copy --kind strong"), 0, ""),
         (
@@ -59,6 +59,16 @@ async fn commands_work_on_strong_keys_and_refuse_what_does_not_apply() -> anyhow
     ] {
         cluster.run_line(line).await?.expect(code, &[says])?;
     }
+    let agreed = async || {
+        cluster
+            .run_line("inspect jobs 7")
+            .await
+            .ok()
+            .filter(|output| output.code == 0)
+    };
+    until("all owners have the key", agreed)
+        .await?
+        .expect(0, &["running"])?;
     for bucket in ["jobs", "copy"] {
         let keys = cluster.run_line(&format!("keys {bucket}")).await?;
         ensure!(keys.out == "7\n", "{keys:?}");
