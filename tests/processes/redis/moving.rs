@@ -140,6 +140,7 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
                 XADD jobs 1-1 a b = 1-1; HSET cart tea 1 = :1; \
                 HEXPIRE cart 900 FIELDS 1 tea = [:1]; \
                 SETRANGE large 2000000 x = :2000001; SET lock:long 1 EX 90000000 = +OK; \
+                SETRANGE lock:large 1048575 x = :1048576; \
                 SELECT 17 = +OK; SET far 1 = +OK; SELECT 0 = +OK";
     run(&mut source, "", keys).await?;
     let misfits = [
@@ -164,7 +165,7 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
     let changes = source.ask("INFO persistence").await?;
     let listed = [&misfits[..], &["lock:long", "3 keys written, 1 deleted"]].concat();
     step("copy --replace").await?.expect(1, &listed)?;
-    step("copy").await?.expect(1, &["5 not copied"])?;
+    step("copy").await?.expect(1, &["6 not copied"])?;
     ensure!(
         source.ask("INFO persistence").await? == changes,
         "the source was written"
@@ -204,7 +205,7 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
     run(
         &mut source,
         "",
-        "GET visits = 12; EXISTS jobs cart large = :3",
+        "GET visits = 12; EXISTS jobs cart large lock:long lock:large = :5",
     )
     .await?;
     cluster.finish()

@@ -23,6 +23,13 @@ pub enum Contents {
     List(Vec<ByteBuf>),
 }
 
+impl Contents {
+    /// Returns the value of the strong key that holds it.
+    pub(crate) fn to_whole(&self) -> Vec<u8> {
+        rmp_serde::to_vec(self).unwrap_or_default()
+    }
+}
+
 impl Entry {
     /// Returns this missing key with what is stored. `None` if something else has written it.
     pub(crate) fn with_whole(mut self, stored: &[u8], ttl_ms: Option<i64>) -> Option<Self> {
@@ -32,7 +39,7 @@ impl Entry {
 
     /// Returns `None` if the key is missing.
     pub(crate) fn to_whole(&self) -> Option<Vec<u8>> {
-        Some(rmp_serde::to_vec(&self.contents()?).unwrap_or_default())
+        Some(self.contents()?.to_whole())
     }
 
     pub(crate) fn contents(&self) -> Option<Contents> {

@@ -5,10 +5,12 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use super::copier::is_copy;
-use super::redis_server::{Database, Found, RedisServer};
+use super::redis_server::{Database, Found, RedisServer, now_ms};
 use super::report::{CopyOptions, Mode, Pace, Progress, Summary};
+use crate::entry::Record;
 use crate::keyspace::Keyspace;
 use listener::DATABASES;
+use starling::wire::{MAX_LONG_STRONG_TTL_MS, MAX_VALUE};
 
 /// Copies all databases once.
 pub async fn copy_back(
@@ -85,9 +87,13 @@ async fn delete_extra_keys(
     target: &Database,
     pace: &mut Pace,
 ) -> anyhow::Result<u64> {
+    let fits = |key: &[u8], record: &Record| {
+        !source.store.settings.is_strong(key) || fits_strong_key(record)
+    };
     let delete = async |key: &Bytes| {
         // What Starling cannot hold was never moved, so this is its only copy.
-        let is_extra = matches!(target.read(key).await?, Found::Record(_))
+        let found = target.read(key).await?;
+        let is_extra = matches!(found, Found::Record(record) if fits(key, &record))
             && source.get(database, key).await?.is_none();
         if is_extra {
             target.write(key, None).await?;
@@ -107,6 +113,13 @@ async fn delete_extra_keys(
         }
     }
     Ok(deleted)
+}
+
+/// A strong key has lower limits than those that [`Database::read`] checks.
+fn fits_strong_key(record: &Record) -> bool {
+    let latest_ms = now_ms() + MAX_LONG_STRONG_TTL_MS.cast_signed();
+    record.contents.to_whole().len() <= MAX_VALUE
+        && record.expires_ms.is_none_or(|at_ms| at_ms <= latest_ms)
 }
 
 /// So many keys that cannot be read mean that the cluster is failing.

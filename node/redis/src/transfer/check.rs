@@ -187,4 +187,5 @@ const LIMITED: [(&[&str], &str); 4] = [
 const EVICTS: &str = "The server may evict keys. Starling does not: give its databases a limit and \
                       a default time to live.";
 const LOCKS: &str = "Which keys are locks cannot be seen. Name them with --strong when you start \
-                     the first front.";
+                     the first front. Such a key holds less than 1 MiB, and its time to live is \
+                     at most 366 days.";
