@@ -195,9 +195,14 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
     run(&mut target, "", "GET visits = 12; EXISTS recent = :0").await?;
     step("copy --missing")
         .await?
-        .expect(1, &["1 key written, 0 deleted"])?;
+        .expect(1, &["1 key written, 0 deleted, 1 unchanged", "kept 1 key"])?;
     run(&mut target, "", "GET visits = 12; EXISTS recent = :1").await?;
 
+    cluster
+        .run_line(&back.replace("--replace", "--missing"))
+        .await?
+        .expect(0, &["0 keys written, 0 deleted, 2 unchanged", "kept 1 key"])?;
+    source.expect("GET visits", "11").await?;
     cluster
         .run_line(&back)
         .await?

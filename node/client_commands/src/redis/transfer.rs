@@ -324,6 +324,7 @@ impl Display {
             written,
             deleted,
             unchanged,
+            kept,
             refused,
         } = summary;
         self.bar.finish_and_clear();
@@ -351,6 +352,7 @@ impl Display {
                 "written": written,
                 "deleted": deleted,
                 "unchanged": unchanged,
+                "kept": kept,
                 "refused": refused.len(),
             }))?;
         } else {
@@ -360,6 +362,13 @@ impl Display {
             self.output.line(format_args!(
                 "{written} written, {deleted} deleted, {unchanged} unchanged, {refused} not copied"
             ))?;
+        }
+        if *kept > 0 {
+            self.output.note(format_args!(
+                "warning: --missing has kept {} whose value or expiry differs from the source. \
+                 If the source is newer, use --replace",
+                quantity(*kept, "key")
+            ));
         }
         Ok(if refused.is_empty() {
             Exit::Done

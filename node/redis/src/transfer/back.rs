@@ -12,6 +12,14 @@ use crate::keyspace::Keyspace;
 use listener::DATABASES;
 use starling::wire::{MAX_LONG_STRONG_TTL_MS, MAX_VALUE};
 
+/// What has become of one key.
+enum Copied {
+    Written,
+    Unchanged,
+    Kept,
+    Unreadable(anyhow::Error),
+}
+
 /// Copies all databases once.
 pub async fn copy_back(
     source: &Keyspace,
@@ -36,19 +44,22 @@ pub async fn copy_back(
             summary.deleted += delete_extra_keys(source, database, &target, &mut pace).await?;
         }
         let copy = async |key: &Bytes| {
-            if options.mode == Mode::Missing && target.has(key).await? {
-                return anyhow::Ok(Ok(false));
-            }
             let record = match source.get(database, key).await {
                 Ok(record) => record,
-                Err(error) => return Ok(Err(error)),
+                Err(error) => return anyhow::Ok(Copied::Unreadable(error)),
             };
-            if let (Some(wanted), Found::Record(found)) = (&record, target.read(key).await?)
-                && is_copy(wanted, &found)
-            {
-                return Ok(Ok(false));
+            match (&record, target.read(key).await?) {
+                (Some(wanted), Found::Record(found)) if is_copy(wanted, &found) => {
+                    Ok(Copied::Unchanged)
+                }
+                (_, Found::Record(_) | Found::Misfit(_)) if options.mode == Mode::Missing => {
+                    Ok(Copied::Kept)
+                }
+                _ => target
+                    .write(key, record.as_ref())
+                    .await
+                    .map(|()| Copied::Written),
             }
-            target.write(key, record.as_ref()).await.map(|()| Ok(true))
         };
         let mut cursor = Some(0);
         while let Some(at) = cursor {
@@ -61,10 +72,13 @@ pub async fn copy_back(
                     .zip(try_join_all(batch.iter().map(copy)).await?)
                 {
                     match copied {
-                        Ok(true) => summary.written += 1,
-                        Ok(false) => summary.unchanged += 1,
-                        Err(error) if summary.refused.len() >= MAX_FAILURES => return Err(error),
-                        Err(error) => {
+                        Copied::Written => summary.written += 1,
+                        Copied::Unchanged => summary.unchanged += 1,
+                        Copied::Kept => summary.kept += 1,
+                        Copied::Unreadable(error) if summary.refused.len() >= MAX_FAILURES => {
+                            return Err(error);
+                        }
+                        Copied::Unreadable(error) => {
                             summary
                                 .refused
                                 .insert((database.into(), Some(key.clone())), error.to_string());
@@ -72,7 +86,7 @@ pub async fn copy_back(
                     }
                 }
                 (options.observer)(Progress::Compared(
-                    summary.written + summary.unchanged,
+                    summary.written + summary.unchanged + summary.kept,
                     None,
                 ));
             }

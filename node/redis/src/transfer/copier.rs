@@ -146,9 +146,13 @@ impl<'a> Copier<'a> {
                 self.note_misfit(database, &pair.key, pair.misfit.take())?;
             }
             pairs.retain(|pair| {
-                let needs_write = pair.needs_write(self.options.mode);
-                self.summary.unchanged += u64::from(!needs_write && pair.wanted.is_some());
-                needs_write
+                let count = match (pair.is_equal(), pair.found(), self.options.mode) {
+                    (true, ..) => &mut self.summary.unchanged,
+                    (false, Some(_), Mode::Missing) => &mut self.summary.kept,
+                    (false, ..) => return true,
+                };
+                *count += u64::from(pair.wanted.is_some());
+                false
             });
             let before = left.len();
             let error;
@@ -291,12 +295,11 @@ impl Pair {
         self.found.as_ref()?.record.as_ref()
     }
 
-    fn needs_write(&self, mode: Mode) -> bool {
+    fn is_equal(&self) -> bool {
         match (&self.wanted, self.found()) {
-            (None, None) => false,
-            (_, Some(_)) if mode == Mode::Missing => false,
-            (Some(wanted), Some(found)) => !is_copy(wanted, found),
-            (Some(_), None) | (None, Some(_)) => true,
+            (None, None) => true,
+            (Some(wanted), Some(found)) => is_copy(wanted, found),
+            (Some(_), None) | (None, Some(_)) => false,
         }
     }
 
@@ -331,9 +334,9 @@ const MAX_MISFITS: usize = 100_000;
 pub(super) const FINISHED: &str = "the move was finished, and the keys now belong to the \
     application; nothing more was copied";
 pub(super) const WRITTEN: &str = "an application has written to Starling, which has ended the \
-    move; nothing more was copied, and no `finish` is needed. `copy --missing` adds the keys that \
-    Starling lacks, even deleted ones. `copy --replace` discards the application's writes, and \
-    reopens the move";
+    move; nothing more was copied. If your application still uses Redis, run `copy --replace`: it \
+    discards the writes to Starling, and reopens the move. If it uses Starling now, no `finish` is \
+    needed, and `copy --missing` adds the keys that Starling lacks, even deleted ones";
 const RESTARTED: &str = "Redis has restarted with fewer than half of the keys; the copy has \
     stopped, and Starling still has them. To keep them, start the application with the URL of a \
     front. To delete them, run `copy --replace`";

@@ -49,8 +49,10 @@ pub struct Summary {
     pub written: u64,
     /// How often it has deleted one.
     pub deleted: u64,
-    /// How often it has found one that needed no write.
+    /// How often it has found one that was equal on both sides.
     pub unchanged: u64,
+    /// How often [`Mode::Missing`] has kept one that differs from the source.
+    pub kept: u64,
     /// Why a key of a database could not be taken. No key stands for all of the database.
     pub refused: BTreeMap<Place, String>,
 }
