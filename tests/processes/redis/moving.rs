@@ -243,6 +243,10 @@ async fn a_follower_stops_at_the_first_write_and_a_finish_waits_for_the_writers(
     let mut follower = Running::start(&cluster, &line("copy --follow"))?;
     source.expect("SET visits old", "+OK").await?;
     until_value(&front, "old").await?;
+    source.expect("XADD jobs 1-1 a b", "1-1").await?;
+    follower.until(r#""refused":1"#).await?;
+    source.expect("DEL jobs", ":1").await?;
+    follower.until(r#""refused":0"#).await?;
     front
         .connect()
         .await?

@@ -255,7 +255,7 @@ impl Display {
     }
 
     fn show(&self, progress: Progress) {
-        let is_following = matches!(progress, Progress::Following(..));
+        let is_following = matches!(progress, Progress::Following { .. });
         let (text, line) = match progress {
             Progress::Compared(done, all) => {
                 self.bar.set_length(all.unwrap_or(done));
@@ -271,16 +271,22 @@ impl Display {
                     json!({ "v": 1, "event": "comparing", "done": done, "all": all }),
                 )
             }
-            Progress::Following(keys, behind) => (
+            Progress::Following {
+                waiting,
+                behind,
+                refused,
+            } => (
                 format!(
-                    "following: {} behind, {} waiting",
+                    "following: {} behind, {} waiting, {} not copied",
                     seconds(behind),
-                    quantity(keys as u64, "key")
+                    quantity(waiting as u64, "key"),
+                    group_digits(refused as u64)
                 ),
                 json!({
                     "v": 1,
                     "event": "following",
-                    "keys": keys,
+                    "keys": waiting,
+                    "refused": refused,
                     "behind_ms": milliseconds(behind),
                 }),
             ),

@@ -143,7 +143,7 @@ impl<'a> Inbound<'a> {
             let began = Stopwatch::start();
             self.catch_up(changes, complete_at).await?;
             complete_at = began;
-            (self.0.options.observer)(Progress::Following(changes.waiting(), began.elapsed()));
+            self.report(changes.waiting(), began.elapsed());
             if has_ended {
                 return Ok(());
             } else if checked.elapsed() > RETRY_AFTER {
@@ -176,11 +176,18 @@ impl<'a> Inbound<'a> {
             }
             left -= batch.len();
             if left > 0 {
-                let progress = Progress::Following(left + changes.waiting(), complete_at.elapsed());
-                (self.0.options.observer)(progress);
+                self.report(left + changes.waiting(), complete_at.elapsed());
             }
         }
         Ok(is_written_to)
+    }
+
+    fn report(&self, waiting: usize, behind: Duration) {
+        (self.0.options.observer)(Progress::Following {
+            waiting,
+            behind,
+            refused: self.0.summary.refused.len(),
+        });
     }
 }
 

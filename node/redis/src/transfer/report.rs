@@ -36,8 +36,15 @@ pub enum Mode {
 pub enum Progress {
     /// So many keys are compared, of about so many if that is known.
     Compared(u64, Option<u64>),
-    /// All keys were compared. So many have changed since, and the target is this far behind.
-    Following(usize, Duration),
+    /// All keys were compared.
+    Following {
+        /// How many keys have changed since.
+        waiting: usize,
+        /// How far the target is behind.
+        behind: Duration,
+        /// How many keys or databases cannot be taken.
+        refused: usize,
+    },
     /// It has failed, and will compare everything again.
     Interrupted(String),
 }
