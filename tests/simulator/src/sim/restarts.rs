@@ -7,6 +7,7 @@ use super::ledger::Crash;
 use super::server::Stack;
 use super::simulation::Simulation;
 use crate::invariants::Observation;
+use crdt::Actor;
 use crdt::dots::DotSet;
 use protocol::control::Subject;
 use ring::VnodeId;
@@ -19,6 +20,7 @@ pub(crate) struct Missed {
     peer: usize,
     incarnation: u32,
     vnode: VnodeId,
+    actor: Actor,
     dots: DotSet,
 }
 
@@ -58,6 +60,7 @@ impl Simulation {
                 peer,
                 incarnation: there.incarnation,
                 vnode: vnode.id(),
+                actor: vnode.actor(),
                 dots: vnode.clock().dots().clone(),
             }));
         }
@@ -89,17 +92,22 @@ impl Simulation {
             && self.stack(node)?.control().is_reachable(there.id)
             && ring.layouts().count() == 1
             && owners.contains(there.id);
-        let dots_at = |node: usize| {
-            let vnode = self.nodes[node]
+        let vnode_at = |node: usize| {
+            self.nodes[node]
                 .process
                 .as_ref()?
                 .replica
-                .vnode(missed.vnode)?;
-            Some(vnode.clock().dots())
+                .vnode(missed.vnode)
         };
+        // A vnode that has begun anew after damage may have reported its clock without these
+        // events, and fetched them again afterwards.
+        let source = vnode_at(missed.peer).filter(|vnode| vnode.actor() == missed.actor)?;
         // A failure of its store may have cost the peer some of them since.
-        let lost = missed.dots.difference(dots_at(missed.peer)?);
-        let lacking = missed.dots.difference(dots_at(node)?).difference(&lost);
+        let lost = missed.dots.difference(source.clock().dots());
+        let lacking = missed
+            .dots
+            .difference(vnode_at(node)?.clock().dots())
+            .difference(&lost);
         is_awaited.then_some(lacking)
     }
 
