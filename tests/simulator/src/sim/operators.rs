@@ -192,8 +192,11 @@ impl Simulation {
             return;
         }
         self.removing = Some(node);
-        // Owners that wait for it for ever could not hand over, and no loss of votes is accepted.
-        let is_needed = self.plan.has(Feature::LongPatience) && self.plan.has_votes();
+        // With votes the operator accepts no loss. So the node must stay up to hand over if it has
+        // the only copy of some keys, or if owners would wait for it for ever.
+        let has_only_copies = self.plan.buckets.iter().any(|&(_, n)| u8::from(n) == 1);
+        let is_needed =
+            self.plan.has_votes() && (has_only_copies || self.plan.has(Feature::LongPatience));
         match self.random.u32(..5) {
             0 | 1 if !is_needed => {
                 self.note_removed(node);
