@@ -267,6 +267,15 @@ impl<'a> Commit<'a> {
         }
     }
 
+    /// Returns what can still be done when there is no time left to start over.
+    ///
+    /// After a restart, the nodes fold the shares of counters, and each fold fails a condition on
+    /// the whole key. With two shares each, so many counters would be deleted in steps anyway.
+    pub(crate) fn last_resort(&self) -> Option<Step> {
+        let has_many_counters = self.fields.counters() > MAX_ENTRIES / 2;
+        (has_many_counters && self.has_only(Writes::Delete)).then_some(Step::Delete)
+    }
+
     /// Is the old value gone, although the calls have not succeeded yet?
     pub(crate) fn has_deleted(&self) -> bool {
         self.has_deleted

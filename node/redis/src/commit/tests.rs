@@ -177,6 +177,26 @@ fn only_a_delete_goes_without_a_key_that_is_too_large_to_be_read() {
 }
 
 #[test]
+fn only_a_plain_delete_of_many_counters_drops_a_condition_that_keeps_failing() {
+    let last_resort = |calls: &[Call], count: u32| {
+        let counter = |name: u32| field(&name.to_string(), Kind::Counter, State::Counter(1));
+        let counters = field(
+            "c",
+            Kind::Map,
+            State::Map((0..count).map(counter).collect()),
+        );
+        let (mut commit, _) = begin(calls, true);
+        let write = write_of(read(&mut commit, stored(vec![counters])));
+        let step = commit.handle_refusal(Step::Write(write), Refusal::Conflict);
+        assert_eq!(step, Some(Step::StartOver));
+        commit.last_resort()
+    };
+    assert_eq!(last_resort(&calls("DEL k"), 5_001), Some(Step::Delete));
+    assert_eq!(last_resort(&calls("DEL k"), 5_000), None);
+    assert_eq!(last_resort(&calls("HGETALL k; DEL k"), 5_001), None);
+}
+
+#[test]
 fn increments_and_reads_are_kept_apart_unless_another_write_joins_them() {
     let length = |lines| batch_length(calls(lines).chunks(1));
     assert_eq!(length("INCR k; INCR k; GET k; INCR k"), 2);

@@ -183,6 +183,14 @@ impl Fields {
         edits
     }
 
+    /// Returns how many fields of its hash have been incremented.
+    pub(crate) fn counters(&self) -> usize {
+        self.hash
+            .values()
+            .filter(|cell| cell.counter.is_some())
+            .count()
+    }
+
     /// Returns the edits without `t`, if they only change the time to live.
     pub(crate) fn only_expiry(edits: &[Edit]) -> Option<Vec<Edit>> {
         match edits {

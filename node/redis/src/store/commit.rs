@@ -90,7 +90,7 @@ impl Batch<'_> {
             let round = Stopwatch::start();
             let tried = match self.store.settings.is_strong(self.name) {
                 true => Box::pin(self.try_strong()).await?,
-                false => self.try_merging().await?,
+                false => self.try_merging(began).await?,
             };
             if let Some(replies) = tried {
                 return Ok(replies);
@@ -108,7 +108,7 @@ impl Batch<'_> {
         }
     }
 
-    async fn try_merging(&self) -> Tried {
+    async fn try_merging(&self, began: Stopwatch) -> Tried {
         let (bucket, key) = (&self.database.maps, &self.key);
         let has_excerpts = self.store.has_excerpts.load(Ordering::Relaxed);
         let (mut commit, mut step) =
@@ -134,7 +134,10 @@ impl Batch<'_> {
                     step = commit.handle_run(&entry, replies);
                     continue;
                 }
-                Step::StartOver => return Ok(None),
+                Step::StartOver => match commit.last_resort() {
+                    Some(last) if began.elapsed() > LONGEST_CONTENTION => Ok(last),
+                    _ => return Ok(None),
+                },
                 Step::Finish(replies) => return Ok(Some(replies)),
                 Step::Refuse(error) => return Err(Failure::Refused(error)),
             };
