@@ -99,7 +99,7 @@ impl Simulation {
                 .replica
                 .vnode(missed.vnode)
         };
-        // A vnode that has begun anew after damage may have reported its clock without these
+        // A vnode that was rebuilt after damage may have reported its clock without these
         // events, and fetched them again afterwards.
         let source = vnode_at(missed.peer).filter(|vnode| vnode.actor() == missed.actor)?;
         // A failure of its store may have cost the peer some of them since.
