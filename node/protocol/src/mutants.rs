@@ -121,6 +121,8 @@ pub enum Mutant {
     SpentBeforeSynced,
     /// A node spends what was added to a bounded counter before it would know of a duplicate.
     AddedSpendableAtOnce,
+    /// A node acknowledges a spend beyond its rights, and takes only what it has.
+    SpentBeyondRights,
     /// The quorum of a write is counted over the owners in all live layouts together.
     QuorumOfUnion,
     /// A monotonic read is confirmed in the layout that it was read by, and in no other one.

@@ -100,6 +100,9 @@ impl<'a> OwnRights<'a> {
         } else {
             let available = self.spendable_of(&ledger, counter);
             if magnitude > available {
+                mutant!(SpentBeyondRights => if let Ok(rights) = ledger.spend(node, available) {
+                    return Ok(Ok(rights));
+                });
                 return Ok(Err(Rejected::Insufficient {
                     asked: magnitude,
                     available,
