@@ -73,7 +73,7 @@ searches! {
     Node(BelowQuorumCalledNotApplied) outcomes 5 [Loss],
     Node(DuplicateKept) counters 11 [Loss],
     Node(CancelledTwice) counters 11 [Loss],
-    Node(SpentBeyondRights) stock 0 [BoundedCounters],
+    Node(SpentBeyondRights) stock 1 [BoundedCounters],
     Node(ExpiredShown) expiry 128 [Expiry],
     Node(VersionOutlivesWindow) windows 52 [KeyExpiry -ClockJumps -WrongClocks],
     Node(RetryLeavesNoRecord) one_copy 61 [Pauses],
