@@ -1,12 +1,11 @@
 //! What this process uses of its machine, under the names that Prometheus's own libraries give it.
 
+#[cfg(target_os = "linux")]
+mod linux;
+
 use std::time::Duration;
 
-use procfs::process::{LimitValue, Process};
-use procfs::{Current, ProcResult, Uptime};
 use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
 /// The content type of `/metrics`.
@@ -27,20 +26,20 @@ impl Usage {
     /// Returns `None` if `/proc` cannot be read.
     #[must_use]
     pub fn read() -> Option<Self> {
-        let stat = Process::myself().ok()?.stat().ok()?;
-        let since_boot = Uptime::current().ok()?.uptime_duration();
-        Some(Self {
-            cpu: of_ticks(stat.utime + stat.stime),
-            memory: stat.rss * procfs::page_size(),
-            uptime: since_boot.saturating_sub(of_ticks(stat.starttime)),
-        })
+        cfg_select! {
+            target_os = "linux" => linux::read_usage(),
+            _ => None,
+        }
     }
 }
 
 /// Returns the metrics of this moment. There are none if `/proc` cannot be read.
 #[must_use]
 pub fn metrics() -> Registry {
-    read_metrics().unwrap_or_default()
+    cfg_select! {
+        target_os = "linux" => linux::read_metrics().unwrap_or_default(),
+        _ => Registry::default(),
+    }
 }
 
 /// Returns them as the text of `/metrics`, for a server that has no others.
@@ -49,62 +48,4 @@ pub fn metrics_text() -> String {
     let mut text = String::new();
     encode(&mut text, &metrics()).unwrap_or_default();
     text
-}
-
-fn read_metrics() -> ProcResult<Registry> {
-    let process = Process::myself()?;
-    let stat = process.stat()?;
-    let start = procfs::boot_time_secs()? + of_ticks(stat.starttime).as_secs();
-    let max_files = match process.limits()?.max_open_files.soft_limit {
-        LimitValue::Value(limit) => limit,
-        LimitValue::Unlimited => u64::MAX,
-    };
-    let mut registry = Registry::with_prefix("process");
-    let cpu = ConstCounter::new(of_ticks(stat.utime + stat.stime).as_secs_f64());
-    registry.register("cpu_seconds", "CPU time, in user and in system mode", cpu);
-    for (name, help, number) in [
-        (
-            "resident_memory_bytes",
-            "Memory in use",
-            stat.rss * procfs::page_size(),
-        ),
-        (
-            "virtual_memory_bytes",
-            "The size of the address space",
-            stat.vsize,
-        ),
-        (
-            "open_fds",
-            "Open files and sockets",
-            process.fd_count()? as u64,
-        ),
-        ("max_fds", "The limit on those", max_files),
-        ("threads", "Threads", stat.num_threads.unsigned_abs()),
-        (
-            "start_time_seconds",
-            "When it started, since the Unix epoch",
-            start,
-        ),
-    ] {
-        registry.register(name, help, ConstGauge::new(number as f64));
-    }
-    Ok(registry)
-}
-
-fn of_ticks(ticks: u64) -> Duration {
-    Duration::from_millis(ticks.saturating_mul(1_000) / procfs::ticks_per_second().max(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Usage, metrics_text};
-
-    #[test]
-    fn this_process_has_memory_and_files() {
-        assert!(Usage::read().unwrap().memory > 100_000);
-        let text = metrics_text();
-        for name in ["process_cpu_seconds_total ", "process_open_fds "] {
-            assert!(text.contains(name), "{text}");
-        }
-    }
 }

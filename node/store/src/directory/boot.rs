@@ -17,7 +17,6 @@
 use std::fs;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
 
 use super::LastShutdown;
@@ -92,11 +91,23 @@ pub(super) fn last_shutdown(
 
 /// The id of the mount that holds a directory. A kernel before 6.8 may give the id of an unmounted
 /// file system to another one.
+#[cfg(target_os = "linux")]
 fn mount_of(directory: &Path) -> Option<u64> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+
+    /// `STATX_MNT_ID_UNIQUE` of Linux 6.8.
+    const MNT_ID_UNIQUE: u32 = 0x4000;
+
     let unique = StatxFlags::from_bits_retain(MNT_ID_UNIQUE);
     let wanted = unique | StatxFlags::MNT_ID;
     let found = statx(CWD, directory, AtFlags::empty(), wanted).ok()?;
     (found.stx_mask & wanted.bits() != 0).then_some(found.stx_mnt_id)
+}
+
+/// Other systems have no boot id either, so every crash there counts as a crash of the machine.
+#[cfg(not(target_os = "linux"))]
+fn mount_of(_directory: &Path) -> Option<u64> {
+    None
 }
 
 /// Replaces the record.
@@ -110,8 +121,5 @@ pub(super) fn write(directory: &Path, record: &BootRecord) -> Result<(), Directo
 }
 
 const NAME: &str = "boot.toml";
-
-/// `STATX_MNT_ID_UNIQUE` of Linux 6.8.
-const MNT_ID_UNIQUE: u32 = 0x4000;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
