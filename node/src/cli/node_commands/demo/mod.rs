@@ -2,8 +2,9 @@
 //!
 //! The nodes are child processes of this binary, so killing one is a real SIGKILL, and starting it
 //! a real recovery. The job imports the machine's package database and counts the words of the
-//! licence texts that every Debian system has. The result is compared with that of standard tools.
-//! Differences are printed, and make the exit code 1.
+//! licence texts that every Debian system has. Other systems use their programs and Starling's own
+//! licence. The result is compared with that of standard tools. Differences are printed, and make
+//! the exit code 1.
 //!
 //! Without a terminal, the demo provides a cluster for other programs' tests: it prints one line
 //! when the cluster is ready, and runs until it is told to stop.
@@ -225,6 +226,11 @@ async fn main_job(
     cluster: &mut DemoCluster,
     steps: &Steps,
 ) -> anyhow::Result<Exit> {
+    if IS_UNOPTIMISED {
+        steps.plain(
+            "  this build is not optimised: the job is smaller, and its rates are no benchmark",
+        )?;
+    }
     steps.title("The machine's package database")?;
     let packages = packages::import(client, cluster.directory(), steps).await?;
     steps.title("The words of the licence texts")?;
@@ -252,3 +258,6 @@ fn run_tool(command: &mut Command) -> anyhow::Result<String> {
     }
     String::from_utf8(result.stdout).with_context(|| format!("the output of {name} is not UTF-8"))
 }
+
+/// An unoptimised build is about eight times slower, so it runs a smaller job.
+const IS_UNOPTIMISED: bool = cfg!(debug_assertions);

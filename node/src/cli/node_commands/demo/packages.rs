@@ -1,4 +1,5 @@
-//! The first part of the job: imports the machine's Debian packages into three buckets.
+//! The first part of the job: imports the machine's Debian packages into three buckets. Without
+//! dpkg, the programs on the `PATH` are the packages, and their directories are the sections.
 //!
 //! | bucket | kind | key | contents |
 //! |---|---|---|---|
@@ -7,15 +8,16 @@
 //! | `sizes` | counter | section | the installed size of its packages, in KiB |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
 
-use super::run_tool;
 use super::steps::Steps;
+use super::{IS_UNOPTIMISED, run_tool};
 use client_commands::import::{
     Format, Import, ImportPlan, ImportSummary, KeySpec, SourceFile, ValueSpec,
 };
@@ -41,16 +43,16 @@ pub(super) async fn import(
     steps: &Steps,
 ) -> anyhow::Result<Packages> {
     let watch = Stopwatch::start();
-    let records = query()?;
+    let (source, mut records) = query()?;
+    if IS_UNOPTIMISED {
+        records.truncate(MAX_UNOPTIMISED_PACKAGES);
+    }
     let packages = Packages::from_records(&records);
     let file = directory.join("packages.jsonl");
     let lines: Vec<String> = records.iter().map(Value::to_string).collect();
     fs::write(&file, lines.join("\n") + "\n").context("writing the package file")?;
     let count = group_digits(u64::try_from(records.len())?);
-    steps.done(
-        format_args!("dpkg-query lists {count} packages"),
-        watch.elapsed(),
-    )?;
+    steps.done(format_args!("{count} {source}"), watch.elapsed())?;
     let field = |name: &str| ValueSpec::Field(name.to_owned());
     for (bucket, kind, key, value) in [
         (PACKAGES, Kind::Value, "key", ValueSpec::Record),
@@ -126,11 +128,35 @@ impl Packages {
     }
 }
 
-/// Reads the machine's package database.
-fn query() -> anyhow::Result<Vec<Value>> {
-    let text = run_tool(Command::new("dpkg-query").args(["-W", "-f", FIELDS]))
-        .context("the job needs Debian; elsewhere use --job none")?;
-    text.lines().map(record).collect()
+/// Reads the machine's package database. Returns a description of the records, and the records.
+fn query() -> anyhow::Result<(&'static str, Vec<Value>)> {
+    match run_tool(Command::new("dpkg-query").args(["-W", "-f", FIELDS])) {
+        Ok(text) if !text.is_empty() => {
+            let records = text.lines().map(record).collect::<anyhow::Result<_>>()?;
+            Ok(("packages from dpkg-query", records))
+        }
+        _ => {
+            let path = env::var_os("PATH").unwrap_or_default();
+            Ok(("programs from the PATH", programs(&path)))
+        }
+    }
+}
+
+/// Describes each file in the directories of a search path as a package.
+fn programs(path: &OsStr) -> Vec<Value> {
+    let mut records = Vec::new();
+    for directory in env::split_paths(path).collect::<BTreeSet<_>>() {
+        // A search path may name directories that do not exist.
+        for file in fs::read_dir(&directory).into_iter().flatten().flatten() {
+            records.push(json!({
+                "key": file.path().to_string_lossy(),
+                "name": file.file_name().to_string_lossy(),
+                "section": directory.to_string_lossy(),
+                "installed_size": file.metadata().map_or(0, |file| file.len().div_ceil(1_024)),
+            }));
+        }
+    }
+    records
 }
 
 fn record(line: &str) -> anyhow::Result<Value> {
@@ -158,10 +184,22 @@ const FIELDS: &str = "${Package}\\t${Architecture}\\t${Version}\\t${Section}\\t$
                       ${Status}\\t${binary:Summary}\\n";
 /// The import stops after this many errors. None is expected.
 const MAX_ERRORS: usize = 10;
+const MAX_UNOPTIMISED_PACKAGES: usize = 300;
 
 #[cfg(test)]
 mod tests {
-    use super::{Packages, record};
+    use super::{Packages, fs, programs, record};
+
+    #[test]
+    fn programs_count_once_if_the_path_repeats_their_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("tool"), [0; 1_500]).unwrap();
+        let name = directory.path().display().to_string();
+        let path = format!("{name}:{name}/missing:{name}");
+        let packages = Packages::from_records(&programs(path.as_ref()));
+        assert_eq!(packages.records.len(), 1);
+        assert_eq!(packages.sizes[&name], 2);
+    }
 
     #[test]
     fn package_sizes_are_summed_by_section() {

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use tokio::task::JoinSet;
 
 use super::cluster::DemoCluster;
 use super::steps::Steps;
-use super::{ring_changes, run_tool};
+use super::{IS_UNOPTIMISED, ring_changes, run_tool};
 use starling::{Bucket, Client, Kind, OuterRetries};
 use views::clock::Stopwatch;
 use views::text::{group_digits, per_second};
@@ -33,7 +33,7 @@ pub(super) async fn run(
     steps: &Steps,
 ) -> anyhow::Result<WordCounts> {
     let watch = Stopwatch::start();
-    let text = read_licences()?;
+    let text = read_licences(Path::new(LICENCES))?;
     let file = cluster.directory().join("words.txt");
     fs::write(&file, &text).context("writing the words")?;
     let expected = count_with_uniq(&file)?;
@@ -190,19 +190,16 @@ async fn finish_ring_changes(
 }
 
 /// Reads the licence texts, repeated until they have [`MIN_WORDS`] words.
-fn read_licences() -> anyhow::Result<Vec<u8>> {
+fn read_licences(directory: &Path) -> anyhow::Result<Vec<u8>> {
     let mut texts = Vec::new();
-    for path in files(Path::new(LICENCES))? {
+    for path in files(directory)? {
         let mut text = fs::read(&path).with_context(|| path.display().to_string())?;
         // Separates the last word of a text from the first word of the next.
         text.push(b'\n');
         texts.push((split_words(&text).len(), text));
     }
     if texts.iter().all(|(words, _)| *words == 0) {
-        bail!(
-            "there are no licence texts in {LICENCES}, and the job needs them: use Debian, or \
-             --job none"
-        );
+        texts.push((split_words(OWN_LICENCE).len(), OWN_LICENCE.to_vec()));
     }
     let mut all = Vec::new();
     let mut words = 0;
@@ -216,13 +213,10 @@ fn read_licences() -> anyhow::Result<Vec<u8>> {
     Ok(all)
 }
 
-/// Lists the files in a directory. Links are resolved, so that each text appears once.
+/// Lists the files in a directory, if it exists. Links are resolved, so each text appears once.
 fn files(directory: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
-    let entries = fs::read_dir(directory).with_context(|| {
-        format!("{LICENCES} cannot be read: the job needs Debian; elsewhere use --job none")
-    })?;
     let mut files = BTreeSet::new();
-    for entry in entries {
+    for entry in fs::read_dir(directory).into_iter().flatten() {
         let path = fs::canonicalize(entry?.path())?;
         if client_commands::text::is_file(&path) {
             files.insert(path);
@@ -269,13 +263,21 @@ fn parse(counted: &str) -> anyhow::Result<WordCounts> {
 
 pub(super) const WORDS: &str = "words";
 const LICENCES: &str = "/usr/share/common-licenses";
+const OWN_LICENCE: &[u8] = include_bytes!("../../../../LICENSE");
 const PIPELINE: &str = "export LC_ALL=C; tr -cs 'A-Za-z' '\\n' < \"$1\" | sort | uniq -c";
-const MIN_WORDS: usize = 60_000;
+const MIN_WORDS: usize = if IS_UNOPTIMISED { 5_000 } else { 60_000 };
 const CLIENTS: usize = 8;
 
 #[cfg(test)]
 mod tests {
-    use super::{WordCounts, count_with_uniq, fs, parse, split_words};
+    use super::{MIN_WORDS, WordCounts, count_with_uniq, fs, parse, read_licences, split_words};
+
+    #[test]
+    fn a_system_without_licence_texts_has_enough_words() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = read_licences(&directory.path().join("missing")).unwrap();
+        assert!(split_words(&text).len() >= MIN_WORDS);
+    }
 
     #[test]
     fn words_are_runs_of_letters() {
