@@ -89,7 +89,8 @@ make_deb() {
 libraries() {
     mkdir -p "$work/debian"
     printf 'Source: starling\n\nPackage: starling\nArchitecture: any\n' >"$work/debian/control"
-    (cd "$work" && dpkg-shlibdeps -O "$root/usr/bin/starling") | sed 's/^shlibs:Depends=//'
+    (cd "$work" && dpkg-shlibdeps ${SHLIBDEPS_OPTION:+"$SHLIBDEPS_OPTION"} -O \
+        "$root/usr/bin/starling") | sed 's/^shlibs:Depends=//'
 }
 
 say() { echo "package: $*"; }

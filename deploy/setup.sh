@@ -5,9 +5,12 @@
 #   1. a C++ compiler and the Rust toolchain that rust-toolchain.toml pins
 #   2. libclang, which bindgen needs to read RocksDB's header (installed with apt-get if missing)
 #   3. the sources of every crate in Cargo.lock
-#   4. librocksdb.a, built once per user into ~/.cache/starling and linked by every profile of
-#      every checkout
+#   4. RocksDB, once per user in ~/.cache/starling, by the quickest way: a library that is already
+#      there, conda-forge's if micromamba is installed, or else an unoptimised build
 #   5. .cargo/config.toml of this checkout (ignored by git), which tells cargo about 2 and 4
+#
+# `deploy/setup.sh optimised COMMAND...` runs a command that builds a binary to install, package or
+# measure. That binary links an optimised static RocksDB, which is compiled once per user.
 #
 # `deploy/setup.sh toolchain` changes nothing. It prints the toolchain to use instead of the pinned
 # one, or nothing if the pinned one is installed. The Makefile exports the answer.
@@ -22,7 +25,7 @@ set -euo pipefail
 main() {
     cd "$(dirname "${BASH_SOURCE[0]}")/.."
     case "${1:-}" in
-        "") ;;
+        "" | optimised) ;;
         toolchain)
             equivalent_toolchain
             return
@@ -34,14 +37,30 @@ main() {
             install_promtool
             return
             ;;
-        *) fail "Usage: deploy/setup.sh [toolchain|tests]. Without one it sets up a build." ;;
+        *) fail "Usage: deploy/setup.sh [toolchain | tests | optimised COMMAND...]" ;;
     esac
     check_compilers
     find_libclang || install_libclang
     fetch_crates
-    find_rocksdb || build_rocksdb
+    read_rocksdb_version
+    if [ "${1:-}" = optimised ]; then
+        shift
+        find_own_rocksdb || find_compiled_rocksdb 2 || build_rocksdb 2
+        run_optimised "$@"
+    fi
+    # The prebuilt library comes first, because a change of its rpath would recompile every crate.
+    find_own_rocksdb || find_prebuilt_rocksdb || find_compiled_rocksdb 2 ||
+        find_compiled_rocksdb 0 || install_prebuilt_rocksdb || build_rocksdb 0
     write_config
     say "ready; RocksDB is in $rocksdb_dir"
+}
+
+# These variables override .cargo/config.toml. RUSTFLAGS removes the rpath even if it is empty.
+run_optimised() {
+    export ROCKSDB_LIB_DIR="$rocksdb_dir" RUSTFLAGS="${RUSTFLAGS:-}" AWS_LC_SYS_NO_JITTER_ENTROPY=0
+    if [ -n "$rocksdb_static" ]; then export ROCKSDB_STATIC=1; fi
+    if [ -n "$libclang_path" ]; then export LIBCLANG_PATH="$libclang_path"; fi
+    exec "$@"
 }
 
 check_compilers() {
@@ -139,7 +158,7 @@ install_libclang() {
 install_test_programs() {
     local missing=() pair PATH="$PATH:/usr/sbin:/sbin"
     for pair in ip:iproute2 nft:nftables dpkg-shlibdeps:dpkg-dev systemd-analyze:systemd \
-        curl:curl chromedriver:chromium-driver; do
+        curl:curl shellcheck:shellcheck chromedriver:chromium-driver; do
         command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     compgen -G '/usr/lib/*/faketime/libfaketime*' >/dev/null || missing+=(libfaketime)
@@ -215,27 +234,68 @@ fetch_crates() {
         "network, copy ~/.cargo/registry from a machine that has them."
 }
 
-# Succeeds if there is a library to link, in ROCKSDB_LIB_DIR or in the cache.
-find_rocksdb() {
-    if [ -n "${ROCKSDB_LIB_DIR:-}" ]; then
-        rocksdb_dir="$ROCKSDB_LIB_DIR"
-        rocksdb_static="${ROCKSDB_STATIC:-}"
-        if [ -f "$rocksdb_dir/librocksdb.a" ]; then rocksdb_static=1; fi
-        compgen -G "$rocksdb_dir/librocksdb.*" >/dev/null || fail \
-            "ROCKSDB_LIB_DIR is $rocksdb_dir, but there is no librocksdb.a or librocksdb.so in" \
-            "it. Point it at one, or unset it to have the library built (once) for you."
-        return 0
-    fi
-    # The version of the crate contains that of RocksDB: 0.19.0+11.8.1.
+# The version of the crate contains that of RocksDB: 0.19.0+11.8.1.
+read_rocksdb_version() {
     version=$(awk '/^name = "librocksdb-sys"$/ { getline; gsub(/version = |"/, ""); print }' \
         Cargo.lock)
     [ -n "$version" ] || fail "Cargo.lock names no librocksdb-sys: is this checkout complete?"
+}
+
+# Each find_*_rocksdb sets `rocksdb_dir` and `rocksdb_static`, and succeeds if the library is there.
+find_own_rocksdb() {
+    [ -n "${ROCKSDB_LIB_DIR:-}" ] || return 1
+    rocksdb_dir="$ROCKSDB_LIB_DIR"
+    rocksdb_static="${ROCKSDB_STATIC:-}"
+    if [ -f "$rocksdb_dir/librocksdb.a" ]; then rocksdb_static=1; fi
+    compgen -G "$rocksdb_dir/librocksdb.*" >/dev/null || fail \
+        "ROCKSDB_LIB_DIR is $rocksdb_dir, but there is no librocksdb.a or librocksdb.so in" \
+        "it. Point it at one, or unset it to have the library built (once) for you."
+}
+
+find_prebuilt_rocksdb() {
+    prebuilt="$cache/prebuilt-rocksdb-${version#*+}-$target"
+    rocksdb_dir="$prebuilt/lib"
+    rocksdb_static=""
+    [ -f "$prebuilt/complete" ]
+}
+
+# The argument is the level of optimisation.
+find_compiled_rocksdb() {
     local compiler
     compiler=$($cxx -dumpversion) || fail "The C++ compiler '$cxx' does not start."
     key="librocksdb-$version-$target-${compiler%%.*}-$recipe"
+    if [ "$1" = 0 ]; then key="unoptimised-$key"; fi
     rocksdb_dir="$cache/$key/lib"
     rocksdb_static=1
     [ -s "$rocksdb_dir/librocksdb.a" ]
+}
+
+install_prebuilt_rocksdb() {
+    command -v micromamba >/dev/null || return 1
+    lock_cache
+    if ! find_prebuilt_rocksdb; then
+        say "installing RocksDB ${version#*+} from conda-forge, once for this user"
+        rm -rf "$prebuilt"
+        # The other variant of the package brings its own allocator.
+        if micromamba create --yes --prefix "$prebuilt" --override-channels --channel conda-forge \
+            "rocksdb=${version#*+}=*default" >"$cache/micromamba.log" 2>&1 9>&-; then
+            touch "$prebuilt/complete"
+        else
+            say "note: that failed (see $cache/micromamba.log), so RocksDB will be compiled"
+        fi
+    fi
+    exec 9>&-
+    find_prebuilt_rocksdb
+}
+
+# The lock is held until descriptor 9 is closed.
+lock_cache() {
+    mkdir -p "$cache"
+    exec 9>"$cache/lock"
+    if ! flock -n 9; then
+        say "another checkout is preparing RocksDB; waiting for it"
+        flock 9
+    fi
 }
 
 # Part of the name in the cache. Increase it when a change to compile_rocksdb changes the library.
@@ -244,13 +304,12 @@ recipe=3
 # Builds the library, and renames it into the cache when it is complete. So an interrupted build
 # never leaves an incomplete library there.
 build_rocksdb() {
-    mkdir -p "$cache"
-    exec 9>"$cache/lock"
-    if ! flock -n 9; then
-        say "another checkout is building RocksDB; waiting for it"
-        flock 9
+    local level="$1"
+    lock_cache
+    if find_compiled_rocksdb "$level"; then
+        exec 9>&-
+        return 0
     fi
-    if find_rocksdb; then return 0; fi
     # Only the holder of the lock builds, so these directories are left from interrupted builds.
     rm -rf "$cache"/build.*
     work=$(mktemp -d "$cache/build.XXXXXX")
@@ -258,7 +317,7 @@ build_rocksdb() {
     trap 'exit 130' INT
     trap 'exit 143' TERM HUP
     local log="$cache/$key.log" began=$SECONDS
-    compile_rocksdb "$log"
+    compile_rocksdb "$log" "$level"
     mkdir "$work/kept"
     mv "$work/lib" "$work/kept/lib"
     rm -rf "${cache:?}/$key"
@@ -273,14 +332,14 @@ build_rocksdb() {
 # files that each include many sources. Otherwise nearly all of the time is spent on parsing the
 # same headers 342 times. RocksDB supports such a build (`unity.a` in its Makefile).
 compile_rocksdb() {
-    local log="$1" source lz4 flags jobs began=$SECONDS passed next=30
+    local log="$1" level="$2" source lz4 flags jobs began=$SECONDS passed next=30
     source=$(crate_directory librocksdb-sys)
     lz4=$(crate_directory lz4-sys)/liblz4/lib
     [ -f "$source/rocksdb_lib_sources.txt" ] && [ -f "$lz4/lz4.h" ] || fail \
         "The sources of librocksdb-sys $version are not where they were expected ($source, $lz4)." \
         "Point ROCKSDB_LIB_DIR at a RocksDB ${version#*+} of your own."
     write_parts "$source"
-    flags=(-std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint
+    flags=(-std=c++20 "-O$level" -fPIC -ffunction-sections -fdata-sections -w -include cstdint
         -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX
         -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
         -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
@@ -292,8 +351,8 @@ compile_rocksdb() {
         aarch64-*) flags+=(-march=armv8-a+crc+crypto) ;;
     esac
     jobs=$(compile_jobs)
-    say "building RocksDB $version, once for this user: about $((20 / jobs)) min with" \
-        "$jobs compilers at a time (log: $log)"
+    say "building RocksDB $version with -O$level, once for this user: about" \
+        "$(((level ? 20 : 12) / jobs)) min with $jobs compilers at a time (log: $log)"
     # The compilers run in their own session, so that they can be killed together. They do not
     # inherit descriptor 9, the lock: one that outlives this script must not block the next run.
     (
@@ -366,11 +425,15 @@ write_config() {
     local wanted="$title
 [env]
 # Builds for tests take their randomness from the kernel and the processor's own source. Measuring
-# its jitter was half of the CPU time of a short command. The Makefile keeps that for releases.
+# its jitter was half of the CPU time of a short command. Optimised builds keep that.
 AWS_LC_SYS_NO_JITTER_ENTROPY = '1'
 ROCKSDB_LIB_DIR = '$rocksdb_dir'"
     if [ -n "$rocksdb_static" ]; then wanted+=$'\nROCKSDB_STATIC = "1"'; fi
     if [ -n "$libclang_path" ]; then wanted+=$'\n'"LIBCLANG_PATH = '$libclang_path'"; fi
+    if [ -z "$rocksdb_static" ]; then
+        local rpath="['-C', 'link-arg=-Wl,-rpath,$rocksdb_dir']"
+        wanted+=$'\n\n[build]\n'"rustflags = $rpath"$'\n'"rustdocflags = $rpath"
+    fi
     if [ -f "$config" ]; then
         local current
         current=$(cat "$config")

@@ -8,6 +8,7 @@ use starling_node::cli;
 
 /// Most allocations are small and short-lived, and the same thread frees them. For these jemalloc
 /// was the cheapest measured.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -20,6 +20,8 @@ async fn the_installed_service_starts_and_notifies_systemd() -> anyhow::Result<(
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut script = Command::new(repository.join("deploy/package.sh"));
     script.arg(starling()?).arg(&packages);
+    // A test build may link a prebuilt RocksDB, which belongs to no Debian package.
+    script.env("SHLIBDEPS_OPTION", "--ignore-missing-info");
     run(&mut script).await?;
 
     let Some(package) = find(&packages, ".deb")? else {
