@@ -23,7 +23,7 @@ use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients,
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_loses_no_acknowledged_write_and_counts_none_twice() -> anyhow::Result<()> {
     let seconds = number("STARLING_KILL_SECONDS").unwrap_or(40);
-    let seed = number("STARLING_KILL_SEED").unwrap_or_else(|| fastrand::u64(..));
+    let seed = number("STARLING_KILL_SEED").unwrap_or(1);
     println!("STARLING_KILL_SEED={seed}, kills for {seconds} s");
     let mut cluster = Cluster::start(options()).await?;
     let client = cluster.client().await?;

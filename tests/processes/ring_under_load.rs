@@ -20,7 +20,7 @@ use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients,
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ring_changes_under_load_and_loses_no_acknowledged_write() -> anyhow::Result<()> {
-    let seed = number("STARLING_RING_LOAD_SEED").unwrap_or_else(|| fastrand::u64(..));
+    let seed = number("STARLING_RING_LOAD_SEED").unwrap_or(1);
     println!("STARLING_RING_LOAD_SEED={seed}");
     let mut cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;

@@ -24,7 +24,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     let old = env::var_os("STARLING_PREDECESSOR").map(PathBuf::from);
     let old = old.context("STARLING_PREDECESSOR is not set: run `make upgrade`")?;
     let new = starling()?;
-    let seed = number("STARLING_UPGRADE_SEED").unwrap_or_else(|| fastrand::u64(..));
+    let seed = number("STARLING_UPGRADE_SEED").unwrap_or(1);
     println!("STARLING_UPGRADE_SEED={seed}");
     let mut cluster = Cluster::start(Options {
         binary: Some(old.clone()),

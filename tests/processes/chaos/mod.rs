@@ -12,7 +12,7 @@
 //! With `STARLING_CHAOS_CARELESS=1` the nodes keep their data in memory, and the test must fail.
 //! This shows that the checker finds lost data.
 //!
-//! Where network namespaces cannot be created, the tests print the reason and pass.
+//! Where network namespaces cannot be created, the tests are skipped and print the reason.
 #![cfg(feature = "rocksdb")]
 
 mod access;
@@ -74,10 +74,15 @@ fn is_inside(name: &str) -> anyhow::Result<bool> {
     Ok(place == Sandbox::Inside)
 }
 
+/// The seed is fixed unless `make chaos` has drawn one.
+fn first_seed() -> u64 {
+    number("STARLING_CHAOS_SEED").unwrap_or(1)
+}
+
 /// Runs rounds until the time is up, and enough writes have succeeded.
 async fn run() -> anyhow::Result<()> {
     let time = Duration::from_secs(number("STARLING_CHAOS_SECONDS").unwrap_or(25));
-    let first = number("STARLING_CHAOS_SEED").unwrap_or_else(|| fastrand::u64(..));
+    let first = first_seed();
     println!("STARLING_CHAOS_SEED={first}, {time:?}");
     let began = Instant::now();
     let engine = match env::var_os("STARLING_CHAOS_CARELESS") {
@@ -86,7 +91,7 @@ async fn run() -> anyhow::Result<()> {
     };
     let mut nemesis = Nemesis::start(engine).await?;
     if !nemesis.has_clocks() {
-        print_notice("chaos: no wrong clocks, because libfaketime is missing (apt: libfaketime)")?;
+        print_notice("SKIPPED wrong clocks: libfaketime is missing (apt: libfaketime)")?;
     }
     let client = nemesis.cluster.client().await?;
     for (bucket, kind) in BUCKETS {

@@ -30,7 +30,7 @@ fn two_regions_take_writes_during_a_cut_and_converge_afterwards() -> anyhow::Res
 }
 
 async fn run() -> anyhow::Result<()> {
-    let seed = fastrand::u64(..);
+    let seed = super::first_seed();
     let mut network = Network::make(NODES.len())?;
     let cluster = start(&network).await?;
     let [east, _] = clients_in(&cluster, Some("east"), Scope::Local).await?;

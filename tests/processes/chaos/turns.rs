@@ -94,7 +94,7 @@ async fn die_before_replicating(
 
 async fn take_turns(caller: usize, fronts: &[Front; 2], progress: &Progress) -> anyhow::Result<()> {
     let mut connections = [fronts[0].connect().await?, fronts[1].connect().await?];
-    let mut random = Rng::new();
+    let mut random = Rng::with_seed(super::first_seed() ^ caller as u64);
     let mut key = Key::new(caller);
     while !progress.is_over.load(SeqCst) {
         let connection = &mut connections[random.usize(..2)];

@@ -1,6 +1,7 @@
 //! Many connections at two fronts work on one key, which must be linearizable.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Mutex;
 
 use anyhow::ensure;
@@ -61,8 +62,10 @@ async fn work(
     mix: &[&'static str],
     actions: &Mutex<Actions>,
 ) -> anyhow::Result<()> {
+    let seed = BuildHasherDefault::<DefaultHasher>::new().hash_one((key, id));
+    let mut random = fastrand::Rng::with_seed(seed);
     for number in 0..15 {
-        let name = mix[fastrand::usize(..mix.len())];
+        let name = mix[random.usize(..mix.len())];
         let value = (id * 100 + number) * 1_000;
         let mut seen = String::new();
         if name.starts_with("WATCHED") {

@@ -43,8 +43,9 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
     let is_stopped = AtomicBool::new(false);
     let load = async {
         let mut connection = redis.connect().await?;
+        let mut random = fastrand::Rng::with_seed(1);
         while !is_stopped.load(SeqCst) {
-            change_something(&mut connection).await?;
+            change_something(&mut connection, &mut random).await?;
             front.connect().await?.ask("GET k1").await?;
         }
         anyhow::Ok(())
@@ -385,10 +386,13 @@ async fn until_value(front: &Front, value: &str) -> anyhow::Result<()> {
 }
 
 /// Each name keeps one type until it is deleted, so most commands succeed.
-async fn change_something(redis: &mut Connection) -> anyhow::Result<()> {
-    let (number, value) = (fastrand::usize(..40), fastrand::u8(..9));
+async fn change_something(
+    redis: &mut Connection,
+    random: &mut fastrand::Rng,
+) -> anyhow::Result<()> {
+    let (number, value) = (random.usize(..40), random.u8(..9));
     let key = format!("{}{number}", if number % 7 == 1 { "lock:" } else { "k" });
-    let line = match (fastrand::u8(..10), number % 5) {
+    let line = match (random.u8(..10), number % 5) {
         (0, _) => format!("DEL {key}"),
         (1, _) => format!("EXPIRE {key} 100000"),
         (2, _) => format!("SELECT {}", value % 2 * 3),

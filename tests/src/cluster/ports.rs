@@ -1,26 +1,28 @@
 //! Reserves ports for nodes, also against other test processes.
 //!
 //! A node keeps its port while it is down, when no socket holds it. So ports are taken from below
-//! the kernel's ephemeral range, and a locked file marks each port as reserved. The kernel releases
-//! the lock when the process that holds it ends.
+//! the kernel's ephemeral range, and an abstract Unix socket marks each port as reserved. Unlike a
+//! lock file, such a socket has no owner or permissions, so the tests of all users respect it.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self as unix, UnixDatagram};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 
 /// A port that is free for UDP and TCP. It is reserved until this value is dropped.
 #[derive(Debug)]
 pub struct Port {
     address: SocketAddr,
-    _lock: Option<File>,
+    _lock: Option<UnixDatagram>,
 }
 
 impl Port {
     /// Reserves a port of 127.0.0.1.
     ///
     /// # Errors
-    /// If no free port is found, or the lock files cannot be created.
+    /// If no free port is found.
     pub fn reserve() -> anyhow::Result<Self> {
         Self::reserve_at(Ipv4Addr::LOCALHOST.into())
     }
@@ -30,14 +32,14 @@ impl Port {
     /// # Errors
     /// As for [`Port::reserve`].
     pub fn reserve_at(ip: IpAddr) -> anyhow::Result<Self> {
-        let directory = std::env::temp_dir().join("starling-test-ports");
-        fs::create_dir_all(&directory).context("cannot create the directory of reserved ports")?;
         let end = first_ephemeral().clamp(FIRST + 1, END);
         for _ in 0..ATTEMPTS {
             let number = fastrand::u16(FIRST..end);
-            let lock = File::create(directory.join(number.to_string()))?;
+            let name = unix::SocketAddr::from_abstract_name(format!("starling-test-{number}"))?;
             let address = SocketAddr::new(ip, number);
-            if lock.try_lock().is_ok() && is_free(address) {
+            if let Ok(lock) = UnixDatagram::bind_addr(&name)
+                && is_free(address)
+            {
                 return Ok(Self {
                     address,
                     _lock: Some(lock),
@@ -73,7 +75,7 @@ fn first_ephemeral() -> u16 {
 }
 
 const FIRST: u16 = 12_000;
-/// `starling demo` takes ports from here on, and does not use the lock files.
+/// `starling demo` takes ports from here on, and does not reserve them.
 const END: u16 = 20_000;
 const ATTEMPTS: usize = 1_000;
 
