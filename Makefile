@@ -5,14 +5,14 @@
 
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-# Steps run one after the other, except in the second half of `make test`. There, steps that only
-# compute have a lower priority, and take the time that the tests with real clocks leave.
+# Steps run one after the other, except where tests run. There, steps that only compute have a lower
+# priority, and take the time that the tests with real clocks leave.
 ifdef STARLING_SIDE_BY_SIDE
 ASIDE := nice -n 10
 # These would wait for each other at cargo's lock.
+doctests: | tidy
 lint: | doctests
-lean: | lint
-items: | lean
+items: | lint
 else
 .NOTPARALLEL:
 endif
@@ -30,17 +30,25 @@ ARGS ?=
 CRATE ?= protocol
 ONLY ?=
 
-# How many fresh seeds `make sim` runs; `make test` runs fixed ones.
+# How many fresh seeds `make sim` runs; the tests run fixed ones.
 SEEDS ?= 1000
 
-# The test binaries that wait for no clock, socket or disk, so that no load can make them fail.
-PURE := simulation models simulator starling_common starling_protocol starling_wire ring ring_models crdt kinds
+# The two builds of the tests. Each selects the whole workspace, so that cargo chooses the same
+# features for the crates beneath each time, and compiles them once.
+QUICK := --workspace --locked --no-default-features --features rocksdb
+LONG := --workspace --locked --profile long
+
+# The test binaries of each tier. The pure ones wait for no clock, socket or disk, so that no load
+# can make them fail.
+QUICK_TESTS := --lib --example shop --test client --test features --test kinds --test models
+QUICK_PURE := models simulator starling_common starling_protocol starling_wire ring crdt kinds
+LONG_TESTS := --test processes --test ring_models --test simulation
+LONG_PURE := ring_models simulation
 
 # The commits of earlier releases. A cluster of each must be able to upgrade.
-RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b
+RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b e56e0deb
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
-PROCESSOR = $(shell LC_ALL=C lscpu | sed -n 's/^Model name: *//p' | head -n 1)
 
 # How long `make chaos` goes on, and each target of `make fuzz`.
 MINUTES ?= 10
@@ -58,12 +66,9 @@ OPTIMISED := $(or $(CARGO_TARGET_DIR),target)/dist/starling
 PACKAGED := $(or $(BINARY),$(OPTIMISED))
 BINARY ?= $(RELEASED)
 
-# After `make install`, the demo needs no second build. Otherwise it is built as the tests build it,
-# so that neither compiles again what the other has compiled.
+# After `make install`, the demo needs no second build. Otherwise it shares that of `make test`.
 DEBUG := $(or $(CARGO_TARGET_DIR),target)/debug/starling
 DEMO := $(or $(wildcard $(RELEASED)),$(DEBUG))
-
-STARLING := cargo run --release --locked --package starling-node --bin starling --
 
 # $(call step,NAME,COMMAND): the recipe line that runs one step. The command has no comma and no
 # single quote.
@@ -73,21 +78,19 @@ step = @deploy/step.sh '$(1)' '$(2)'
 all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going \
 	--assume-old=setup $(1) || echo 'make: FAILED; steps that need a failed one were skipped' >>$(SUMMARY)
 
-.PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
-	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	chart gateway redis instructions fuzz fix reference bench bench-help clean \
-	$(RELEASED) $(OPTIMISED) $(DEBUG)
+SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 
-# The longer checks that reuse what `make test` has compiled.
-AFTER_TEST := sim mutants gateway redis $(RELEASES:%=upgrade-from-%)
+.PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
+	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
+	unit doctests mutants sim replay chaos release-check crates newest upgrade chart gateway redis \
+	instructions fuzz fix reference bench bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
-# These compile whole crates once. Incremental data would only cost them time and gigabytes.
-test $(DEBUG) $(AFTER_TEST): export CARGO_INCREMENTAL ?= 0
-build $(DEBUG) doctests unit $(AFTER_TEST): \
-	export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
+# Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
+unit: export CARGO_INCREMENTAL = 1
+export CARGO_INCREMENTAL ?= 0
 
-# What is installed or measured has all sources of randomness; see .cargo/config.toml.
-$(RELEASED) $(OPTIMISED) instructions bench-help: export AWS_LC_SYS_NO_JITTER_ENTROPY := 0
+# A test must not pass or fail by chance. `make unit` and plain cargo draw new cases.
+test test-long: export PROPTEST_RNG_SEED ?= 1
 
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -104,92 +107,113 @@ install: $(BINARY) ## The command, its manual and completions, for this user; PR
 package: $(PACKAGED) ## A tarball and a Debian package in target/packages; BINARY=... takes a built one.
 	$(call step,package,deploy/package.sh $(PACKAGED) target/packages)
 
-$(RELEASED): setup
-	$(call step,release build,cargo build --release --locked --package starling-node)
+$(RELEASED):
+	$(call step,release build,deploy/setup.sh optimised \
+		cargo build --release --locked --package starling-node)
 
-$(OPTIMISED): setup
-	$(call step,optimised build,cargo build --profile dist --locked --package starling-node)
+$(OPTIMISED):
+	$(call step,optimised build,deploy/setup.sh optimised \
+		cargo build --profile dist --locked --package starling-node)
 
 $(DEBUG): setup
-	$(call step,build,cargo build --workspace --locked --bin starling)
+	$(call step,build,cargo build $(QUICK) --bin starling)
 
-test: setup test-programs ## Everything that must pass; what CI runs.
+test: setup ## Unit tests, models, the demo, and each feature on real processes.
 	@mkdir -p $(dir $(SUMMARY)) && : >$(SUMMARY)
-	$(call all_of,format tidy build)
-	@printf '\n== the rest side by side; each step is shown when it has ended\n'
-	$(call all_of,--jobs=3 --assume-old=build STARLING_SIDE_BY_SIDE=yes other-tests pure-tests doc lint-script)
-	@printf '\n== summary, on %s cores of %s\n' "$$(nproc)" "$(PROCESSOR)" && cat $(SUMMARY)
-	@! grep -q FAILED $(SUMMARY) && printf '\n== all passed\n'
+	$(call all_of,quick-build)
+	$(call all_of,$(SIDE_BY_SIDE) quick-real quick-pure)
+	@deploy/summary.sh $(SUMMARY)
+	@echo 'Left out: lints, doctests, most simulations, tests under load and real faults, and tests'
+	@echo 'that need root or outside programs. `make test-all` runs those too.'
 
-setup: ## Finds or installs libclang; builds RocksDB, once per user.
+test-all: test test-long ## Everything that must pass; what CI runs. Installs test programs.
+
+test-long: setup test-programs ## The part of `make test-all` that `make test` leaves out.
+	@mkdir -p $(dir $(SUMMARY)) && : >$(SUMMARY)
+	$(call all_of,format long-build)
+	$(call all_of,$(SIDE_BY_SIDE) long-real long-pure items lint-script)
+	@deploy/summary.sh $(SUMMARY)
+
+setup: ## Finds or installs libclang and RocksDB, once per user.
 	$(call step,setup,deploy/setup.sh)
 
 test-programs: ## Installs the outside programs that some tests need, if they are missing.
 	$(call step,test programs,deploy/setup.sh tests)
 
-check: format tidy lint lint-script lean doc ## Formatting, house rules, licences, lints, documentation.
+check: format tidy lint lint-script items ## Formatting, house rules, licences, lints, public items.
 
 format:
 	$(call step,format,cargo fmt --all --check)
 
-# Every step selects the workspace as a whole, so that cargo chooses the same features for the crates
-# beneath each time, and compiles them once.
 tidy: setup ## The numbered rules of CONTRIBUTING.md, and the licences of all dependencies.
-	$(call step,tidy,cargo test --workspace --locked --quiet --test repository)
+	$(call step,tidy,$(ASIDE) cargo test $(QUICK) --quiet --test repository)
 
 lint: setup
-	$(call step,lint,$(ASIDE) cargo clippy --workspace --all-targets --locked -- -D warnings)
+	$(call step,lint,$(ASIDE) cargo clippy $(QUICK) --all-targets -- -D warnings)
 
 lint-script: test-programs
 	$(call step,scripts,deploy/lint_script.sh)
 
 lean: setup
-	$(call step,lint without rocksdb,$(ASIDE) cargo clippy --workspace --lib --bins --locked \
+	$(call step,lint without rocksdb,cargo clippy --workspace --lib --bins --locked \
 		--no-default-features -- -D warnings)
 
 # After `items`, which writes to the same directory.
 doc: items
-	$(call step,doc,RUSTDOCFLAGS=-Dwarnings $(ASIDE) cargo doc --workspace --no-deps --locked \
-		--document-private-items)
+	$(call step,doc,RUSTDOCFLAGS=-Dwarnings cargo doc $(QUICK) --no-deps --document-private-items)
 
 items: setup ## Shows that the client still has the public items of earlier releases.
 	$(call step,public items,$(ASIDE) deploy/public_items.sh)
 
-build: setup
-	$(call step,build of the tests,deploy/test_binaries.sh build)
+quick-build: $(DEBUG)
+	$(call step,build of the tests,deploy/test_binaries.sh debug build $(QUICK) $(QUICK_TESTS))
 
-units: pure-tests other-tests doctests ## The tests of `make test`: laws, models, simulation, real processes.
+quick-pure:
+	@$(ASIDE) deploy/test_binaries.sh debug only $(QUICK_PURE)
+
+quick-real:
+	@RUST_TEST_THREADS=3 deploy/test_binaries.sh debug except $(QUICK_PURE)
+	$(call step,demo,$(DEBUG) demo --no-shell)
+
+long-build: setup
+	$(call step,build of the long tests,deploy/test_binaries.sh long build $(LONG) $(LONG_TESTS) \
+		&& cargo build $(LONG) --bin starling --examples)
+
+long-pure:
+	@$(ASIDE) deploy/test_binaries.sh long only $(LONG_PURE)
+
+# Most of these tests wait, so more of them run at a time than there are cores.
+long-real:
+	@RUST_TEST_THREADS=5 deploy/test_binaries.sh long except $(LONG_PURE)
 
 unit: setup ## The unit tests of one crate: CRATE=protocol, and ONLY=part of their names.
 	$(call step,unit tests,cargo test --locked --package starling-$(CRATE) --lib --all-features \
 		$(ONLY))
 
-pure-tests: build
-	@$(ASIDE) deploy/test_binaries.sh only $(PURE)
-
-# Most of these tests wait, so more of them run at a time than there are cores.
-other-tests: build
-	@RUST_TEST_THREADS=5 deploy/test_binaries.sh except $(PURE) repository
-
 doctests: setup
-	$(call step,doctests,$(ASIDE) cargo test --workspace --locked --doc --no-fail-fast)
+	$(call step,doctests,$(ASIDE) cargo test $(QUICK) --doc --no-fail-fast)
 
 mutants: setup ## Searches for seeds that catch the deliberate bugs, and records them.
-	$(call step,mutants,cargo test --workspace --locked --quiet --no-fail-fast --tests mutant \
-		-- --ignored --nocapture)
+	$(call step,mutants,cargo test $(LONG) --quiet --test simulation mutant -- --ignored --nocapture)
+	$(call step,mutants of unit tests,cargo test $(QUICK) --quiet --lib mutant -- --ignored)
 
 sim: setup ## The simulator alone, with assertions and overflow checks, on SEEDS=n fresh seeds.
-	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --workspace --locked \
-		--test simulation seeds::new_seeds -- --nocapture)
+	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test $(LONG) \
+		--test simulation seeds::new_seeds -- --ignored --nocapture)
 
+replay: setup ## Repeats a run of the simulator: STARLING_SEED=n or STARLING_WIRE_SEED=n.
+	$(if $(STARLING_SEED)$(STARLING_WIRE_SEED),,$(error Name the run: make replay STARLING_SEED=n))
+	$(call step,replay,cargo test $(LONG) --test simulation replay -- --ignored --nocapture)
+
+chaos: export STARLING_CHAOS_SEED ?= $(strip $(shell od -An -N4 -tu4 /dev/urandom))
 chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
-	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \
-		--workspace --locked --test processes chaos:: -- --nocapture)
+	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test $(LONG) \
+		--test processes chaos:: -- --nocapture)
 
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: mutants crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test`.
+release-check: lean doc mutants crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test-all`.
 
 crates: setup ## Packages each crate and compiles it from its package alone.
 	$(call step,crates,deploy/crates.sh)
@@ -203,8 +227,8 @@ gateway: setup test-programs ## Tests the gateway behind nginx, with a browser a
 redis: setup ## Runs the Redis libraries of six languages against the front.
 	$(call step,Redis libraries,deploy/check_redis.sh)
 
-instructions: setup ## Fails if an operation takes 5 % more instructions than recorded.
-	$(call step,instructions,deploy/check_instructions.sh)
+instructions: ## Fails if an operation takes 5 % more instructions than recorded.
+	$(call step,instructions,deploy/setup.sh optimised deploy/check_instructions.sh)
 
 newest: setup ## Lints with the newest versions of all dependencies.
 	$(call step,newest dependencies,deploy/newest.sh)
@@ -214,23 +238,22 @@ upgrade: $(RELEASES:%=upgrade-from-%) ## Rolling upgrades from earlier releases 
 upgrade-from-%: setup
 	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \
 		&& export STARLING_PREDECESSOR \
-		&& cargo test --workspace --locked --test processes -- upgrade:: redis::versions:: \
+		&& cargo test $(LONG) --test processes -- upgrade:: redis::versions:: \
 		--ignored --nocapture)
 
 fix: setup ## Applies what clippy and rustfmt can repair.
-	$(call step,fix lints,cargo clippy --fix --allow-dirty --allow-staged --workspace \
-		--all-targets --locked)
+	$(call step,fix lints,cargo clippy --fix --allow-dirty --allow-staged $(QUICK) --all-targets)
 	$(call step,fix format,cargo fmt --all)
 
-reference: setup ## Generates docs/reference from the code; `make test` checks that it is current.
-	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test --workspace --locked --quiet \
+reference: setup ## Generates docs/reference from the code; CI checks that it is current.
+	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test $(LONG) --quiet \
 		--test processes reference::)
 
 bench: $(BINARY) ## Starts three nodes, and prints the first tables of docs/performance.md.
 	$(call step,bench,mkdir -p target && deploy/bench.sh $(BINARY) target/latency.svg)
 
-bench-help: setup ## How to measure a cluster.
-	@$(STARLING) bench --help $(ARGS)
+bench-help: $(DEMO) ## How to measure a cluster.
+	@$(DEMO) bench --help $(ARGS)
 
 clean: ## Removes what was built here; RocksDB in ~/.cache/starling stays.
 	cargo clean

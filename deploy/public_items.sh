@@ -13,7 +13,8 @@ documentation=${CARGO_TARGET_DIR:-target}/doc/starling
 # Pages of items that are gone would stay, and those of private items.
 rm -rf "$documentation"
 # With the tests, cargo selects the same features as for the workspace, and reuses what it has.
-cargo doc --package starling-client --package starling-tests --no-deps --locked --quiet
+cargo doc --package starling-client --package starling-tests --no-deps --locked --quiet \
+    --no-default-features --features rocksdb
 
 # Prints `Type: signature` for each method, field and variant, and each type and function itself.
 # What other crates implement for every type is left out.

@@ -3,7 +3,7 @@
 #
 #   deploy/step.sh NAME COMMAND
 #
-# If STARLING_SUMMARY names a file, the result and the failed tests are added to it. With
+# If STARLING_SUMMARY names a file, the result and the failed and skipped tests are added to it. With
 # STARLING_SIDE_BY_SIDE the output appears when the step has ended, so that steps do not mix.
 set -uo pipefail
 name=$1
@@ -43,6 +43,7 @@ if [ -n "$summary" ]; then
     {
         printf '%-32s %-6s %4s s %4s s of CPU\n' "$name" "$result" "$seconds" $((user + system))
         sed -n 's/^---- \(.*\) stdout ----$/    failed: \1/p' "$work/log" | sort -u
+        sed -n 's/.*SKIPPED /    skipped: /p' "$work/log"
     } >>"$summary"
 fi
 exit "$status"

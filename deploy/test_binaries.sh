@@ -1,27 +1,27 @@
 #!/usr/bin/env bash
-# Builds all test binaries with one call of cargo, and runs them without it. Cargo would run one
+# Builds test binaries with one call of cargo, and runs them without it. Cargo would run one
 # after the other, stop at the first failure, and wait for the lock of any other cargo.
 #
-#   deploy/test_binaries.sh build
-#   deploy/test_binaries.sh only NAME...      runs these, each as a step
-#   deploy/test_binaries.sh except NAME...    runs all others
+#   deploy/test_binaries.sh DIRECTORY build ARGUMENT...   passes the arguments to `cargo test`
+#   deploy/test_binaries.sh DIRECTORY only NAME...        runs these, each as a step
+#   deploy/test_binaries.sh DIRECTORY except NAME...      runs all others
 #
+# DIRECTORY is that of the profile in `target`: debug or long.
 # The unit tests of a crate have the name of its library.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/${1:-}")
+shift || true
 # A line for each binary: its name, its path, and the directory of its package.
 list=$target/test-binaries
 
 build() {
     rm -f "$list"
     local messages
-    messages=$(cargo test --workspace --locked --no-run --message-format=json-render-diagnostics)
+    messages=$(cargo test "$@" --no-run --message-format=json-render-diagnostics)
     local artifact='"manifest_path":"(.*)/Cargo.toml".*"name":"([^"]*)","src_path".*'
     artifact+='"test":true\},"features".*"executable":"([^"]*)"'
-    # With the same features as the tests, so that only `main` is left to compile.
-    cargo build --workspace --locked --bin starling
     sed -En "s|.*$artifact.*|\2\t\3\t\1|p" <<<"$messages" | sort >"$list"
 }
 
@@ -32,12 +32,12 @@ run() {
         grep -q "^$name"$'\t' "$list" || fail "there is no test binary named $name"
     done
     # Otherwise the tests of real processes would call cargo.
-    export STARLING_BINARY=${STARLING_BINARY:-$target/debug/starling}
-    export STARLING_EXAMPLES=$target/debug/examples
+    export STARLING_BINARY=${STARLING_BINARY:-$target/starling}
+    export STARLING_EXAMPLES=$target/examples
     while IFS=$'\t' read -r name binary directory; do
         if [[ " $* " = *" $name "* ]]; then is_named=only; else is_named=except; fi
         [ "$is_named" = "$mode" ] || continue
-        if [ "$name" = processes ]; then
+        if [ "$name" = processes ] || [ "$name" = features ]; then
             run_by_module "$binary" "$directory" || status=1
         else
             run_step "$name" "$binary" "$directory" || status=1
@@ -70,7 +70,7 @@ fail() {
 }
 
 case "${1:-}" in
-    build) build ;;
+    build) build "${@:2}" ;;
     only | except) run "$@" ;;
-    *) fail "Usage: deploy/test_binaries.sh build | only NAME... | except NAME..." ;;
+    *) fail "Usage: deploy/test_binaries.sh DIRECTORY build|only|except ARGUMENT..." ;;
 esac

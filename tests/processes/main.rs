@@ -1,6 +1,6 @@
 //! The product as users get it: real `starling` processes, and the manual that describes them.
+//! These tests need an optimised build, root or outside programs, so `make test-all` runs them.
 
-mod access;
 mod backups;
 mod bad_input;
 mod chaos;
@@ -9,15 +9,10 @@ mod cluster_kill_loop;
 mod commands;
 mod examples;
 mod gateway;
-mod import;
-mod key_expiry;
 mod membership;
 mod platform;
 mod real_data;
 mod redis;
 mod reference;
-mod regions;
 mod ring_under_load;
-mod strong_keys;
 mod upgrade;
-mod watches;

@@ -20,14 +20,13 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use starling::{Bucket, Client, Kind, Map, Plain, Write};
-use starling_tests::cluster::{Cluster, Options, PATIENCE, until};
+use starling_tests::cluster::{Cluster, Options, PATIENCE, print_notice, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_line_of_the_c_headers_is_counted_once_despite_a_killed_node() -> anyhow::Result<()> {
     let files = headers()?;
     if files.is_empty() {
-        println!("skipped: dpkg lists no files of linux-libc-dev and libc6-dev here");
-        return Ok(());
+        return print_notice("SKIPPED real data: dpkg lists no linux-libc-dev or libc6-dev");
     }
     let expected = counted_by_awk(&files)?;
     let writes = Arc::new(writes(&files)?);

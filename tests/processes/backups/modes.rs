@@ -4,9 +4,9 @@ use anyhow::ensure;
 
 use super::contents::{dump, expect, fill, fill_more, write};
 use super::{back_up, run, single_node};
-use crate::access::everywhere;
 use starling::wire::{Edit, Mutation};
 use starling::{Kind, Right};
+use starling_tests::access::everywhere;
 use starling_tests::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,13 +6,13 @@ use std::fs;
 use anyhow::{Context, ensure};
 use rcgen::{CertificateParams, Issuer, KeyPair, SanType};
 
-use crate::bad_input::raw::Raw;
 use crate::bad_input::{Witness, cluster};
 use ring::{ClusterId, NodeId};
 use starling::transport::{Alpn, Principal, Role, SERVER_NAME};
 use starling::{Client, ErrorKind, Tls};
 use starling_node::authority::{CA_KEY, CertificateFiles};
 use starling_tests::cluster::{Certificates, Cluster};
+use starling_tests::raw::Raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_without_a_certificate_of_the_cluster_are_refused() -> anyhow::Result<()> {

@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, TcpStream, UdpSocket};
 
 use anyhow::ensure;
 
-use crate::bad_input::raw::{Raw, encoded};
 use crate::bad_input::{BUCKET, Witness, cluster};
 use starling::transport::Alpn;
 use starling::wire::{self, FailureKind, Key, Kind, Part, ReadRequest, Request, Response};
 use starling_tests::cluster::fetch;
+use starling_tests::raw::{Raw, encoded};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_bytes_from_a_client_are_answered_with_an_error() -> anyhow::Result<()> {

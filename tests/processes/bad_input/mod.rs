@@ -12,7 +12,6 @@ mod damaged_log;
 mod frames;
 mod operations;
 mod peers;
-pub mod raw;
 mod requests;
 mod startup;
 mod streams;

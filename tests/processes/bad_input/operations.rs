@@ -3,12 +3,12 @@
 
 use anyhow::{bail, ensure};
 
-use crate::bad_input::raw::Raw;
 use crate::bad_input::requests::{read_of, write_as};
 use crate::bad_input::{Witness, cluster};
 use starling::wire::{
     FailureKind, Kind, Mutation, Outcome, Request, Response, State, WriteResponse,
 };
+use starling_tests::raw::Raw;
 use starling_tests::workload::make_bucket;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 
-use crate::bad_input::raw::Raw;
 use crate::bad_input::{Witness, cluster};
 use protocol::cluster::{ClusterReply, ClusterRequest, Hello};
 use protocol::messages::{Cursor, PeerReply, PeerRequest, Refusal, Sync};
 use ring::{PartitionId, ReplicaCount, VnodeId};
 use runtime::net::{NodeReply, NodeRequest};
 use starling::transport::{Alpn, Role};
+use starling_tests::raw::Raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_does_not_begin_with_a_hello_is_disconnected() -> anyhow::Result<()> {

@@ -2,7 +2,6 @@
 
 use anyhow::{bail, ensure};
 
-use crate::bad_input::raw::Raw;
 use crate::bad_input::{BUCKET, Witness, cluster};
 use starling::wire::{
     self, CreateBucket, Edit, FailureKind, Key, Kind, Mutation, OperationId, Outcome, Part,
@@ -10,6 +9,7 @@ use starling::wire::{
 };
 use starling::{Client, ErrorKind};
 use starling_tests::cluster::Cluster;
+use starling_tests::raw::Raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_invalid_request_is_refused_with_a_reason_and_changes_nothing() -> anyhow::Result<()>

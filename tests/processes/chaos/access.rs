@@ -3,10 +3,10 @@
 use anyhow::ensure;
 use tokio::runtime::Builder;
 
-use crate::access::{connect, denial, everywhere};
 use crate::chaos::is_inside;
 use ring::NodeId;
 use starling::{Client, Right};
+use starling_tests::access::{connect, denial, everywhere};
 use starling_tests::cluster::{Certificates, Cluster, Engine, LaunchOptions, Node, until};
 use starling_tests::netns::{Endpoint, Links, Network};
 

@@ -184,7 +184,12 @@ impl Load {
 }
 
 async fn start_front(cluster: &Cluster, region: &str) -> anyhow::Result<Front> {
-    Front::start_with(cluster, &format!("&region={region}"), "--strong lock:").await
+    Front::start_with(
+        cluster,
+        &format!("&region={region}"),
+        "--strong lock: --timeout 5s",
+    )
+    .await
 }
 
 async fn until_reply(front: &Front, line: &str, expected: &str) -> anyhow::Result<()> {

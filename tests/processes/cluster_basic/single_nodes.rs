@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use anyhow::{bail, ensure};
 
 use super::in_memory;
-use crate::bad_input::raw::Raw;
 use starling::wire::{CreateBucket, FailureKind, Request, Response};
 use starling::{Kind, NodeStatus, Outcome, Siblings};
 use starling_tests::cluster::{Cluster, fetch, until};
+use starling_tests::raw::Raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_cluster_says_so() -> anyhow::Result<()> {

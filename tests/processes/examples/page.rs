@@ -7,7 +7,7 @@ use std::process::{Output, Stdio};
 use anyhow::{Context, ensure};
 use tokio::process::Command;
 
-use starling_tests::cluster::{PATIENCE, starling};
+use starling_tests::cluster::{PATIENCE, starling, timeout_variable};
 
 /// A page of the documentation.
 pub struct Page {
@@ -72,6 +72,7 @@ pub fn shell(script: &str, directory: &Path) -> anyhow::Result<Command> {
         .current_dir(directory)
         .env("PATH", path()?)
         .env("TMPDIR", directory)
+        .envs(timeout_variable())
         .env_remove("STARLING_URL")
         .stdin(Stdio::null())
         .kill_on_drop(true);

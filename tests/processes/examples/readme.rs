@@ -37,16 +37,15 @@ async fn the_commands_in_the_readme_work_as_printed() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `make` with `-n`, which only prints the commands: this test is itself a part of `make
-/// test`.
+/// Runs `make` with `-n`, which only prints the commands: this test is itself run by `make`.
 #[tokio::test]
 async fn the_make_targets_in_the_readme_exist() -> anyhow::Result<()> {
     let readme = Page::read("README.md")?;
-    let commands = readme.block("Install, run, test", "sh")?;
+    let commands = readme.block("Run and test", "sh")?;
     let mut dry = shell(commands, &root())?;
     let output = dry.env("MAKEFLAGS", "n").output().await?;
     let output = succeeded(commands, output)?;
-    for step in ["demo", "deploy/install.sh", "deploy/test_binaries.sh"] {
+    for step in ["demo", "deploy/test_binaries.sh"] {
         ensure!(output.contains(step), "{step} is missing from {output}");
     }
     Ok(())
@@ -63,7 +62,7 @@ fn the_readme_names_the_right_package_and_rust_version() -> anyhow::Result<()> {
     let version = format!("[Rust](https://rustup.rs) {} ", version.trim_matches('"'));
     ensure!(readme.text.contains(&version), "{version}");
 
-    let dependencies = readme.block("Install, run, test", "toml")?;
+    let dependencies = readme.block("Install", "toml")?;
     let client = fs::read_to_string(root().join("client/Cargo.toml"))?;
     let (package, _) = dependencies
         .lines()

@@ -6,11 +6,11 @@ use anyhow::{Context, ensure};
 
 use super::lifecycle::spawn;
 use super::{Api, TOKEN, expect, start};
-use crate::access::everywhere;
 use crate::examples::page::{Page, run};
 use gateway::Settings;
 use starling::Right;
 use starling_node::authority::CertificateFiles;
+use starling_tests::access::everywhere;
 use starling_tests::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,9 +7,9 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 
 use super::{Api, start};
-use crate::access::{connect, everywhere};
 use gateway::Settings;
 use starling::{Kind, Right};
+use starling_tests::access::{connect, everywhere};
 use starling_tests::workload::make_bucket;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

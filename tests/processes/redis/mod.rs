@@ -25,7 +25,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 pub(crate) use connection::{Connection, Reply};
-use starling_tests::cluster::{Cluster, Options, starling};
+use starling_tests::cluster::{Cluster, Options, starling, timeout_variable};
 
 const TOKEN: &str = "the-token-of-the-tests";
 
@@ -67,6 +67,7 @@ impl Front {
             .args("redis --json --listen 127.0.0.1:0 --http 127.0.0.1:0".split(' '))
             .args(["--token-file", "token", "--seed", &url])
             .args(options.split_whitespace())
+            .envs(timeout_variable())
             .current_dir(cluster.directory())
             .stdout(Stdio::piped())
             .stderr(fs::File::create(&log)?)

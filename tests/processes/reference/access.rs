@@ -6,8 +6,6 @@ use std::fs;
 use anyhow::ensure;
 use tokio::runtime::Builder;
 
-use crate::access::everywhere;
-use crate::bad_input::raw::Raw;
 use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
     AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, ContentsRequest,
@@ -18,7 +16,9 @@ use starling::wire::{
 };
 use starling::{Client, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
+use starling_tests::access::everywhere;
 use starling_tests::cluster::{Cluster, Options, until};
+use starling_tests::raw::Raw;
 
 /// Returns the page.
 pub fn page() -> anyhow::Result<String> {

@@ -139,7 +139,7 @@ fn check_file(source: &Source) -> Vec<StyleViolation> {
     violations
 }
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 

@@ -1,10 +1,8 @@
-//! A few replicas or nodes, driven step by step or checked against an oracle.
+//! A few replicas or nodes, driven step by step and a few seeds of the simulator.
 
-mod bounded_counters;
-mod exactly_once;
 #[path = "../../fuzz/src/checks/mod.rs"]
 mod fuzz;
-mod growth_limits;
 mod regressions;
+mod seeds;
 mod step_cluster;
 mod strong_keys;

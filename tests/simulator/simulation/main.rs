@@ -1,5 +1,9 @@
-//! Whole clusters in virtual time, one seed after the other.
+//! Clusters and models in virtual time, with many seeds or much data. They need an optimised build.
 
+mod bounded_counters;
+mod exactly_once;
+mod growth_limits;
+mod health;
 mod mutants;
 mod over_quic;
 mod seeds;

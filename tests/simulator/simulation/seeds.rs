@@ -2,7 +2,7 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `STARLING_SEEDS=n` | runs n new seeds; without it none |
+//! | `STARLING_SEEDS=n` | runs n new seeds |
 //! | `STARLING_SEED=n` | the seed for [`replay`], which prints a log if it fails |
 
 use std::collections::BTreeSet;
@@ -40,8 +40,8 @@ fn the_fixed_seeds_draw_every_pair_of_features_that_any_seed_does() {
     assert_eq!(all.difference(&fixed).next(), None);
 }
 
-/// Runs only with `STARLING_SEEDS`, as `make sim` does.
 #[test]
+#[ignore = "needs STARLING_SEEDS: make sim"]
 fn new_seeds_violate_no_invariant() {
     RUNNER.run_new();
 }
@@ -78,6 +78,7 @@ fn a_seed_always_gives_the_same_trace() {
 }
 
 #[test]
+#[ignore = "needs STARLING_SEED"]
 fn replay() {
     RUNNER.replay();
 }

@@ -63,12 +63,15 @@ fn build(targets: &str) -> anyhow::Result<Built> {
         // Compiler messages go to stderr and are shown if the build fails.
         .arg("--message-format=json-render-diagnostics")
         .arg(targets);
-    if !cfg!(feature = "rocksdb") {
+    if !cfg!(feature = "jemalloc") {
         command.arg("--no-default-features");
     }
+    if cfg!(feature = "rocksdb") {
+        command.arg("--features=rocksdb");
+    }
     let profile = profile_directory()?;
-    if profile.ends_with("release") {
-        command.arg("--release");
+    if !profile.ends_with("debug") {
+        command.arg("--profile").args(profile.file_name());
     }
     let target = profile.parent().context("a profile is in a target")?;
     command.env("CARGO_TARGET_DIR", target);
@@ -99,7 +102,7 @@ fn executables(messages: &str) -> Built {
     messages.lines().filter_map(executable).collect()
 }
 
-/// Returns `target/debug` or `target/release`, two directories above the test in `deps`.
+/// Returns a directory such as `target/debug`, two directories above the test in `deps`.
 fn profile_directory() -> anyhow::Result<PathBuf> {
     let test = env::current_exe().context("this test has no path")?;
     let directory = test.ancestors().nth(2);

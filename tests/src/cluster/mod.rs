@@ -225,7 +225,7 @@ impl Cluster {
         let mut command = Command::new(starling()?);
         command.args(arguments.iter().map(AsRef::as_ref));
         command.current_dir(self.directory.path());
-        command.kill_on_drop(true);
+        command.envs(timeout_variable()).kill_on_drop(true);
         let output = tokio::time::timeout(PATIENCE, command.output()).await;
         Ok(output.with_context(|| format!("the command did not end within {PATIENCE:?}"))??)
     }
@@ -298,7 +298,7 @@ impl Cluster {
             .iter()
             .filter(is_seed)
             .map(|node| node.quic().to_string());
-        Client::builder().seeds(seeds).tls(tls)
+        Client::builder().seeds(seeds).tls(tls).timeout(TIMEOUT)
     }
 
     /// Connects a client with the default retries.
@@ -314,7 +314,7 @@ impl Cluster {
     /// # Errors
     /// If no node answers.
     pub async fn client_without_retries(&self) -> anyhow::Result<Client> {
-        let profile = Profile::new().max_retries(0);
+        let profile = Profile::new().max_retries(0).timeout(TIMEOUT);
         let builder = self.client_builder().default_profile(profile);
         Ok(builder.connect().await?)
     }
@@ -375,6 +375,14 @@ where
     answer.with_context(|| format!("not within {PATIENCE:?}: {what}"))
 }
 
+/// Returns the environment variable that gives a command the timeout [`TIMEOUT`].
+pub fn timeout_variable() -> [(&'static str, String); 1] {
+    [("STARLING_TIMEOUT", format!("{}s", TIMEOUT.as_secs()))]
+}
+
+/// The timeout of every request, so that a busy machine fails none. Tests of timeouts override
+/// it.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout of every wait. It is long because the machine may be busy; a passing test never
 /// waits this long.
 pub const PATIENCE: Duration = Duration::from_secs(300);

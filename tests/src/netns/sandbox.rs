@@ -96,7 +96,15 @@ fn namespaces() -> anyhow::Result<Vec<&'static str>> {
             Err(error) => outcome = Err(error),
         }
     }
-    outcome.context(NEEDED)
+    // The summary of `make test-all` excuses a skip only if installing a program would not help.
+    let has_programs = ["unshare", "mount", "ip", "nft"]
+        .iter()
+        .all(|program| run(&[program, "-V"]).is_ok());
+    outcome.context(if has_programs {
+        NO_KERNEL_FEATURE
+    } else {
+        NO_PROGRAMS
+    })
 }
 
 /// The first process of a sandbox. Dropping it kills the process and with it the whole sandbox.
@@ -110,10 +118,9 @@ impl Drop for SandboxProcess {
     }
 }
 
-/// The error if no sandbox can be created; the reason follows it.
-const NEEDED: &str = "cannot create network namespaces; they require Linux, root or user \
-                  namespaces, and unshare, mount, ip (iproute2) and nft (nftables); on Debian: \
-                  apt-get install iproute2 nftables libfaketime";
+const NO_KERNEL_FEATURE: &str =
+    "[kernel] network namespaces with nftables need root or user namespaces";
+const NO_PROGRAMS: &str = "unshare, mount, ip or nft is missing: run `deploy/setup.sh tests`";
 const INSIDE: &str = "STARLING_SANDBOX";
 const NAMESPACES: &[&str] = &[
     "--mount",

@@ -1,7 +1,7 @@
 //! What the fuzz targets check. Each module has `check`, which panics on a finding, and `seeds`,
 //! the inputs that the fuzzer starts with.
 //!
-//! The test binary `models` includes this folder, so `make test` lints it and runs the seeds.
+//! The test binary `models` includes this folder, so CI lints it and runs the seeds.
 
 /// Asserts that some seed has each variant of an enum. The `match` has no wildcard, so a new
 /// variant does not compile until it is listed, and then fails until it has a seed.

@@ -12,7 +12,6 @@ mod excerpts;
 mod finished;
 mod folds;
 mod gaps;
-mod health;
 mod hints;
 mod housekeeping;
 mod one_copy;

@@ -9,7 +9,7 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `STARLING_WIRE_SEEDS=n` | runs n new seeds; without it none |
+//! | `STARLING_WIRE_SEEDS=n` | runs n new seeds |
 //! | `STARLING_WIRE_SEED=n` | the seed for [`replay`], which prints a log if it fails |
 
 mod certificates;
@@ -31,13 +31,14 @@ fn fixed_seeds_violate_no_invariant_over_real_connections() {
     assert_eq!(RUNNER.run_all(0..FIXED).unreached(SOMETIMES), [""; 0]);
 }
 
-/// Runs only with `STARLING_WIRE_SEEDS`.
 #[test]
+#[ignore = "needs STARLING_WIRE_SEEDS"]
 fn new_seeds_violate_no_invariant_over_real_connections() {
     RUNNER.run_new();
 }
 
 #[test]
+#[ignore = "needs STARLING_WIRE_SEED"]
 fn replay() {
     RUNNER.replay();
 }

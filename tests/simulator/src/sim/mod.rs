@@ -160,12 +160,7 @@ impl fmt::Display for RunFailure {
             true => "STARLING_WIRE_SEED",
             false => "STARLING_SEED",
         };
-        write!(
-            f,
-            "  to repeat it: {variable}={} cargo test --workspace --test simulation replay -- \
-             --nocapture",
-            plan.seed
-        )
+        write!(f, "  to repeat it: make replay {variable}={}", plan.seed)
     }
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-use crate::access::{connect, denial, everywhere};
 use starling::{Changes, Client, ErrorKind, Event, Key, Kind, Right, Watch};
+use starling_tests::access::{connect, denial, everywhere};
 use starling_tests::cluster::{Cluster, Options, PATIENCE, fetch, until};
 
 const BUCKET: &str = "numbers";

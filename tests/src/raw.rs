@@ -1,20 +1,20 @@
 //! Sends requests that the client library would not send.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::{Bytes, BytesMut};
 
+use crate::cluster::{Cluster, TIMEOUT};
 use starling::transport::{
     Alpn, Connection, Endpoint, EndpointConfig, Identity, Limits, TransportError, TrustRoots,
 };
 use starling::wire::{self, Failure, Request, Response};
 use starling_node::authority::CertificateFiles;
-use starling_tests::cluster::Cluster;
 
 /// A connection to a node that bypasses the client library.
 pub struct Raw {
+    /// The QUIC connection, for tests that open their own streams.
     pub connection: Connection,
     _endpoint: Endpoint,
 }
@@ -95,5 +95,3 @@ pub fn encoded(request: &Request) -> anyhow::Result<Bytes> {
     wire::encode(request, &mut body).context("cannot encode the request")?;
     Ok(body.freeze())
 }
-
-const TIMEOUT: Duration = Duration::from_secs(10);

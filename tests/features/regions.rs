@@ -3,6 +3,7 @@
 #![cfg(feature = "rocksdb")]
 
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use anyhow::ensure;
 use tokio::task::JoinSet;
@@ -14,7 +15,7 @@ use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients,
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_joins_under_load_and_takes_over_from_one_that_leaves() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Options {
-        partition_bits: 6,
+        partition_bits: 5,
         ..Options::default()
     })
     .await?;
@@ -109,7 +110,7 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     for command in ["put values each x", "get values local"] {
         until_says(
             &cluster,
-            &format!("{command} --scope each"),
+            &format!("{command} --scope each --timeout 2s"),
             "in region west",
         )
         .await?;
@@ -118,7 +119,8 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
         roaming.bucket("values").get("local").await.ok()
     });
     ensure!(read.await?.single()?.is_some());
-    ensure!(west.bucket("values").get("local").await.is_err());
+    let local = west.bucket("values").get("local");
+    ensure!(local.timeout(Duration::from_secs(2)).await.is_err());
     check_far_seed(&cluster).await?;
     back_up_without_west(&cluster).await?;
     remove_west(&cluster, &east).await?;
@@ -137,7 +139,8 @@ async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<()> {
     .await?;
     succeed(cluster, "backup list copies", "in region west").await?;
     // A scan cannot confirm them, and takes them from the backup before.
-    let scanned = cluster.run_line("backup create copies --without-region west --full");
+    let scanned =
+        cluster.run_line("backup create copies --without-region west --full --timeout 5s");
     scanned.await?.expect(2, &["changes of strong keys"])?;
     let prune = "backup prune copies --keep-last 1";
     succeed(cluster, prune, "the newest complete backup").await?;

@@ -1,40 +1,17 @@
 //! Access rules on real nodes: the commands, the audit log, quotas and revoked keys. The table of
-//! requests and callers is in `reference/access.rs`, and the network partition in
-//! `chaos/access.rs`.
+//! requests and callers is in `processes/reference/access.rs`, and the network partition in
+//! `processes/chaos/access.rs`.
 
 mod commands;
 mod quotas;
 mod revocation;
 mod top;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use serde_json::Value;
 
-use starling::{AdminRequest, Client, Confirmation, Error, ErrorKind};
-use starling_node::authority::CertificateFiles;
+use starling_tests::access::{connect, denial, everywhere};
 use starling_tests::cluster::{Cluster, until};
-
-/// Repeats a change until all nodes have confirmed it, which a busy disk can delay.
-pub async fn everywhere(change: impl Fn() -> AdminRequest<Confirmation>) -> anyhow::Result<()> {
-    let attempt = async || match change().await {
-        Ok(done) => done.unconfirmed.is_empty().then_some(Ok(())),
-        Err(error) if error.is_retryable() || error.kind() == ErrorKind::Storage => None,
-        Err(error) => Some(Err(error.into())),
-    };
-    until("all nodes confirm a change", attempt).await?
-}
-
-/// Connects with a certificate.
-pub async fn connect(cluster: &Cluster, files: &CertificateFiles) -> Result<Client, Error> {
-    Client::connect_url(&cluster.url_as(files)).await
-}
-
-/// Returns the error of a request that must be denied.
-pub fn denial<T>(result: Result<T, Error>) -> anyhow::Result<Error> {
-    let error = result.err().context("the request was allowed")?;
-    ensure!(error.kind() == ErrorKind::Denied, "{error}");
-    Ok(error)
-}
 
 /// Returns the audit logs of all nodes.
 fn audit_log(cluster: &Cluster) -> anyhow::Result<Vec<Value>> {

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use anyhow::ensure;
 
 use super::{connect, denial, everywhere, until_logged};
-use crate::bad_input::raw::Raw;
 use starling::transport::{Alpn, Pem, TransportError};
 use starling::{Client, Error, ErrorKind, Kind};
 use starling_node::authority::CertificateFiles;
 use starling_tests::cluster::{Cluster, Options, PATIENCE, until};
+use starling_tests::raw::Raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_is_revoked_under_load_stops_working_and_no_other_does() -> anyhow::Result<()> {

@@ -1,0 +1,11 @@
+//! Each feature on real `starling` processes. `make test` runs these tests with an unoptimised
+//! build, and they need neither root nor an outside program.
+
+mod access;
+mod backups;
+mod fronts;
+mod import;
+mod key_expiry;
+mod regions;
+mod strong_keys;
+mod watches;

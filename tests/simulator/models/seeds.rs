@@ -1,0 +1,13 @@
+//! As many seeds of the simulator as an unoptimised build can afford. The test binary `simulation`
+//! runs hundreds of others.
+
+use simulator::sim::{self, Plan};
+
+#[test]
+fn a_few_seeds_violate_no_invariant() {
+    for seed in 1_000..1_004 {
+        if let Err(failure) = sim::run(Plan::of(seed), false) {
+            panic!("{failure}");
+        }
+    }
+}
