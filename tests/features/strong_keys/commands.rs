@@ -115,7 +115,7 @@ async fn lock_without_a_majority_says_that_the_job_was_not_run() -> anyhow::Resu
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
     let refused = cluster
-        .run_line("lock jobs nightly --wait 0s -- echo ran")
+        .run_line("lock jobs nightly --wait 0s --timeout 2s -- echo ran")
         .await?;
     refused.expect(3, &["was not acquired", "the command was not run"])?;
     ensure!(

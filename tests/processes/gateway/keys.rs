@@ -42,6 +42,7 @@ async fn siblings_are_shown_any_bytes_pass_and_an_outage_says_what_holds() -> an
     let raw = api.send("GET b/keys/k/raw", &[], "", 200).await?;
     ensure!(raw.body == b"<p>" && raw.header("content-type") == "application/octet-stream");
     takes_any_bytes_and_refuses_bad_requests(&cluster, &api).await?;
+    let api = super::impatient(&cluster).await?;
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;
     let response = api.request("PUT b/keys/k").body("x").send().await?;

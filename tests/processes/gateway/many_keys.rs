@@ -156,7 +156,7 @@ async fn a_session_never_reads_an_owner_that_lacks_its_write() -> anyhow::Result
     cluster.node(1).stop().await?;
     cluster.node(2).start()?;
     cluster.node(2).wait_ready().await?;
-    let other = Api::start(cluster.client().await?, Settings::default()).await?;
+    let other = super::impatient(&cluster).await?;
     other.send("GET b/keys/k?r=1", &[], "", 404).await?;
     let many = json!({ "keys": [{ "key": "k" }] }).to_string();
     let refusals = try_join_all(

@@ -53,6 +53,14 @@ async fn start(nodes: usize) -> anyhow::Result<(Cluster, Api)> {
     Ok((cluster, api))
 }
 
+/// Starts a gateway for a test that waits for its requests to time out.
+async fn impatient(cluster: &Cluster) -> anyhow::Result<Api> {
+    let client = cluster
+        .client_builder()
+        .timeout(std::time::Duration::from_secs(5));
+    Api::start(client.connect().await?, Settings::default()).await
+}
+
 fn http() -> anyhow::Result<reqwest::Client> {
     Ok(reqwest::Client::builder()
         .no_proxy()

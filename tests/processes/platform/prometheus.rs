@@ -81,7 +81,8 @@ async fn every_panel_has_data_and_a_killed_node_fires_alerts() -> anyhow::Result
     let dashboard: Value =
         serde_json::from_slice(&fs::read(root().join("deploy/prometheus/grafana.json"))?)?;
     let panels = dashboard["panels"].as_array().context("no panels")?;
-    ensure!(users.get("ada").r(3).await.is_err());
+    let short = std::time::Duration::from_secs(2);
+    ensure!(users.get("ada").r(3).timeout(short).await.is_err());
     for target in panels
         .iter()
         .flat_map(|panel| panel["targets"].as_array())

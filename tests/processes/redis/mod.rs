@@ -97,12 +97,21 @@ impl Front {
 }
 
 async fn start(nodes: usize) -> anyhow::Result<(Cluster, Front)> {
+    start_with(nodes, "--strong lock:").await
+}
+
+/// Starts a node and a front for a test that waits for a command to time out.
+async fn start_impatient() -> anyhow::Result<(Cluster, Front)> {
+    start_with(1, "--strong lock: --timeout 5s").await
+}
+
+async fn start_with(nodes: usize, options: &str) -> anyhow::Result<(Cluster, Front)> {
     let cluster = Cluster::start(Options {
         nodes,
         ..Options::default()
     })
     .await?;
-    let front = Front::start(&cluster).await?;
+    let front = Front::start_with(&cluster, "", options).await?;
     Ok((cluster, front))
 }
 

@@ -10,7 +10,7 @@ use starling_tests::cluster::{Signal, fetch, outside_program, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_refuses_other_prefixes_and_reports_its_health() -> anyhow::Result<()> {
-    let (mut cluster, mut front) = start(1).await?;
+    let (mut cluster, mut front) = super::start_impatient().await?;
     let line = "redis --allow-admin --token-file token --listen";
     let refused = cluster
         .run_line(&format!("{line} 127.0.0.1:0 --strong job:"))

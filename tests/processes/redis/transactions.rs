@@ -40,7 +40,7 @@ async fn a_watch_notices_every_kind_of_change() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_multi_that_cannot_honour_its_watch_is_aborted() -> anyhow::Result<()> {
-    let (mut cluster, front) = start(1).await?;
+    let (mut cluster, front) = super::start_impatient().await?;
     let mut redis = front.connect().await?;
     let aborted = "MULTI = +OK; INCR key = +QUEUED; EXEC = -EXECABORT; EXISTS key = :0";
     for watch in [

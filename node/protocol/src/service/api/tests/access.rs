@@ -1,5 +1,5 @@
 //! What responses keep from a client, and what changes behind the gate. Who may send which request
-//! is shown on real nodes, in `tests/processes/access`.
+//! is shown on real nodes, in `tests/features/access`.
 
 use serde_bytes::ByteBuf;
 
