@@ -31,6 +31,7 @@ use self::in_memory::InMemory;
 pub use self::options::{LogRecovery, RocksConfig};
 use self::reclaim::{Garbage, Reclaimer, UnfinishedBlobs};
 use self::row_cache::RowCache;
+use self::row_count::RowCounter;
 use self::snapshot::Snapshot;
 use super::backlog::Backlog;
 use super::engine::{Engine, EngineStatistics, Reader};
@@ -46,6 +47,7 @@ mod in_memory;
 mod options;
 mod reclaim;
 mod row_cache;
+mod row_count;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -60,6 +62,7 @@ pub struct RocksEngine {
     rows: RowCache,
     garbage: Arc<Garbage>,
     reclaimer: Reclaimer,
+    row_counter: RowCounter,
     /// How many flushes and compactions had failed at the last look.
     background_errors: AtomicU64,
 }
@@ -90,16 +93,19 @@ impl RocksEngine {
         let database = Arc::new(Database::new(database.to_path_buf(), db));
         unfinished.delete(&database);
         let garbage = Arc::new(Garbage::load(&database));
-        let reclaimer = Reclaimer::start(&database, &garbage).map_err(|error| StoreError::Io {
+        let no_thread = |error: io::Error| StoreError::Io {
             action: "start a thread for",
             path: database.path.clone(),
             detail: error.to_string(),
-        })?;
+        };
+        let reclaimer = Reclaimer::start(&database, &garbage).map_err(no_thread)?;
+        let row_counter = RowCounter::start(&database).map_err(no_thread)?;
         Ok(Self {
             database,
             rows: RowCache::new(config.row_cache_bytes()),
             garbage,
             reclaimer,
+            row_counter,
             background_errors: AtomicU64::new(0),
         })
     }
@@ -227,6 +233,7 @@ impl Engine for RocksEngine {
 
     fn maintain(&self, room: Room) -> Result<(), StoreError> {
         self.reclaimer.tick(room);
+        self.row_counter.tick();
         let errors = self.database.db.property_int_value(BACKGROUND_ERRORS);
         let errors = errors.ok().flatten().unwrap_or(0);
         if self.background_errors.swap(errors, Ordering::Relaxed) == errors {
@@ -236,7 +243,10 @@ impl Engine for RocksEngine {
     }
 
     fn statistics(&self) -> EngineStatistics {
-        let rows = Table::ALL.map(|table| self.database.number(table, ESTIMATE_NUM_KEYS));
+        let mut rows = Table::ALL.map(|table| self.database.number(table, ESTIMATE_NUM_KEYS));
+        if let Some(counted) = self.row_counter.rows() {
+            rows[Table::Data.index()] = counted;
+        }
         let families = Table::ALL
             .iter()
             .filter_map(|&table| self.database.family(table).ok());

@@ -343,3 +343,27 @@ fn large_rows_have_files_of_their_own() {
     );
     assert_eq!(engine.get(Table::Data, b"small"), Ok(Some(vec![7; 100])));
 }
+
+#[test]
+fn short_lived_rows_do_not_lower_the_count_of_the_others_after_a_restart() {
+    let directory = filled();
+    let engine = open(directory.path()).unwrap();
+    for key in 1_000..3_000_u16 {
+        put(&engine, key);
+        let mut batch = WriteBatch::default();
+        batch.delete(Table::Data, key.to_be_bytes());
+        engine.write(&batch).unwrap();
+    }
+    engine.barrier(Durability::Synced).unwrap();
+    drop(engine);
+    let engine = open(directory.path()).unwrap();
+    let of_rocksdb = engine.statistics().rows_of(Table::Data);
+    assert_eq!(of_rocksdb, 0, "the test no longer shows the fault");
+    let estimate = super::row_count::count(&engine.database, 1).unwrap();
+    assert_eq!(estimate.rows, 1_000);
+    engine.maintain(super::Room::Ample).unwrap();
+    while engine.row_counter.rows().is_none() {
+        std::thread::yield_now();
+    }
+    assert_eq!(engine.statistics().rows_of(Table::Data), 1_000);
+}
