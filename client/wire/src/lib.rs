@@ -83,7 +83,9 @@ pub use limits::{
     check_context, check_element, check_path, check_picks, validate_bucket_name,
 };
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
-pub use node_status::{Formats, LimitedBucket, NodeStatus, Overdue, ProcessUsage, Reason, Vitals};
+pub use node_status::{
+    Formats, LimitedBucket, NodeStatus, Overdue, ProcessUsage, Reason, Refill, Vitals,
+};
 pub use operation_id::BadOperationId;
 pub use requests::{
     CreateBucket, Durability, InspectRequest, Key, KeysRequest, NO_TTL, OperationId, Page, Part,

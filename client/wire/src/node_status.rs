@@ -66,6 +66,33 @@ pub struct Vitals {
     /// authority that it trusts.
     #[serde(default)]
     pub with_old_authority: Vec<Role>,
+    /// The progress of the vnodes that it is copying from other owners, if there are any.
+    #[serde(default)]
+    pub refill: Option<Box<Refill>>,
+}
+
+/// The progress of the vnodes that a node is copying from other owners.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refill {
+    /// The vnodes that are not complete yet.
+    pub vnodes: u64,
+    /// The rows that have arrived since the refill began, or since the node started.
+    pub rows: u64,
+    /// The recent rate of rows.
+    pub rows_per_second: u64,
+    /// The [parts](Self::PARTS_PER_VNODE) that have yet to arrive.
+    pub parts_left: u64,
+    /// The recent rate of parts.
+    pub parts_per_second: u64,
+    /// For how long rows have been due, and none have arrived.
+    pub stalled_seconds: u64,
+    /// Whether all of these vnodes wait for `ring resume`.
+    pub is_paused: bool,
+}
+
+impl Refill {
+    /// Nobody knows how many rows a vnode has, so progress counts equal parts of its tokens.
+    pub const PARTS_PER_VNODE: u64 = 1 << 32;
 }
 
 /// What the process of a node uses of its machine.

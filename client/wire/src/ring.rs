@@ -19,7 +19,7 @@ pub enum RingRequest {
     Apply,
     /// Sets whether and how fast data moves to new owners.
     Transfers {
-        /// Whether to pause after the current step. `None` leaves it unchanged.
+        /// Whether to pause the change. `None` leaves it unchanged.
         is_paused: Option<bool>,
         /// The maximum rate at which a node receives new vnodes, in bytes per second. 0 means no
         /// limit, and `None` leaves it unchanged.
@@ -102,7 +102,7 @@ pub struct RingReport {
     pub nodes: Vec<RingNode>,
     /// The last applied plans, newest first.
     pub applied: Vec<AppliedChange>,
-    /// Whether the change is paused after the current step.
+    /// Whether the change is paused.
     pub is_paused: bool,
     /// The maximum rate at which a node receives new vnodes, in bytes per second. 0 for no limit.
     pub bytes_per_second: u64,

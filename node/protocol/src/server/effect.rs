@@ -12,6 +12,10 @@ use wire::Response;
 
 /// What the driver of a [`Server`](super::Server) must do.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost every response an allocation"
+)]
 pub enum Effect<C, P> {
     /// Send a request to peers, and call `handle_reply` once for each of them.
     Call {

@@ -55,6 +55,8 @@ pub struct PeerView {
     durable: Clock,
     /// Events that it has and that this vnode has to pull.
     missing: DotSet,
+    /// The last pull has brought only some of them.
+    has_more: bool,
     /// When this vnode noticed the first of them.
     missing_since: Time,
     /// It was fully synced when it reported its clock.
@@ -83,6 +85,11 @@ impl PeerView {
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.clock
+    }
+
+    /// Does this vnode lack more of the owner's logged events than one pull brings?
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.has_more && !self.missing.is_empty()
     }
 
     /// Is it known to hold exactly these events, and all of them durably?
@@ -232,6 +239,7 @@ impl Owners {
         if view.missing.is_empty() || view.incarnation != incarnation {
             view.missing = difference.clock.missing_from(clock);
             view.missing_since = now;
+            view.has_more = false;
         }
         view.incarnation = incarnation;
         view.has_news = false;
@@ -311,6 +319,7 @@ impl Owners {
     /// asked again at once. Otherwise what is still missing waits for the next comparison.
     pub(crate) fn handle_pulled(&mut self, peer: NodeId, has_more: bool, clock: &Clock) {
         if let Some(view) = self.peers.get_mut(&peer) {
+            view.has_more = has_more;
             view.missing = if has_more {
                 view.missing.difference(clock.dots())
             } else {
@@ -323,6 +332,11 @@ impl Owners {
     /// Is an event known to be missing here?
     pub(crate) fn have_missing_events(&self) -> bool {
         self.peers.values().any(|view| !view.missing.is_empty())
+    }
+
+    /// Were all other owners fully synced when they reported their clocks?
+    pub(crate) fn are_fully_synced(&self) -> bool {
+        self.peers.values().all(|view| view.is_fully_synced)
     }
 
     /// Has this vnode seen everything that the others have told?
@@ -351,8 +365,8 @@ impl Owners {
     }
 
     /// Returns those of the `logged` events that all owners hold durably but the ones that are left
-    /// behind; `None` if none is. An owner is left behind if it lacks most of them, and either
-    /// `is_silent` or does not keep up.
+    /// behind; `None` if none is left behind or new. An owner is left behind if it lacks most of
+    /// them, and either `is_silent` or does not keep up.
     pub(crate) fn durable_without_laggards(
         &self,
         now: Time,
@@ -369,7 +383,9 @@ impl Owners {
             .map(|(_, view)| &view.durable)
             .chain([&self.durable]);
         let held = held.fold(logged.clone(), |all, clock| all.intersection(clock.dots()));
-        (!left.is_empty()).then_some(held)
+        // An owner whose transfer is paused keeps up, and still pins entries of bounded counters.
+        let is_filled = |view: &PeerView| !view.is_new;
+        (!left.is_empty() || !self.peers.values().all(is_filled)).then_some(held)
     }
 
     /// Is every owner known to hold an event durably?

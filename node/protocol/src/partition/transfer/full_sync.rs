@@ -12,7 +12,8 @@
 //!                       *first* page: the rows reflect them, and nobody else would send them
 //! ```
 //!
-//! Events that the source still logs come with the rows, or are pulled as ever.
+//! Events that the source still logs are pulled between the first page and the second, and whenever
+//! a backlog builds up. Pulls bring them in the order of their dots, which leaves few gaps.
 //!
 //! A sync continues after the end of either process, and with another source, at the page that it
 //! had reached (`progress`). If no owner can continue with it, it is given up.
@@ -24,7 +25,7 @@ use crate::base::messages::Bundle;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::partition::owners::{Owners, PeerView};
-use crate::partition::transfer::progress::Progress;
+use crate::partition::transfer::progress::{Progress, RuledOut};
 use crate::partition::transfer::settle::SettlePass;
 use crdt::dots::DotSet;
 use crdt::{Clock, Context, Dot, Row};
@@ -122,9 +123,14 @@ impl FullSync {
     }
 
     /// Begins a full sync from `source`, unless one is under way.
-    pub(crate) fn begin(&mut self, source: NodeId) {
-        let progress = &mut self.progress;
-        progress.get_or_insert_with(|| Progress::new(source));
+    pub(crate) fn begin(&mut self, source: NodeId, owners: &Owners) {
+        match &mut self.progress {
+            None => self.progress = Some(Progress::new(source)),
+            Some(progress) => {
+                progress.rule_out(source, RuledOut::Blocked);
+                self.give_up_if_stuck(owners);
+            }
+        }
     }
 
     /// Interrupts a full sync: its source does not answer, or has sent a page that does not fit.
@@ -135,19 +141,19 @@ impl FullSync {
 
     /// Goes on with an interrupted full sync if an owner that was just heard has all that it will
     /// bring.
-    pub(crate) fn resume(&mut self, heard: NodeId, owners: &Owners) {
+    pub(crate) fn resume(&mut self, heard: NodeId, owners: &Owners, clock: &Clock) {
         if let Some(progress) = &mut self.progress
             && let Some(view) = owners.peer(heard)
         {
-            progress.resume(heard, view);
+            progress.resume(heard, view, clock);
         }
         self.give_up_if_stuck(owners);
     }
 
-    /// Does not wait any longer for an unreachable owner to continue with an interrupted full sync.
+    /// Notes that an unreachable owner cannot continue with an interrupted full sync.
     pub(crate) fn resume_without(&mut self, unreachable: NodeId, owners: &Owners) {
         if let Some(progress) = &mut self.progress {
-            progress.rule_out(unreachable);
+            progress.rule_out(unreachable, RuledOut::Unreachable);
         }
         self.give_up_if_stuck(owners);
     }
@@ -182,7 +188,14 @@ impl FullSync {
         (is_brought || held_back.contains(dot)) && !clock.contains(dot)
     }
 
-    /// Does a bundle bring such an event, alone or with the version that it wrote?
+    /// Does the clock get this event at the end of the sync, even if a row shows its version now?
+    /// Added one by one in the order of rows, such events would leave a gap for each other row.
+    pub(crate) fn adds_at_end(&self, dot: Dot) -> bool {
+        let progress = self.progress.as_ref();
+        progress.is_some_and(|sync| !sync.lacks_contexts() && sync.will_bring(dot))
+    }
+
+    /// Does a bundle have an event that the sync will bring, or the version that it wrote?
     pub(crate) fn will_bring_some(&self, bundle: &Bundle, clock: &Clock) -> bool {
         let rows = bundle.rows.iter();
         let shown = rows.flat_map(|keyed| keyed.row.versions().keys().copied());
@@ -195,15 +208,19 @@ impl FullSync {
     /// restart, perhaps from a backup, it has to say so again.
     pub(crate) fn sends_too_early(
         &self,
-        owner: Option<&PeerView>,
+        owner: NodeId,
+        owners: &Owners,
         bundle: &Bundle,
         clock: &Clock,
     ) -> bool {
         let is_current =
             |view: &&PeerView| view.is_fully_synced && view.incarnation == bundle.sender;
-        let is_trusted = owner
-            .filter(is_current)
-            .is_some_and(|view| self.is_within(view.clock()));
+        let is_source = |sync: &Progress| sync.is_sender(owner, bundle.sender);
+        let is_trusted = self.held_back.is_empty() && self.progress.as_ref().is_some_and(is_source)
+            || owners
+                .peer(owner)
+                .filter(is_current)
+                .is_some_and(|view| self.is_within(view.clock()));
         !is_trusted && self.will_bring_some(bundle, clock)
     }
 
@@ -244,7 +261,7 @@ impl FullSync {
     /// Do rows of a full sync still need their contexts?
     pub(crate) fn lacks_contexts(&self) -> bool {
         let progress = self.progress.as_ref();
-        progress.is_some_and(|progress| progress.unexplained().is_some())
+        progress.is_some_and(Progress::lacks_contexts)
     }
 
     /// Returns how far the sync has come; `None` if none is under way.

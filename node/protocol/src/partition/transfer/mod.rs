@@ -7,5 +7,5 @@ mod settle;
 
 pub(crate) use full_sync::{FullSync, with_more_context};
 pub(crate) use missing_causes::MissingCauses;
-pub(crate) use progress::Unexplained;
+pub(crate) use progress::{Progress, Unexplained};
 pub(crate) use settle::SettlePass;

@@ -14,7 +14,7 @@
 //! earlier version, which does not know this entry, may have let one in. Then fewer of them are
 //! missing than were when the entry was written. The sync is given up then, and begins again.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde_bytes::ByteBuf;
 
@@ -25,7 +25,8 @@ use crate::partition::owners::PeerView;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Clock, Context, Dot};
-use ring::{NodeId, VnodeId};
+use ring::{NodeId, Token, VnodeId};
+use wire::Refill;
 
 /// A full sync under way.
 #[derive(Debug)]
@@ -45,13 +46,24 @@ pub(crate) struct Progress {
 enum State {
     UnderWay,
     /// The source does not answer, or has restarted. These owners cannot continue with the sync.
-    Interrupted(BTreeSet<NodeId>),
+    Interrupted(BTreeMap<NodeId, RuledOut>),
     /// It has ended, and the rows that have come need contexts, from this key on. Either all pages
     /// have come, or no owner can continue with it.
     LacksContexts {
         next: Vec<u8>,
         is_whole: bool,
     },
+}
+
+/// Why an owner cannot continue an interrupted sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RuledOut {
+    Unreachable,
+    /// The owner lacks some events of the sync, and has none of them that this vnode lacks.
+    Incomplete,
+    /// The owner lacks some events of the sync, and has events that this vnode cannot take while
+    /// the sync lasts.
+    Blocked,
 }
 
 /// The events that a full sync brings.
@@ -111,6 +123,37 @@ impl Progress {
         brings.is_some_and(|brings| brings.unlogged.contains(dot))
     }
 
+    /// Has the first page arrived? It decides which events the sync brings.
+    pub(crate) fn has_first_page(&self) -> bool {
+        self.brings.is_some()
+    }
+
+    /// Has the sync ended, apart from giving its rows their contexts?
+    pub(crate) fn lacks_contexts(&self) -> bool {
+        matches!(self.state, State::LacksContexts { .. })
+    }
+
+    /// Does this incarnation of an owner send the pages?
+    pub(crate) fn is_sender(&self, owner: NodeId, incarnation: u64) -> bool {
+        self.next_page().is_some() && self.source == owner && self.sender == Some(incarnation)
+    }
+
+    /// Estimates how many parts of a vnode with this range have yet to arrive. Rows are ordered by
+    /// their tokens, which are spread evenly.
+    pub(crate) fn parts_left(&self, (first, last): (Token, Token)) -> u64 {
+        match &self.next {
+            Cursor::Rows => Refill::PARTS_PER_VNODE,
+            Cursor::RowsAfter(key) => {
+                // A row key begins with one byte for n, and then the token.
+                let token = key.get(1..).and_then(<[u8]>::first_chunk);
+                let token = token.map_or(0, |token| u64::from_be_bytes(*token));
+                let tokens_per_part = (last.0 - first.0).div_ceil(Refill::PARTS_PER_VNODE);
+                (last.0 - token.clamp(first.0, last.0)) / tokens_per_part
+            }
+            Cursor::Records | Cursor::RecordsAfter(_) => 0,
+        }
+    }
+
     /// Has a clock all events that the sync will bring?
     pub(crate) fn is_within(&self, clock: &Clock) -> bool {
         self.brings
@@ -144,35 +187,46 @@ impl Progress {
     /// Interrupts the sync. Before its first page there is nothing to continue with.
     pub(crate) fn interrupted(mut self) -> Option<Self> {
         if let State::UnderWay = self.state {
-            self.state = State::Interrupted(BTreeSet::new());
+            self.state = State::Interrupted(BTreeMap::new());
         }
         self.brings.is_some().then_some(self)
     }
 
     /// Goes on with an interrupted sync if this owner has all events that it brings.
-    pub(crate) fn resume(&mut self, owner: NodeId, view: &PeerView) {
-        let is_interrupted = matches!(self.state, State::Interrupted(_));
-        let brings = self.brings.as_ref().filter(|_| is_interrupted);
-        if brings.is_some_and(|brings| view.clock().covers(&brings.unlogged)) {
+    /// `clock` is that of the vnode.
+    pub(crate) fn resume(&mut self, owner: NodeId, view: &PeerView, clock: &Clock) {
+        let (State::Interrupted(_), Some(brings)) = (&self.state, &self.brings) else {
+            return;
+        };
+        if view.clock().covers(&brings.unlogged) {
             self.source = owner;
             self.sender = Some(view.incarnation);
             self.state = State::UnderWay;
+        } else if (clock.dots()).covers(&brings.unlogged.dots().intersection(view.clock().dots())) {
+            self.rule_out(owner, RuledOut::Incomplete);
+        } else {
+            self.rule_out(owner, RuledOut::Blocked);
         }
-        self.rule_out(owner);
     }
 
     /// Notes that an owner cannot continue with the sync, if it is interrupted.
-    pub(crate) fn rule_out(&mut self, owner: NodeId) {
+    pub(crate) fn rule_out(&mut self, owner: NodeId, reason: RuledOut) {
         if let State::Interrupted(ruled_out) = &mut self.state {
-            ruled_out.insert(owner);
+            ruled_out.insert(owner, reason);
         }
     }
 
     /// Gives the sync up if it is interrupted, and none of these owners can continue with it.
-    pub(crate) fn give_up_if_stuck(&mut self, mut owners: impl Iterator<Item = NodeId>) {
-        if let State::Interrupted(ruled_out) = &self.state
-            && owners.all(|owner| ruled_out.contains(&owner))
-        {
+    pub(crate) fn give_up_if_stuck(&mut self, owners: impl Iterator<Item = NodeId>) {
+        let State::Interrupted(ruled_out) = &self.state else {
+            return;
+        };
+        let reasons: Option<Vec<_>> = owners.map(|owner| ruled_out.get(&owner).copied()).collect();
+        // Giving up rewrites every row that has come, and leaves a gap in the clock for each. So
+        // the sync waits for an unreachable owner as long as that keeps no event out.
+        if reasons.is_some_and(|reasons| {
+            reasons.contains(&RuledOut::Blocked) || !reasons.contains(&RuledOut::Unreachable)
+        }) {
             self.lack_contexts(false);
         }
     }
@@ -248,6 +302,11 @@ impl Progress {
         stage: &mut Stage<'_>,
     ) {
         self.next = next;
+        self.store(vnode, clock, stage);
+    }
+
+    /// Stores how far the sync is, and how many of its events the vnode's `clock` lacks.
+    pub(crate) fn store(&self, vnode: VnodeId, clock: &Clock, stage: &mut Stage<'_>) {
         if let Some(brings) = &self.brings {
             let mut encoder = Encoder::with_capacity(128);
             encoder.u64(self.source.0);
@@ -312,7 +371,7 @@ fn decode(stored: &[u8]) -> Result<(Progress, u64), DecodeError> {
     let progress = Progress {
         source,
         sender: None,
-        state: State::Interrupted(BTreeSet::new()),
+        state: State::Interrupted(BTreeMap::new()),
         next,
         brings: Some(brings),
     };

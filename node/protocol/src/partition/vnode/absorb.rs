@@ -13,6 +13,7 @@ use crate::partition::transfer::{FullSync, MissingCauses};
 use crate::partition::vnode::clears::purge::kept_clear;
 use crate::partition::vnode::{State, Vnode};
 use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
 use crdt::{Context, Hlc, Row};
 
 impl Vnode {
@@ -56,7 +57,7 @@ impl Absorber<'_> {
             let mut shown = keyed.row.versions().keys();
             missing.contains(&keyed.key) || shown.any(|&dot| !self.state.clock.contains(dot))
         };
-        let trimmed = Context::of(bundle.trimmed.clone());
+        let trimmed = self.context_for(&bundle.trimmed, bundle);
         let rows = self.join_rows(bundle, &trimmed, brings_something, stage)?;
         if !rows.is_empty() {
             self.missing_causes
@@ -65,7 +66,32 @@ impl Absorber<'_> {
         self.state.join_records(&bundle.records, stage)?;
         let own_changes = self.put_joined(hlc, bundle, rows, stage)?;
         self.add_held_back(stage);
+        if let Some(sync) = self
+            .full_sync
+            .progress()
+            .filter(|sync| !sync.lacks_contexts())
+            && !bundle.rows.is_empty()
+        {
+            // The sender may still log events of the sync. A restart must not take their arrival
+            // for the work of an earlier version, which would give the sync up.
+            sync.store(self.state.id, &self.state.clock, stage);
+        }
         Ok(own_changes)
+    }
+
+    /// Returns the context for the rows of a bundle whose sender has `trimmed` some events.
+    ///
+    /// Each joined row stores this context until it is settled, so it must have few ranges. The
+    /// gaps between the missing events are closed with events that both owners have seen.
+    pub(super) fn context_for(&self, trimmed: &DotSet, bundle: &Bundle) -> Context {
+        let seen = self.state.clock.dots();
+        let mut dots = trimmed.difference(seen).intersection(bundle.bases.dots());
+        let mut hull = DotSet::default();
+        for actor in dots.actors() {
+            hull.insert_range(actor, 1, dots.last(actor));
+        }
+        dots.join(&hull.intersection(seen));
+        Context::of(dots)
     }
 
     /// Joins the selected rows of a bundle with those of this vnode. `trimmed` are the events that
@@ -120,9 +146,11 @@ impl Absorber<'_> {
         // A version whose event did not come along was trimmed by its sender, so every owner held
         // it durably once. From now on the row here reflects it.
         let mut trimmed = DotSet::default();
-        for row in rows.values() {
+        for (key, row) in &rows {
+            // The source repeats a clear with each page of its range until the clock has it.
+            let waits = |dot| key.leaf() != Leaf::Cleared && self.full_sync.adds_at_end(dot);
             let unseen = row.versions().keys().copied();
-            let unseen = unseen.filter(|&dot| !self.state.clock.contains(dot));
+            let unseen = unseen.filter(|&dot| !self.state.clock.contains(dot) && !waits(dot));
             unseen.for_each(|dot| trimmed.insert(dot));
         }
         self.state.expect_trimmed(&trimmed, stage)?;

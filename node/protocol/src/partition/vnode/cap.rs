@@ -20,7 +20,7 @@ use crate::base::keys::RowKey;
 use crate::base::log_entry::LogEntry;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
-use crate::partition::transfer::SettlePass;
+use crate::partition::transfer::FullSync;
 use crate::partition::vnode::summary::Summarised;
 use crate::partition::vnode::trim::settle;
 use crate::partition::vnode::{Limits, State, Vnode};
@@ -97,7 +97,7 @@ impl Vnode {
 /// Cuts the event log of a vnode.
 pub(crate) struct LogCutter<'a> {
     pub(super) state: &'a mut State,
-    pub(super) settle_pass: &'a mut SettlePass,
+    pub(super) full_sync: &'a mut FullSync,
     pub(super) cuts: &'a mut Cuts,
     pub(super) summarised: &'a mut Summarised,
 }
@@ -171,7 +171,7 @@ impl LogCutter<'_> {
             return Ok(true);
         }
         if self.cuts.unsettled.contains_key(row)
-            || settle(self.state, self.settle_pass, entry, stage)?
+            || settle(self.state, self.full_sync, entry, stage)?
         {
             return Ok(false);
         }

@@ -100,7 +100,8 @@ impl Vnode {
         let owners = &mut self.state.owners;
         if owners.handle_difference(now, peer, difference, &self.state.clock) {
             self.hear(peer, incarnation, Some(&clock));
-            self.full_sync.resume(peer, &self.state.owners);
+            self.full_sync
+                .resume(peer, &self.state.owners, &self.state.clock);
         }
     }
 
@@ -108,7 +109,8 @@ impl Vnode {
     pub fn handle_equal(&mut self, peer: NodeId) {
         if let Some(incarnation) = self.state.owners.handle_equal(peer, &self.state.clock) {
             self.hear(peer, incarnation, None);
-            self.full_sync.resume(peer, &self.state.owners);
+            self.full_sync
+                .resume(peer, &self.state.owners, &self.state.clock);
         }
     }
 

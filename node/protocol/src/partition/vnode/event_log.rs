@@ -13,15 +13,18 @@
 //! The unlogged dots are stored as the vnode's *checkpoint*, in the batch that removes the entries.
 //! So the clock is always the checkpoint and the dots of the log.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::base::event::Event;
-use crate::base::keys::{Bounds, checkpoint_key, event_key, successor, vnode_end, vnode_prefix};
+use crate::base::keys::{Bounds, RowKey, checkpoint_key, event_key, successor};
 use crate::base::log_entry::{EntryFlags, LogEntry};
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::partition::vnode::trim::has_work_at_trim;
 use crdt::dots::{Archive, DotSet};
+use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Dot};
 use ring::VnodeId;
 
@@ -34,7 +37,19 @@ pub(crate) struct EventLog {
     postponed: u8,
     /// The entries that must be read before they are trimmed, and all earlier ones of their actors.
     to_read: DotSet,
+    /// Entries that stay until all owners are fully synced. Trimming skips them until then.
+    pub(super) awaiting_owners: DotSet,
+    /// Built by the first pull that needs it, and a pull only borrows the vnode.
+    rights: RefCell<RightsIndex>,
     size: LogSize,
+}
+
+/// The logged events of each row of a bounded counter, while another owner pulls a long backlog.
+#[derive(Debug, Default)]
+struct RightsIndex {
+    /// The entries that were read for the index.
+    read: DotSet,
+    by_row: BTreeMap<RowKey, DotSet>,
 }
 
 /// How large a log is. Most entries are deleted unread, so each counts as one of average size then.
@@ -82,6 +97,8 @@ impl EventLog {
             to_read: clock.missing_from(&unlogged),
             unlogged,
             postponed: 0,
+            awaiting_owners: DotSet::default(),
+            rights: RefCell::default(),
             size,
         }
     }
@@ -184,6 +201,13 @@ impl EventLog {
         ranges
     }
 
+    /// Frees the index of bounded counters once all of its entries are trimmed.
+    pub(super) fn free_rights_index(&mut self) {
+        if self.unlogged.dots().covers(&self.rights.get_mut().read) {
+            self.rights.take();
+        }
+    }
+
     /// Is it time to trim, if so many entries may go? To find them costs more than to delete them,
     /// so a few wait for more.
     pub(super) fn is_trim_due(&mut self, trimmable: u64) -> bool {
@@ -230,26 +254,31 @@ impl EventLog {
         Ok(entries)
     }
 
-    /// Reads the logged events that `accepts` accepts, `limit` at most.
-    pub(crate) fn filter(
-        &self,
-        limit: usize,
-        stage: &Stage<'_>,
-        accepts: impl Fn(&Event) -> bool,
-    ) -> Result<Vec<Event>, SourceError> {
-        let mut events = Vec::new();
-        let from = vnode_prefix(self.vnode);
-        let to = vnode_end(self.vnode);
-        stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
-            let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
-            events.extend(Some(event).filter(&accepts));
-            Ok(if events.len() >= limit {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            })
-        })?;
-        Ok(events)
+    /// Indexes the events of bounded counters among these, for [`EventLog::indexed_rights`]. Each
+    /// entry is read once, however many pulls a backlog takes.
+    pub(super) fn index_rights(&self, dots: &DotSet, stage: &Stage<'_>) -> Result<(), SourceError> {
+        let mut index = self.rights.borrow_mut();
+        let unread = dots
+            .difference(&index.read)
+            .difference(self.unlogged.dots());
+        for (actor, first, last) in unread.ranges() {
+            let (from, to) = self.keys(actor, first, last);
+            stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
+                let Event { row, dot, .. } = LogEntry::decode(key, stored)?.event;
+                index.read.insert(dot);
+                if row.leaf() == Leaf::Rights {
+                    index.by_row.entry(row).or_default().insert(dot);
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the indexed events of a row of a bounded counter.
+    pub(super) fn indexed_rights(&self, row: &RowKey) -> DotSet {
+        let index = self.rights.borrow();
+        index.by_row.get(row).cloned().unwrap_or_default()
     }
 
     /// Looks up to `limit` of the wanted dots up. `clock` is that of the vnode.

@@ -8,7 +8,7 @@ use crate::base::keys::{RowKey, successor};
 use crate::base::messages::{Bundle, Change, Cursor, KeyedRow, Page, Sync};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
 use crate::partition::retries::RowChange;
-use crate::partition::transfer::{FullSync, Unexplained, with_more_context};
+use crate::partition::transfer::{FullSync, Progress, Unexplained, with_more_context};
 use crate::partition::vnode::absorb::Absorber;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
@@ -32,11 +32,15 @@ impl Vnode {
 
     /// Begins a full sync from `source`, unless one is under way.
     pub fn begin_sync(&mut self, source: NodeId) {
-        self.full_sync.begin(source);
+        self.full_sync.begin(source, &self.state.owners);
     }
 
     /// Interrupts a full sync: its source does not answer, or has sent a page that does not fit.
     pub fn interrupt_sync(&mut self) {
+        // Otherwise the next pull would begin the same sync again at once.
+        if let Some(source) = self.full_sync.progress().map(Progress::source) {
+            self.handle_pulled(source, false);
+        }
         self.full_sync.interrupt();
         self.full_sync.give_up_if_stuck(&self.state.owners);
     }
@@ -59,6 +63,17 @@ impl Vnode {
             have: self.state.clock.clone(),
         };
         Some((progress.source(), sync))
+    }
+
+    /// Has a full sync begun whose first page has not arrived?
+    pub(crate) fn awaits_first_page(&self) -> bool {
+        (self.full_sync.progress()).is_some_and(|sync| !sync.has_first_page())
+    }
+
+    /// Estimates how many [parts](wire::Refill::PARTS_PER_VNODE) a full sync has yet to bring.
+    pub(crate) fn parts_to_sync(&self) -> u64 {
+        let tokens = self.state.id.partition.range(self.state.rows.bits());
+        (self.full_sync.progress()).map_or(0, |sync| sync.parts_left(tokens))
     }
 
     /// Settles the next rows that no entry of the event log marks. Returns how many it has read.
@@ -110,7 +125,7 @@ impl Vnode {
     /// Does another owner send an event too early that the full sync will bring?
     pub(crate) fn sends_too_early(&self, owner: NodeId, bundle: &Bundle) -> bool {
         self.full_sync
-            .sends_too_early(self.state.owners.peer(owner), bundle, &self.state.clock)
+            .sends_too_early(owner, &self.state.owners, bundle, &self.state.clock)
     }
 
     /// Joins a page. A page that was not asked for is ignored. Returns the events that this vnode
@@ -173,13 +188,14 @@ impl Absorber<'_> {
             Cursor::Rows | Cursor::RowsAfter(_) => {
                 self.missing_causes
                     .add(&page.bundle.missing_causes, &self.state.clock, stage);
-                let trimmed = trimmed_of(page);
+                let trimmed = self.context_for(page.unlogged.dots(), &page.bundle);
                 next = self.join_absent_rows(page, &trimmed, stage)?.or(next);
-                let taken = self.take_rows(page, &trimmed, stage)?;
+                // Before the rows, because the records reveal the shares that count twice.
+                self.state.join_records(&page.bundle.records, stage)?;
+                let taken = self.take_rows(page, next.as_ref(), stage)?;
                 // All others are joined, also those without events: they show what is removed.
                 let is_left = |keyed: &KeyedRow| !taken.contains(&keyed.key);
                 let rows = self.join_rows(&page.bundle, &trimmed, is_left, stage)?;
-                self.state.join_records(&page.bundle.records, stage)?;
                 self.put_joined(hlc, &page.bundle, rows, stage)?
             }
             Cursor::Records | Cursor::RecordsAfter(_) => {
@@ -232,8 +248,8 @@ impl Absorber<'_> {
         } = unexplained;
         let (start, end) = self.state.rows.range();
         let from = from.max(start);
-        let to = to.unwrap_or(end);
-        let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
+        // Pulled rows beyond the last page have their contexts, but their events wait too.
+        let step = stage.step(Table::Data, &from, &end, limits.rows_at_once / 4)?;
         let mut shown = DotSet::default();
         let mut rows = Vec::with_capacity(step.entries.len());
         for (key, stored) in step.entries.iter() {
@@ -241,7 +257,9 @@ impl Absorber<'_> {
             let versions = keyed.row.versions().keys().copied();
             let brought = versions.filter(|&dot| brings.contains(dot));
             brought.for_each(|dot| shown.insert(dot));
-            rows.push(keyed);
+            if to.as_ref().is_none_or(|to| key < to) {
+                rows.push(keyed);
+            }
         }
         self.state.add_unlogged(&shown, stage);
         self.full_sync.note_context();
@@ -263,39 +281,42 @@ impl Absorber<'_> {
 
     /// Takes over the rows of a page that need not be joined. Returns their keys.
     ///
-    /// These rows are new here, and the sync explains them: it will bring all their events. The
-    /// clock gets these at the end, all at once. One by one, in the order of their rows, they would
-    /// leave a gap for each row that has not come yet. Other rows have come before with a write.
+    /// Such a row is new here, and the sync will bring all its events, so it is stored once and
+    /// without a context. Or it has come before with a write. `next` is where the next page begins.
     fn take_rows<'a>(
         &mut self,
         page: &'a Page,
-        trimmed: &Context,
+        next: Option<&Cursor>,
         stage: &mut Stage<'_>,
     ) -> Result<BTreeSet<&'a RowKey>, SourceError> {
         let mut taken = BTreeSet::new();
-        if !self.state.rows.clears.is_empty() {
-            return Ok(taken);
-        }
         let events = page.bundle.events.iter();
         let changed: BTreeSet<&RowKey> = events.map(|event| &event.row).collect();
-        let plain = page.bundle.rows.iter().filter(|KeyedRow { key, row }| {
-            // The next total of a counter is accepted only if the clock has this one.
-            let leaf = key.leaf();
-            let is_plain = !leaf.is_total() && leaf != Leaf::Cleared && row.context().is_empty();
-            is_plain && !changed.contains(key)
-        });
-        for KeyedRow { key, row } in plain {
+        for KeyedRow { key, row } in &page.bundle.rows {
+            let is_cleared = || self.state.rows.clears.around(key).next().is_some();
+            // If the sync is given up, only the rows before the cursor get their contexts.
+            let is_ahead =
+                matches!(next, Some(Cursor::RowsAfter(last)) if key.as_bytes() > &last[..]);
+            if is_ahead
+                || key.leaf() == Leaf::Cleared
+                || !row.context().is_empty()
+                || changed.contains(key)
+                || self.state.may_count_twice(key)
+                || (!row.is_empty() && is_cleared())
+            {
+                continue;
+            }
             let here = stage.row(key)?;
-            let mut shown = row.versions().keys();
-            let mut is_explained = || {
-                shown.all(|&dot| {
-                    trimmed.contains(dot) && self.full_sync.will_bring(dot, &self.state.clock)
-                })
+            let is_explained = |&dot: &Dot| {
+                page.bundle.bases.contains(dot) && self.full_sync.will_bring(dot, &self.state.clock)
             };
-            if here.is_empty() && self.state.rows.owns(key) && is_explained() {
-                self.state.put_row(key, &mut row.clone(), stage);
+            if here.versions() == row.versions() {
                 taken.insert(key);
-            } else if here.versions() == row.versions() {
+            } else if here.is_empty()
+                && self.state.rows.owns(key)
+                && row.versions().keys().all(is_explained)
+            {
+                self.state.put_row(key, &mut row.clone(), stage);
                 taken.insert(key);
             }
         }
@@ -376,14 +397,6 @@ impl Absorber<'_> {
         self.state.add_unlogged(&brought, stage);
         self.add_held_back(stage);
     }
-}
-
-/// Returns the events that the source of a page has trimmed and that its bases explain.
-///
-/// Each row here stores them until it is settled. So they include those that have arrived with
-/// earlier pages: without these, the set would have a gap for each row.
-fn trimmed_of(page: &Page) -> Context {
-    Context::of(page.unlogged.dots().intersection(page.bundle.bases.dots()))
 }
 
 /// Rows here that one page is compared with at most.

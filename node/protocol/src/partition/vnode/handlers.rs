@@ -32,14 +32,14 @@ impl Vnode {
     pub(crate) fn trimmer(&mut self) -> Trimmer<'_> {
         Trimmer {
             state: &mut self.state,
-            settle_pass: self.full_sync.settle_pass(),
+            full_sync: &mut self.full_sync,
         }
     }
 
     pub(crate) fn log_cutter(&mut self) -> LogCutter<'_> {
         LogCutter {
             state: &mut self.state,
-            settle_pass: self.full_sync.settle_pass(),
+            full_sync: &mut self.full_sync,
             cuts: &mut self.cuts,
             summarised: &mut self.summarised,
         }

@@ -258,7 +258,7 @@ fn settle_rows(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> J
     let settled =
         vnode.settle_rows(round.limits, stage)? + vnode.add_contexts(round.limits, stage)?;
     Ok(Cleaned {
-        has_more: vnode.full_sync().lacks_contexts(),
+        has_more: settled > 0 || vnode.full_sync().lacks_contexts(),
         ..Cleaned::of_changed(settled)
     })
 }

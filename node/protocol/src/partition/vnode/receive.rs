@@ -3,7 +3,7 @@
 use crate::base::event::Event;
 use crate::base::keys::{KeyPrefix, StrongRow};
 use crate::base::messages::Change;
-use crate::base::storage::{Source, SourceError, Stage};
+use crate::base::storage::{Source, SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::partition::retries::RowChange;
 use crate::partition::vnode::Vnode;
@@ -103,13 +103,17 @@ impl Vnode {
     /// stands for all writes that it builds on.
     #[must_use]
     pub fn lacks_increments(&self, changes: &[Change]) -> Option<KeyPrefix> {
-        let mut sent = DotSet::default();
-        changes.iter().for_each(|c| sent.insert(c.event.dot));
+        self.lacks_increments_beside(DotSet::default(), changes)
+    }
+
+    /// Does the same if the totals with the dots `known` are here although the clock lacks them.
+    fn lacks_increments_beside(&self, mut known: DotSet, changes: &[Change]) -> Option<KeyPrefix> {
+        changes.iter().for_each(|c| known.insert(c.event.dot));
         // The owner that has the total before this one has its increments, too: both came in this
         // same way, or the row came with its events.
         let lacks_previous = |Change { event, delta }: &&Change| {
             let unseen = delta.context().dots().difference(self.state.clock.dots());
-            !self.state.clock.contains(event.dot) && !sent.covers(&unseen)
+            !self.state.clock.contains(event.dot) && !known.covers(&unseen)
         };
         let is_total = |change: &&Change| {
             mutant!(ProposalStoredAfterGap => return change.event.row.leaf().is_total());
@@ -130,12 +134,17 @@ impl Vnode {
         let is_seen = |dot| {
             self.state.clock.contains(dot) || changes.iter().any(|change| change.event.dot == dot)
         };
+        let mut copied = DotSet::default();
         for Change { event, .. } in changes {
+            // The clock gets the totals that a full sync has copied only at its end.
+            if self.full_sync.is_under_way() && event.row.leaf().is_total() {
+                copied.join(versions_of(&stage.row(&event.row)?).dots());
+            }
             if self.state.records.may_overtake(event, is_seen, stage)? && self.is_new(event) {
                 return Ok(Some(event.row.prefix()));
             }
         }
-        Ok(self.lacks_increments(changes))
+        Ok(self.lacks_increments_beside(copied, changes))
     }
 }
 

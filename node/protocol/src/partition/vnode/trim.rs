@@ -7,7 +7,7 @@ use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::counters::garbage_collection::{self, Collection};
-use crate::partition::transfer::SettlePass;
+use crate::partition::transfer::FullSync;
 use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -65,7 +65,7 @@ impl Vnode {
 /// Trims the event log of a vnode.
 pub(crate) struct Trimmer<'a> {
     pub(super) state: &'a mut State,
-    pub(super) settle_pass: &'a mut SettlePass,
+    pub(super) full_sync: &'a mut FullSync,
 }
 
 impl Trimmer<'_> {
@@ -77,6 +77,9 @@ impl Trimmer<'_> {
     ) -> Result<Trimmed, SourceError> {
         let mut done = Trimmed::default();
         mutant!(ShareCollectedEarly => done.own_changes = self.collect_early(hlc, limits, stage)?);
+        if self.are_all_synced() {
+            self.state.log.awaiting_owners = DotSet::default();
+        }
         let limit = limits.events_per_trim;
         let trimmable = self.trimmable();
         let removable = self.removable(trimmable.clone(), limits, stage)?;
@@ -87,8 +90,13 @@ impl Trimmer<'_> {
                 .state
                 .rights(stage)
                 .may_forget(event, &self.state.records)?
-                || !settle(self.state, self.settle_pass, &entry, stage)?
             {
+                if !self.are_all_synced() {
+                    self.state.log.awaiting_owners.insert(event.dot);
+                }
+                continue;
+            }
+            if !settle(self.state, self.full_sync, &entry, stage)? {
                 continue;
             }
             match garbage_collection::collect(event, self.state.clocks(), stage)? {
@@ -112,6 +120,7 @@ impl Trimmer<'_> {
         if done.entries > 0 {
             self.state.log.checkpoint(stage);
         }
+        self.state.log.free_rights_index();
         done.has_more |= done.entries >= limit;
         Ok(done)
     }
@@ -144,7 +153,7 @@ impl Trimmer<'_> {
                 .state
                 .rights(stage)
                 .may_forget(&entry.event, &self.state.records)?
-                && settle(self.state, self.settle_pass, &entry, stage)?
+                && settle(self.state, self.full_sync, &entry, stage)?
             {
                 self.trim_entry(&entry.event, stage);
                 has_released = true;
@@ -180,7 +189,15 @@ impl Trimmer<'_> {
     /// The events that every owner holds durably and that still have an entry.
     fn trimmable(&self) -> DotSet {
         let durable = Clock::of(self.state.owners.durable_everywhere());
-        durable.missing_from(self.state.log.unlogged())
+        let trimmable = durable.missing_from(self.state.log.unlogged());
+        match self.are_all_synced() {
+            true => trimmable,
+            false => trimmable.difference(&self.state.log.awaiting_owners),
+        }
+    }
+
+    fn are_all_synced(&self) -> bool {
+        self.state.owners.are_fully_synced() && self.state.awaited().is_none()
     }
 
     /// Stores the deferred records of these events. Returns those whose entries may go now.
@@ -205,7 +222,7 @@ impl Trimmer<'_> {
 /// if the entry has to stay for what is left.
 pub(super) fn settle(
     state: &State,
-    settle_pass: &mut SettlePass,
+    full_sync: &mut FullSync,
     entry: &LogEntry,
     stage: &mut Stage<'_>,
 ) -> Result<bool, SourceError> {
@@ -213,16 +230,22 @@ pub(super) fn settle(
         return Ok(true);
     }
     let mut row = stage.row(&entry.event.row)?;
+    let before = row.context().clone();
     row.strip(&state.clock);
-    stage.put_row(&entry.event.row, &row);
+    if *row.context() != before {
+        stage.put_row(&entry.event.row, &row);
+    }
     let left = row.context().dots();
     if left.is_empty() {
         return Ok(true);
     }
-    // Above a lasting gap, every write to the row would leave its entry behind.
-    let is_deferred = state.clocks().do_gaps_last(left);
+    // Above a lasting gap, every write to the row would leave its entry behind. The gap that a full
+    // sync closes can last for hours too.
+    let is_deferred = full_sync.is_under_way() || state.clocks().do_gaps_last(left);
     if is_deferred {
-        settle_pass.defer(state.id, left, state.clocks(), stage);
+        full_sync
+            .settle_pass()
+            .defer(state.id, left, state.clocks(), stage);
     }
     Ok(is_deferred)
 }

@@ -89,6 +89,9 @@ impl Vnode {
         conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
+        if self.is_copying(command, stage)? {
+            return Ok(Err(Rejected::StillCopying));
+        }
         if command.age_ms == 0 {
             return self.writer().write(hlc, command, limits, conditions, stage);
         }
@@ -106,6 +109,19 @@ impl Vnode {
             self.cuts.retries.join(&firsts.collect());
         }
         Ok(written)
+    }
+
+    /// Was this operation applied under events that only the end of a full sync brings? A copied
+    /// total may include it already, so the vnode can neither apply nor confirm it.
+    fn is_copying(&self, command: &Command, stage: &Stage<'_>) -> Result<bool, SourceError> {
+        if !self.full_sync.is_under_way() {
+            return Ok(false);
+        }
+        let record = self.state.records.get(command.operation, stage)?;
+        Ok(record.is_some_and(|record| {
+            record.digest == command.digest
+                && record.applied.dots().any(|dot| self.sync_will_bring(dot))
+        }))
     }
 }
 

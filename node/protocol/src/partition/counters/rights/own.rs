@@ -141,8 +141,7 @@ impl<'a> OwnRights<'a> {
         if !matches!(operation.effect, Effect::Increment(_)) {
             return Ok(true);
         }
-        let mut peers = self.clocks.owners.peers();
-        if !peers.all(|(_, peer)| peer.is_fully_synced) || !self.has_seen_all() {
+        if !self.clocks.owners.are_fully_synced() || !self.has_seen_all() {
             return Ok(false);
         }
         let Some(record) = records.get(operation.id, self.stage)? else {

@@ -55,6 +55,9 @@ pub(super) struct BundleBuilder<'a> {
     /// The rows of both.
     rows_of: BTreeMap<Dot, RowKey>,
     beyond: DotSet,
+    are_rights_indexed: bool,
+    /// How many of [`MAX_RIGHTS`] events may still be added.
+    rights_left: usize,
     /// Rows that the caller has read from the store.
     read: BTreeMap<RowKey, Row>,
     rows: BTreeSet<RowKey>,
@@ -82,7 +85,11 @@ impl<'a> BundleBuilder<'a> {
         let bundle = Bundle {
             bases: Clock::of(donor.clock.dots().bases()),
             sender: donor.incarnation,
-            missing_causes: lacked.beyond.clone(),
+            // The receiver subtracts its clock. The exact set would repeat every gap in that clock.
+            missing_causes: match lacked.beyond.is_empty() {
+                true => DotSet::default(),
+                false => donor.clock.dots().clone(),
+            },
             ..Bundle::default()
         };
         Self {
@@ -93,6 +100,8 @@ impl<'a> BundleBuilder<'a> {
             rows_of: rows_of(&lacked.events),
             others: by_row(lacked.events),
             beyond: lacked.beyond,
+            are_rights_indexed: false,
+            rights_left: MAX_RIGHTS,
             read: BTreeMap::new(),
             rows: BTreeSet::new(),
             dots: BTreeSet::new(),
@@ -147,13 +156,11 @@ impl<'a> BundleBuilder<'a> {
             if !is_needed && self.bytes + self.event_bytes > MOST_BYTES {
                 continue;
             }
-            if key.leaf() == Leaf::Rights {
-                self.find_all_rights()?;
-            }
             let mut events = self.wanted.remove(&key).unwrap_or_default();
             events.extend(self.others.remove(&key).unwrap_or_default());
             if self.rows.insert(key.clone()) {
                 queue.extend(self.donor.rows.clears.around(&key).cloned());
+                events.extend(self.rights_beyond(&key)?);
                 events.extend(self.put_row(key)?);
             }
             for event in events {
@@ -206,20 +213,27 @@ impl<'a> BundleBuilder<'a> {
         Ok(events)
     }
 
-    /// Finds the events of bounded counters that the search for lacked events did not reach. The
-    /// row of such a counter is a running total, which must not arrive without its increments.
-    fn find_all_rights(&mut self) -> Result<(), SourceError> {
-        if self.beyond.is_empty() {
-            return Ok(());
+    /// Returns the events of a bounded counter's row that the search for lacked events may not have
+    /// reached. Such a row is a running total, which must not arrive without its increments.
+    fn rights_beyond(&mut self, row: &RowKey) -> Result<Vec<Event>, SourceError> {
+        if row.leaf() != Leaf::Rights || self.beyond.is_empty() {
+            return Ok(Vec::new());
         }
-        let beyond = std::mem::take(&mut self.beyond);
-        let is_right =
-            |event: &Event| event.row.leaf() == Leaf::Rights && beyond.contains(event.dot);
-        let rights = self.donor.log.filter(MAX_RIGHTS, self.stage, is_right)?;
-        for (row, events) in by_row(rights) {
-            self.others.entry(row).or_default().extend(events);
+        let log = self.donor.log;
+        if !std::mem::replace(&mut self.are_rights_indexed, true) {
+            log.index_rights(&self.beyond, self.stage)?;
         }
-        Ok(())
+        let dots = log.indexed_rights(row);
+        let mut events = Vec::new();
+        for dot in dots
+            .iter()
+            .filter(|&dot| self.beyond.contains(dot))
+            .take(self.rights_left)
+        {
+            events.extend(log.event(dot, self.stage)?);
+        }
+        self.rights_left -= events.len();
+        Ok(events)
     }
 
     /// Adds the record of an increment of a bounded counter that was applied more than once: the

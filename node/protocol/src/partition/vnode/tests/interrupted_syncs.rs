@@ -106,6 +106,12 @@ fn a_full_sync_that_no_owner_can_go_on_with_begins_again() {
         "the third owner may have all of it"
     );
     vnode.handle_unreachable(NODES[2]);
+    assert!(
+        !vnode.full_sync.lacks_contexts(),
+        "waiting keeps no event out"
+    );
+    // Now the first owner has trimmed events that only another sync can bring.
+    vnode.begin_sync(NODES[0]);
     owners[1].add_contexts();
     assert!(!owners[1].vnode.full_sync.is_under_way());
     owners[1].vnode.begin_sync(NODES[2]);
