@@ -62,11 +62,13 @@ pub enum Feature {
     LastingExpiry,
     /// Excerpts of maps, and requirements of writes.
     Excerpts,
+    /// Several pages of a full sync in one reply.
+    PageRuns,
 }
 
 impl Gate {
     /// The newest format of this version.
-    pub const SUPPORTED: u8 = 5;
+    pub const SUPPORTED: u8 = 6;
     /// The gate of a cluster that an earlier release has created.
     pub const CLOSED: Self = Self {
         format: Formats::UNREPORTED.in_use,
@@ -102,6 +104,7 @@ impl Gate {
             | Feature::SiblingsInCursors
             | Feature::LastingExpiry
             | Feature::Excerpts => 5,
+            Feature::PageRuns => 6,
         };
         self.format >= since
     }

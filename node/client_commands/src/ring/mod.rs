@@ -123,15 +123,14 @@ pub enum RingCommand {
         #[arg(long, required = true)]
         accept_data_loss: bool,
     },
-    /// Pause a change after the current step.
+    /// Pause a change. Data stops moving within seconds.
     Pause,
     /// Resume a paused change.
     Resume,
     /// Limit the rate at which each node receives data during a change.
     ///
-    /// Without a limit, a node receives as fast as it can, but slowly while clients use the cluster
-    /// and no copy is missing. With a limit, it receives at up to that rate, regardless of client
-    /// load.
+    /// Without a limit, a node receives as fast as it can, and gives way to busy clients. With a
+    /// limit, it receives at up to that rate, regardless of client load.
     Limit {
         /// Bytes per second, such as `20MB`, or `none`.
         rate: String,

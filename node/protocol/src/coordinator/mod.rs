@@ -451,6 +451,7 @@ impl Coordinator {
                 PeerReply::Differences(_)
                 | PeerReply::Pulled(_)
                 | PeerReply::Page(_)
+                | PeerReply::Run(_)
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)
                 | PeerReply::Surveyed(_)

@@ -93,9 +93,9 @@ impl<C: Client, P> Server<C, P> {
         if input.as_read().is_some() {
             return self.begin_read(now, input);
         }
-        // A page is smaller while clients use this node.
+        // Pages give way to clients, and the replica does not see most reads.
         if let Input::Request {
-            request: PeerRequest::Sync(_),
+            request: PeerRequest::Sync(_) | PeerRequest::SyncRun(..),
             ..
         } = input
             && let Some(served) = self.served.take()

@@ -218,6 +218,7 @@ impl<C, P> Description<'_, C, P> {
         };
         Vitals {
             free_bytes: statistics.free_bytes,
+            refill: statistics.refill.map(Box::new),
             region_lags_ms: statistics.region_lags.iter().map(in_ms).collect(),
             foreign_nodes: self.control.foreign_nodes(self.now.time).cloned().collect(),
             limited_buckets: api.limited_buckets(),

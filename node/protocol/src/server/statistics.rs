@@ -13,6 +13,7 @@ use common::health::{Condition, Impairment};
 use common::time::Time;
 use crdt::clock::ClockSize;
 use ring::{NodeId, Region, VnodeId};
+use wire::Refill;
 
 /// The state of a node's vnodes and store at one moment.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +24,8 @@ pub struct Statistics {
     pub vnodes: u64,
     /// The number of them that are catching up and do not count for reads.
     pub catching_up: u64,
+    /// The progress of the vnodes that copy their data from other owners.
+    pub refill: Option<Refill>,
     /// The vnodes that are not used because they are damaged or cannot be read, each with a
     /// message.
     pub quarantined: BTreeMap<VnodeId, String>,
@@ -117,6 +120,19 @@ fn clocks(replica: &Replica) -> ClockSize {
     })
 }
 
+/// Returns the progress of the refills of two shards together.
+fn sum_of(one: Refill, other: Refill) -> Refill {
+    Refill {
+        vnodes: one.vnodes + other.vnodes,
+        rows: one.rows + other.rows,
+        rows_per_second: one.rows_per_second + other.rows_per_second,
+        parts_left: one.parts_left + other.parts_left,
+        parts_per_second: one.parts_per_second + other.parts_per_second,
+        stalled_seconds: one.stalled_seconds.max(other.stalled_seconds),
+        is_paused: one.is_paused && other.is_paused,
+    }
+}
+
 impl Statistics {
     /// Collects the statistics of a replica. Those of the store are left to its driver.
     #[must_use]
@@ -145,6 +161,7 @@ impl Statistics {
                     .count(),
             ),
             recovering_votes: count(each.iter().filter(|vnode| vnode.recovers_votes).count()),
+            refill: replica.refill(now),
             takeovers: replica.takeovers(),
             watches: replica.watch_counts(),
             each,
@@ -205,6 +222,7 @@ impl Statistics {
         self.each.sort_unstable_by_key(|vnode| vnode.id);
         self.vnodes += other.vnodes;
         self.catching_up += other.catching_up;
+        self.refill = self.refill.into_iter().chain(other.refill).reduce(sum_of);
         self.recovering_votes += other.recovering_votes;
         self.lacking_voters += other.lacking_voters;
         self.takeovers += other.takeovers;

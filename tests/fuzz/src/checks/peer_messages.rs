@@ -20,7 +20,7 @@ use protocol::messages::{
 };
 use protocol::replica::ReplicaConfig;
 use protocol::storage::{Source, Table, decode_keyed};
-use protocol::vnode::{Action, Command, Sending};
+use protocol::vnode::{Action, Command, Policies, Sending};
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::StepCluster;
 use wire::{Durability, Precondition, StrongAction};
@@ -100,6 +100,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Pull(_)
             | PeerRequest::PullKey(_)
             | PeerRequest::Sync(_)
+            | PeerRequest::SyncRun(..)
             | PeerRequest::Examine(_)
             | PeerRequest::Strong(..)
             | PeerRequest::Survey(_)
@@ -113,6 +114,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerReply::Differences(_)
             | PeerReply::Pulled(_)
             | PeerReply::Page(_)
+            | PeerReply::Run(_)
             | PeerReply::Examined(_)
             | PeerReply::Refused(_)
             | PeerReply::Strong(_)
@@ -244,10 +246,20 @@ fn send_request(request: &PeerRequest) {
 fn send_reply(reply: PeerReply) {
     let (mut cluster, _) = written_cluster(3);
     let [.., c] = cluster.nodes::<3>();
-    if matches!(reply, PeerReply::Page(_) | PeerReply::Examined(_)) {
+    if matches!(
+        reply,
+        PeerReply::Page(_) | PeerReply::Run(_) | PeerReply::Examined(_)
+    ) {
         cluster.advance(TRIMMED_AFTER);
         match reply {
             PeerReply::Page(_) => cluster.replace_disk(c),
+            PeerReply::Run(_) => {
+                cluster.set_policies(Policies {
+                    has_format_6: true,
+                    ..Policies::default()
+                });
+                cluster.replace_disk(c);
+            }
             _ => cluster.scrub(c),
         }
     }
@@ -269,18 +281,17 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
     let incarnation = sender.expect("the node is an owner").actor().nonce;
     let all = cluster.clock(owners(cluster)[0]);
     let want: DotSet = all.expect("the node is an owner").dots().clone();
-    let sync = |from| {
-        PeerRequest::Sync(Sync {
-            vnode,
-            incarnation,
-            from,
-            have: have.clone(),
-        })
+    let sync = |from| Sync {
+        vnode,
+        incarnation,
+        from,
+        have: have.clone(),
     };
     let bounds = vec![prefix.as_bytes().to_vec().into(), prefix.end().into()];
     vec![
-        sync(Cursor::Rows),
-        sync(Cursor::Records),
+        PeerRequest::Sync(sync(Cursor::Rows)),
+        PeerRequest::Sync(sync(Cursor::Records)),
+        PeerRequest::SyncRun(sync(Cursor::Rows), 0),
         PeerRequest::Again(Again {
             vnode,
             durability: Durability::Wal,

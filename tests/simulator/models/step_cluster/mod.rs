@@ -1,7 +1,6 @@
 //! Tests of single mechanisms with a few nodes, step by step. The simulator tests all of them
 //! together.
 
-mod archives;
 mod backups;
 mod cap;
 mod catching_up;
@@ -15,8 +14,8 @@ mod gaps;
 mod hints;
 mod housekeeping;
 mod one_copy;
-mod quiet_vnodes;
 mod read_back;
+mod refills;
 mod regions;
 mod removals;
 mod restocks;
@@ -49,6 +48,8 @@ fn in_newest_format() -> ReplicaConfig {
     let mut config = ReplicaConfig::default();
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
         has_format_5: true,
+        has_format_6: true,
+        is_ring_paused: false,
         latest_buckets: [ring::BucketId(1)].into(),
     });
     config

@@ -181,6 +181,8 @@ pub const SOMETIMES: &[&str] = &[
     "a peer was reported as far behind",
     "a process crashed",
     "a pull transferred rows",
+    "a run had several pages",
+    "a change of the ring was paused",
     "a quorum read was checked",
     "a read showed siblings",
     "a read started a repair",

@@ -327,7 +327,13 @@ impl Simulation {
                     deleted.or_insert(self.queue.now());
                 }
             }
-            Command::Apply => self.coverage.count("a role was changed"),
+            Command::Apply => {
+                self.coverage.count("a role was changed");
+                if self.has_faults() && self.chance(0.2) {
+                    let delay = self.up_to(SECOND);
+                    self.schedule_step(node, delay, Step::PauseRing);
+                }
+            }
             Command::Drain(true) => {
                 self.coverage.count("a node was drained");
                 let delay = self.up_to(3 * SECOND);
@@ -340,6 +346,30 @@ impl Simulation {
             }
             Command::Drain(false) | Command::Probe(_) | Command::Unchecked => {}
         }
+    }
+
+    pub(crate) fn pause_ring(&mut self, node: usize) {
+        self.coverage.count("a change of the ring was paused");
+        self.set_paused(node, true);
+        self.queue.after(3 * SECOND, SimEvent::PauseIsChecked);
+    }
+
+    /// The operator keeps checking, because the only node that knows of the pause may be down.
+    pub(crate) fn check_pause(&mut self) {
+        self.queue.after(3 * SECOND, SimEvent::PauseIsChecked);
+        if let Some((node, state)) = self.choose_asked_node()
+            && state.plan.transfers().is_paused
+        {
+            self.set_paused(node, false);
+        }
+    }
+
+    fn set_paused(&mut self, node: usize, is_paused: bool) {
+        let request = Request::Ring(RingRequest::Transfers {
+            is_paused: Some(is_paused),
+            bytes_per_second: None,
+        });
+        self.command(node, &request, |_| Command::Unchecked);
     }
 
     pub(crate) fn apply_plan(&mut self, node: usize, accepted: AcceptedHarm) {

@@ -15,7 +15,7 @@ use crdt::kinds::{Leaf, cleared};
 use crdt::{Context, Dot, Row};
 use protocol::event::{Effect, Event};
 use protocol::keys::{RowKey, StrongRow, dot_of_event_key};
-use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote};
+use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote, codec};
 use protocol::repair::hints::kept_dot;
 use protocol::replica::Output;
 use protocol::storage::{Table, WriteBatch, decode_row};
@@ -391,6 +391,15 @@ impl Simulation {
             }
             PeerReply::Pulled(pulled) if !pulled.bundle.rows.is_empty() => {
                 self.coverage.count("a pull transferred rows");
+            }
+            PeerReply::Run(run) => {
+                if run.pages.len() > 1 {
+                    self.coverage.count("a run had several pages");
+                }
+                for page in &run.pages {
+                    let page = codec::decode_reply(page).expect(VALID);
+                    self.full_syncs.observe(&page, &mut self.coverage);
+                }
             }
             PeerReply::Page(page) => self.full_syncs.observe(page, &mut self.coverage),
             _ => {}

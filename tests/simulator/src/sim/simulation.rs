@@ -117,6 +117,8 @@ pub(crate) enum SimEvent {
     CallerWakes(Caller),
     /// An operator checks whether a node has been removed.
     RemovalIsChecked,
+    /// An operator resumes the change of the ring if it is paused.
+    PauseIsChecked,
     /// The initial nodes try to form the cluster.
     SeedsAreAsked,
     /// An operator wipes the node that has formed another cluster.
@@ -176,6 +178,7 @@ pub(crate) enum Step {
     FinishLayout,
     ApplyPlan(AcceptedHarm),
     EndDrain,
+    PauseRing,
     Exit,
 }
 
@@ -367,6 +370,7 @@ impl Simulation {
             }
             SimEvent::CallerWakes(caller) => self.wake(caller),
             SimEvent::RemovalIsChecked => self.check_removal(),
+            SimEvent::PauseIsChecked => self.check_pause(),
             SimEvent::SeedsAreAsked => self.ask_seeds(),
             SimEvent::ForeignNodeIsWiped => self.wipe_foreign_node(),
             SimEvent::ProgramStarts => self.start_program(),
@@ -414,6 +418,7 @@ impl Simulation {
             }
             Step::FinishLayout => self.finish_layout(node),
             Step::ApplyPlan(accepted) => self.apply_plan(node, accepted),
+            Step::PauseRing => self.pause_ring(node),
             Step::Exit => self.exit(node),
             Step::EndDrain => self.set_drained(node, false),
         }

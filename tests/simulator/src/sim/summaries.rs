@@ -54,7 +54,7 @@ impl fmt::Display for RequestSummary<'_> {
                 ranges(&pull.want, f)
             }
             PeerRequest::PullKey(pull) => write!(f, "pull of a key of {:?}", pull.vnode.partition),
-            PeerRequest::Sync(sync) => {
+            PeerRequest::Sync(sync) | PeerRequest::SyncRun(sync, _) => {
                 write!(
                     f,
                     "sync of {:?} after {:?}",
@@ -109,6 +109,14 @@ impl fmt::Display for ReplySummary<'_> {
             PeerReply::Page(page) => {
                 let rows = page.bundle.rows.len();
                 write!(f, "a page of {rows} rows, last: {}", page.next.is_none())
+            }
+            PeerReply::Run(run) => {
+                let (pages, rows) = (run.pages.len(), run.rows);
+                write!(
+                    f,
+                    "{pages} pages of {rows} rows, last: {}",
+                    run.next.is_none()
+                )
             }
             PeerReply::Examined(examined) => write!(f, "content: {:x?}", examined.digests),
             PeerReply::Strong(reply) => write!(f, "{reply:?}"),

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::mem::discriminant;
 
+use super::costs::CountedSource;
 use super::{FIRST_TICKET, StepCluster, StepNode};
 use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
 use protocol::replica::{Input, Output};
@@ -136,12 +137,18 @@ impl StepCluster {
             replica,
             is_disk_stuck,
             ..
-        } = self.node_mut(at);
-        let Ok(commit) = replica.handle_batch(now, vec![input], &*engine) else {
+        } = self.nodes.get_mut(&at).expect("the node exists");
+        let source = CountedSource {
+            source: &*engine,
+            reads: 0.into(),
+        };
+        let Ok(commit) = replica.handle_batch(now, vec![input], &source) else {
             let outputs = replica.handle_failure(Refusal::Storage, &*engine);
             self.failures += 1;
             return outputs;
         };
+        self.costs.rows_read += source.reads.get();
+        self.costs.bytes_written += commit.changes.bytes();
         engine.write(&commit.changes).expect("no fault is injected");
         engine
             .barrier(commit.barrier)
@@ -180,7 +187,7 @@ impl StepCluster {
     /// Returns how many bytes the nodes have sent each other since the last call. Requests that a
     /// test makes with [`Self::ask`] do not count.
     pub fn take_bytes(&mut self) -> usize {
-        std::mem::take(&mut self.bytes)
+        self.take_costs().bytes_sent
     }
 
     /// Returns how many of those bytes went from one region to another, since the last call.
@@ -192,7 +199,8 @@ impl StepCluster {
         let bytes = codec::encode(message)
             .expect("every message can be encoded")
             .len();
-        self.bytes += bytes;
+        self.costs.bytes_sent += bytes;
+        self.costs.largest_message = self.costs.largest_message.max(bytes);
         if self.ring.region_of(from) != self.ring.region_of(to) {
             self.link_bytes += bytes;
         }

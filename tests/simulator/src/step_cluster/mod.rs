@@ -10,9 +10,11 @@
 //! | `operations` | reads and writes |
 //! | `reports` | what the nodes report for the health of the cluster |
 //! | `contents` | stored rows, and damage to them |
+//! | `costs` | counts of the work of all nodes |
 //! | `strong` | strong keys, and the faults that only they notice |
 
 mod contents;
+mod costs;
 mod messages;
 mod operations;
 mod reports;
@@ -42,6 +44,7 @@ use ring::{
 use store::MemoryEngine;
 
 pub use contents::StoredEntry;
+pub use costs::Costs;
 pub use operations::{command, dots_of, increment, put};
 
 /// The position of all keys on the ring.
@@ -71,7 +74,7 @@ pub struct StepCluster {
     clock_offsets: BTreeMap<NodeId, i64>,
     sequence: u64,
     failures: usize,
-    bytes: usize,
+    costs: Costs,
     /// The bytes of the messages between regions.
     link_bytes: usize,
     /// Takes the place of the next reply of its variant.
@@ -187,7 +190,7 @@ impl StepCluster {
             clock_offsets: BTreeMap::new(),
             sequence: 0,
             failures: 0,
-            bytes: 0,
+            costs: Costs::default(),
             link_bytes: 0,
             forged_reply: None,
             strong: strong::Strong::default(),

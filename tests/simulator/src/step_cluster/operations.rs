@@ -16,7 +16,7 @@ use protocol::messages::{Poll, PollAnswer, ReadRows, Refusal, Replicate, RowsRea
 use protocol::replica::{Certainty, Input, Output, WriteError};
 use protocol::server::ClientRequest;
 use protocol::time::Time;
-use protocol::vnode::{Action, Command, Sending, Written};
+use protocol::vnode::{Action, Command, Policies, Sending, Written};
 use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
 use wire::{Durability, Request, Response};
 
@@ -150,6 +150,15 @@ impl StepCluster {
     /// Limits what a node receives for its new vnodes.
     pub fn limit_transfers(&mut self, node: NodeId, bytes_per_second: u64) {
         self.handle(node, Input::TransferLimit(bytes_per_second));
+    }
+
+    /// Gives all nodes other policies, also after a restart.
+    pub fn set_policies(&mut self, policies: Policies) {
+        self.config.initial_conditions.policies = policies.into();
+        for node in self.nodes.keys().copied().collect::<Vec<_>>() {
+            let policies = self.config.initial_conditions.policies.clone();
+            self.handle(node, Input::Policies(policies));
+        }
     }
 
     /// Tells a node that the bucket of [`StepCluster::prefix`] is dropped.

@@ -14,6 +14,7 @@
 //! | [`Pull`] | [`PeerReply::Pulled`] | dot pull, step 2: the rows of missing dots |
 //! | [`PullKey`] | [`PeerReply::Pulled`] | the same for all missing dots of one key |
 //! | [`Sync`] | [`PeerReply::Page`] | full sync, when events are trimmed: a page of the vnode |
+//! | [`PeerRequest::SyncRun`] | [`PeerReply::Run`] | the same for several pages |
 //! | [`Examine`] | [`PeerReply::Examined`] | scrub: digests of ranges of rows |
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
@@ -23,6 +24,7 @@ pub mod codec;
 mod comparison;
 mod encoded;
 mod excerpt;
+mod full_sync;
 mod reading;
 mod shortened;
 mod strong;
@@ -42,6 +44,7 @@ use wire::{Durability, Finished};
 
 pub use comparison::{Difference, Differences, Fingerprint, Holdings, Outlook};
 pub use excerpt::Excerpt;
+pub use full_sync::{Cursor, Page, Run, Sync};
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{
@@ -94,6 +97,9 @@ pub enum PeerRequest {
     /// Asks what the receiver has of a vnode whose first owner the sender is. Only sent behind the
     /// gate.
     Survey(VnodeId),
+    /// Asks for consecutive pages of about this many bytes, and at least one. Only sent behind the
+    /// gate.
+    SyncRun(Sync, u32),
 }
 
 impl PeerRequest {
@@ -143,6 +149,8 @@ pub enum PeerReply {
     Relayed(Vec<NodeId>),
     /// Answers [`PeerRequest::Survey`]. `None` from a node that has nothing of the vnode.
     Surveyed(Option<Box<Holdings>>),
+    /// Answers [`PeerRequest::SyncRun`].
+    Run(Box<Run>),
 }
 
 impl PeerReply {
@@ -292,7 +300,7 @@ pub struct Bundle {
     #[serde(with = "encoded")]
     pub trimmed: DotSet,
     /// Missing causes: dots that the receiver lacks, whose effects the rows may show, and whose
-    /// events are not in this bundle. It may also contain some dots whose events are.
+    /// events are not in this bundle. It may also contain other dots of the sender's clock.
     #[serde(with = "encoded")]
     pub missing_causes: DotSet,
     /// The nonce of the sender's actor.
@@ -377,33 +385,6 @@ pub struct Pulled {
     pub more: bool,
 }
 
-/// Asks for a page of a vnode.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sync {
-    /// The vnode.
-    pub vnode: VnodeId,
-    /// The nonce of the sender's actor.
-    pub incarnation: u64,
-    /// Where the page begins.
-    pub from: Cursor,
-    /// The sender's clock.
-    #[serde(with = "encoded")]
-    pub have: Clock,
-}
-
-/// The progress of a full sync: first all rows in the order of their keys, then all records.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cursor {
-    /// At the first row.
-    Rows,
-    /// After the row with this key.
-    RowsAfter(ByteBuf),
-    /// At the first record.
-    Records,
-    /// After the record with this key.
-    RecordsAfter(ByteBuf),
-}
-
 /// The record of an operation, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyedRecord {
@@ -416,38 +397,6 @@ pub struct KeyedRecord {
 impl KeyedRecord {
     pub(crate) fn size(&self) -> usize {
         self.key.len() + self.value.len()
-    }
-}
-
-/// A page of a vnode in key order: rows or records.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Page {
-    /// The vnode.
-    pub vnode: VnodeId,
-    /// The incarnation in the request.
-    pub incarnation: u64,
-    /// The nonce of the answering actor. A sync accepts pages of one incarnation only.
-    pub sender: u64,
-    /// The rows of the page, and their events that the receiver lacks. It may contain rows outside
-    /// of the page that share a batch with those events.
-    pub bundle: Bundle,
-    /// The records of the page.
-    pub records: Vec<KeyedRecord>,
-    /// Where the page begins, as requested.
-    pub from: Cursor,
-    /// Where the next page begins; `None` for the last one.
-    pub next: Option<Cursor>,
-    /// The dots whose events the answering vnode has trimmed. The receiver enters those of the
-    /// first page after the last page. It pulls all other events.
-    #[serde(with = "encoded")]
-    pub unlogged: Clock,
-}
-
-impl Page {
-    /// Returns about how many bytes its rows and records have.
-    #[must_use]
-    pub fn size(&self) -> usize {
-        self.bundle.size() + self.records.iter().map(KeyedRecord::size).sum::<usize>()
     }
 }
 

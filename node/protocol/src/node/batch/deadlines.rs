@@ -111,6 +111,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::Pull(_)
         | PeerRequest::PullKey(_)
         | PeerRequest::Sync(_)
+        | PeerRequest::SyncRun(..)
         | PeerRequest::Survey(_)
         | PeerRequest::Journal(_)
         | PeerRequest::Examine(_) => true,

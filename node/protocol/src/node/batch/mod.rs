@@ -11,6 +11,7 @@ use crate::mutants::mutant;
 use common::time::Moment;
 pub use io::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub(crate) use pending::Pending;
+pub(crate) use read_ahead::rows_of_page;
 use ring::VnodeId;
 use wire::Durability;
 

@@ -3,7 +3,7 @@
 use crate::base::command::{Action, Target};
 use crate::base::keys::{KeyPrefix, data_range, successor};
 use crate::base::messages::{Cursor, PeerRequest, StrongCall, Sync};
-use crate::base::storage::{Keys, Overwrites, ReadAhead, Source, Table};
+use crate::base::storage::{Overwrites, ReadAhead, Source, Table};
 use crate::node::batch::Input;
 use crdt::kinds::Leaf;
 use ring::QBits;
@@ -70,34 +70,37 @@ impl Input {
         let Self::Request { request, .. } = self else {
             return None;
         };
-        let (keys, entries) = if let PeerRequest::Sync(sync) = request {
-            (next_rows(sync, bits)?, ROWS_OF_PAGE)
+        if let PeerRequest::Sync(sync) | PeerRequest::SyncRun(sync, _) = request {
+            rows_of_page(sync, bits)
         } else if let PeerRequest::Examine(examine) = request {
-            let first = examine.bounds.first()?;
-            let last = examine.bounds.last()?;
-            (first.to_vec()..last.to_vec(), usize::MAX)
+            Some(ReadAhead {
+                table: Table::Data,
+                keys: examine.bounds.first()?.to_vec()..examine.bounds.last()?.to_vec(),
+                entries: usize::MAX,
+            })
         } else {
-            return None;
-        };
-        Some(ReadAhead {
-            table: Table::Data,
-            keys,
-            entries,
-        })
+            None
+        }
     }
 }
 
-fn next_rows(sync: &Sync, bits: QBits) -> Option<Keys> {
+/// Returns the rows that the source of a full sync reads for a page.
+pub(crate) fn rows_of_page(sync: &Sync, bits: QBits) -> Option<ReadAhead> {
     let (start, end) = data_range(sync.vnode, bits);
-    match &sync.from {
-        Cursor::Rows => Some(start..end),
-        Cursor::RowsAfter(after) => Some(successor(after).max(start)..end),
-        Cursor::Records | Cursor::RecordsAfter(_) => None,
-    }
+    let keys = match &sync.from {
+        Cursor::Rows => start..end,
+        Cursor::RowsAfter(after) => successor(after).max(start)..end,
+        Cursor::Records | Cursor::RecordsAfter(_) => return None,
+    };
+    Some(ReadAhead {
+        table: Table::Data,
+        keys,
+        entries: ROWS_OF_PAGE,
+    })
 }
 
-/// Rows that another owner copies at a time, usually less while clients use this node.
-const ROWS_OF_PAGE: usize = 64;
+/// Rows that another owner copies at a time.
+const ROWS_OF_PAGE: usize = 256;
 
 #[cfg(test)]
 mod tests {

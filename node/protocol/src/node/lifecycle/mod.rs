@@ -28,5 +28,4 @@ pub(crate) use backoff::Backoff;
 pub use quarantine::Quarantine;
 pub(crate) use slots::Slots;
 pub use slots::Unreadable;
-pub(crate) use topology::Need;
 pub(crate) use vnodes::Vnodes;

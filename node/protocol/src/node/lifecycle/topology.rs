@@ -146,17 +146,12 @@ impl Topology {
         }
     }
 
-    /// Returns why a vnode is filled.
-    pub(crate) fn need_for(&self, id: VnodeId) -> Need {
-        let lacks_one = |ring: &Ring| {
+    /// Has an owner of a vnode been removed, so that the vnode has fewer copies than it should?
+    pub(crate) fn lacks_copy(&self, id: VnodeId) -> bool {
+        self.ring.as_ref().is_some_and(|ring| {
             let mut lists = ring.live_owners(id.n, id.partition);
             lists.any(|(_, owners)| owners.iter().any(|owner| ring.is_removed(owner)))
-        };
-        if self.ring.as_ref().is_some_and(lacks_one) {
-            Need::MissingCopy
-        } else {
-            Need::Balance
-        }
+        })
     }
 
     /// Does the ring change, and have all nodes filled their new vnodes? Then some wait to leave
@@ -194,18 +189,9 @@ impl Topology {
     }
 }
 
-/// Why a vnode is filled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
-    /// Its data moves from other owners, which keep their copies until then.
-    Balance,
-    /// An owner was removed, so the vnode has fewer copies than it should.
-    MissingCopy,
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Need, NodeId, Phase, QBits, Ring, Shard, Topology, VnodeId};
+    use super::{NodeId, Phase, QBits, Ring, Shard, Topology, VnodeId};
     use ring::{
         ClusterId, Layout, NodeRole, NodeState, PartitionId, ReplicaCount, RingState, Roles, Zone,
     };
@@ -230,14 +216,14 @@ mod tests {
 
     #[test]
     fn copies_are_missing_where_an_owner_was_removed() {
-        for (is_removed, need) in [(false, Need::Balance), (true, Need::MissingCopy)] {
+        for is_removed in [false, true] {
             let mut topology = Topology::new(NodeId(4), Shard::ONLY);
             topology.set_ring(changing(is_removed));
             let id = VnodeId {
                 n: ReplicaCount::DEFAULT,
                 partition: PartitionId(0),
             };
-            assert_eq!(topology.need_for(id), need);
+            assert_eq!(topology.lacks_copy(id), is_removed);
         }
     }
 

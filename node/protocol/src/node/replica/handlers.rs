@@ -23,6 +23,7 @@ impl Replica {
     pub(super) fn anti_entropy(&mut self) -> AntiEntropy<'_> {
         AntiEntropy {
             pulls: &mut self.pulls,
+            pending: &mut self.pending,
             pace: &mut self.pace,
             ring_work: &mut self.ring_work,
             config: &self.config,

@@ -179,6 +179,7 @@ impl Replica {
     /// Notes that the batch is written and its barrier raised.
     pub fn handle_committed(&mut self, now: Time, barrier: Durability) {
         self.pending.clear();
+        self.pace.end_batch(now);
         if barrier == Durability::Synced {
             self.syncs.handle_synced(now);
             self.visit_unsynced(Vnode::handle_synced);
@@ -220,6 +221,8 @@ impl Replica {
         self.rights_queue.give_up(&mut pending);
         self.strong.give_up(&mut pending);
         self.watches.give_up(&mut pending);
+        self.pulls.give_up(&mut pending);
+        self.pace.end_batch(self.last_tick);
         let pending = pending.into_iter();
         pending.map(|waiting| waiting.refused(refusal)).collect()
     }

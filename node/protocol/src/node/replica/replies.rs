@@ -1,6 +1,6 @@
 //! The ends of calls to peers: each answer, or its absence, goes to the part that made the call.
 
-use crate::base::messages::PeerReply;
+use crate::base::messages::{PeerReply, Run};
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
@@ -78,9 +78,13 @@ impl Replica {
                 self.anti_entropy()
                     .handle_pulled(from, call, &pulled, batch)?;
             }
-            (Purpose::Page(_), Some(PeerReply::Page(page))) => {
-                self.anti_entropy().handle_page(from, call, &page, batch)?;
+            (Purpose::Page(id), Some(PeerReply::Run(run))) => {
+                self.anti_entropy().handle_run(*id, call, *run, batch)?;
             }
+            (Purpose::Page(id), Some(PeerReply::Page(page))) => match Run::of(&page) {
+                Ok(run) => self.anti_entropy().handle_run(*id, call, run, batch)?,
+                Err(_) => self.anti_entropy().fail_sync(from, *id),
+            },
             (Purpose::Spread, Some(_)) => {}
             (Purpose::Grant(id, prefix), reply) => {
                 self.rights()
@@ -117,11 +121,7 @@ impl Replica {
                 .anti_entropy()
                 .handle_no_comparison(call.peer, unanswered, now),
             Purpose::Pull(id) => self.anti_entropy().fail_pull(call.peer, *id),
-            Purpose::Page(id) => {
-                if let Some(vnode) = self.vnodes.get_mut(id) {
-                    vnode.interrupt_sync();
-                }
-            }
+            Purpose::Page(id) => self.anti_entropy().fail_sync(call.peer, *id),
             Purpose::Hint(hint) => self.stand_in().handle_failed_hint(call.peer, hint),
             Purpose::Scrub(id) => self.scrub.handle_unanswered(*id, call.peer),
             // The requests that waited for these calls have ended, too.

@@ -17,6 +17,7 @@ use crate::partition::owners::Lag;
 use crate::partition::vnode::Vnode;
 use common::time::Time;
 use ring::{NodeId, Region, VnodeId};
+use wire::Refill;
 
 /// What watches cost a replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -59,6 +60,12 @@ impl Replica {
             journal_cuts: self.journal_cuts,
             gaps: self.watches.gaps(),
         }
+    }
+
+    /// Returns the progress of the vnodes that copy their data; `None` if there are none.
+    #[must_use]
+    pub fn refill(&self, now: Time) -> Option<Refill> {
+        self.pulls.refill.report(now, &self.vnodes)
     }
 
     /// Returns how many records were forgotten because their operations were finished.

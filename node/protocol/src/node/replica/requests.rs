@@ -2,7 +2,7 @@
 
 use crate::base::messages::{
     CopyJournal, Outlook, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, Replicate,
-    RowsRead, Sync,
+    RowsRead,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
@@ -90,7 +90,12 @@ impl Replica {
             }
             PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
-            PeerRequest::Sync(sync) => self.answer_sync(&sync, batch)?,
+            PeerRequest::Sync(sync) => self.anti_entropy().answer_sync(&sync, batch)?,
+            PeerRequest::SyncRun(sync, bytes) => {
+                return self
+                    .anti_entropy()
+                    .begin_run(from, call, sync, bytes, batch);
+            }
             PeerRequest::Journal(copy) => self.answer_copy(&copy, batch)?,
             PeerRequest::Survey(id) => self.surveyor().answer(from, id),
             PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
@@ -171,16 +176,5 @@ impl Replica {
         let rows = vnode.answer_copy(copy, &self.config.limits, &batch.stage);
         let rows = self.vnodes.checked(copy.vnode, rows)?;
         Ok(rows.map_or_else(PeerReply::Refused, PeerReply::Journal))
-    }
-
-    fn answer_sync(&mut self, sync: &Sync, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
-        let Some(vnode) = self.vnodes.get(&sync.vnode) else {
-            return Ok(PeerReply::Refused(self.vnodes.refusal(sync.vnode)));
-        };
-        self.pace.handle_page(batch.now.time);
-        let limits = self.pace.background(&self.config, batch.now.time).limits;
-        let page = vnode.answer_sync(sync, &limits, &batch.stage);
-        let page = self.vnodes.checked(sync.vnode, page)?;
-        Ok(page.map_or_else(PeerReply::Refused, |page| PeerReply::Page(Box::new(page))))
     }
 }

@@ -96,6 +96,9 @@ impl Replica {
             self.scrub.poll_timeout(&self.config, &self.peers),
             self.ring_work.poll_timeout(),
             self.pace.poll_timeout(),
+            self.pulls
+                .has_pages()
+                .then(|| self.pace.next_page().max(self.last_tick)),
         ];
         times.into_iter().flatten().min()
     }
@@ -126,7 +129,9 @@ impl Replica {
             }
         }
         self.anti_entropy().compare(batch);
+        self.anti_entropy().move_page(batch)?;
         self.anti_entropy().pull(batch);
+        self.pulls.refill.handle_tick(now, &self.vnodes);
         self.stand_in().deliver_hints(batch)?;
         self.keep_house(batch)?;
         self.scrubber().compare_contents(batch)?;

@@ -7,6 +7,7 @@ mod confirmation;
 mod pace;
 mod peers;
 mod relay;
+mod run_size;
 mod stamps;
 mod wall_clock;
 
@@ -23,6 +24,7 @@ use crate::base::storage::SourceError;
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, WriteError};
 use crate::node::lifecycle::Vnodes;
+use crate::partition::owners::PeerView;
 use common::time::Time;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
@@ -30,7 +32,7 @@ use wire::Durability;
 
 pub use config::{HintConfig, ReplicaConfig};
 pub(crate) use confirmation::{AnswerTo, WaitingRequest};
-pub(crate) use pace::Pace;
+pub(crate) use pace::{Pace, Rest};
 pub(crate) use peers::{Call, ComparisonId, HintCall, Peers, Purpose, StrongPurpose, Unanswered};
 pub use stamps::Past;
 pub(crate) use stamps::Stamps;
@@ -135,11 +137,15 @@ impl Replication<'_> {
         if vnode.are_outdated(changes) || dots.any(|dot| vnode.sync_will_bring(dot)) {
             return Ok(PeerReply::Refused(Refusal::Behind));
         }
+        let has_backlog = vnode.owners().peer(from).is_some_and(PeerView::has_backlog);
         let lacking = vnode.must_pull(changes, &batch.stage);
         match self.vnodes.checked(*id, lacking)? {
             Ok(None) => {}
             Ok(Some(prefix)) => {
-                self.repair(from, *id, prefix, batch);
+                // The peer would search only the start of a backlog for this key, at a high cost.
+                if !has_backlog {
+                    self.repair(from, *id, prefix, batch);
+                }
                 return Ok(PeerReply::Refused(Refusal::Behind));
             }
             Err(refusal) => return Ok(PeerReply::Refused(refusal)),

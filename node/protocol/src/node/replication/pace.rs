@@ -1,15 +1,16 @@
-//! How fast this node receives the data of vnodes that it is given. The receiver sets the pace,
-//! because it knows all that it receives: several owners send at a time.
+//! How transfers share a node with its clients.
 //!
-//! While clients use the node or one that sends, it asks for one small part at a time, and pauses
-//! after each. So the transfer takes longer, and the clients notice less of it. The pauses are
-//! short while copies are missing. With a limit, the operator decides instead.
+//! A node reads or stores one small page at a time, and serves its clients between two pages. If a
+//! client came during a page, the node then rests for a multiple of the time that the page took. So
+//! a light client hardly slows a transfer down, and busy clients keep most of the node.
+//!
+//! With a limit, the operator decides instead. The receiver keeps the limit, because several owners
+//! send to it at a time.
 //!
 //! Senders and receivers also scrub less meanwhile, which makes up for the work of the transfer.
 
 use std::time::Duration;
 
-use crate::node::lifecycle::Need;
 use crate::node::replication::ReplicaConfig;
 use common::time::Time;
 
@@ -26,6 +27,20 @@ pub(crate) struct Pace {
     served: Option<Time>,
     /// When a page was sent or received last.
     transferred: Option<Time>,
+    /// A client was served since the last page.
+    has_new_client: bool,
+    /// When the current batch began, if it has a page, and the rest that is due after it.
+    page: Option<(Time, Rest)>,
+    /// When the next page may be read or stored.
+    next_page: Time,
+}
+
+/// How long a node rests after a page, as a multiple of the time that the page took.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Rest {
+    Usual = 2,
+    /// While copies are missing, another failure is worse than slow requests.
+    Short = 1,
 }
 
 impl Pace {
@@ -35,29 +50,50 @@ impl Pace {
         self.next = Time::default();
     }
 
-    /// Notes that a client uses this node, or one that sends to it.
+    /// Notes that a client uses this node.
     pub(crate) fn handle_client(&mut self, now: Time) {
         self.served = self.served.max(Some(now));
+        self.has_new_client = true;
     }
 
-    /// Notes that this node has sent or received a page of a full sync.
-    pub(crate) fn handle_page(&mut self, now: Time) {
+    /// Notes that the current batch reads or stores a page of a full sync.
+    pub(crate) fn handle_page(&mut self, now: Time, rest: Rest) {
         self.transferred = Some(now);
+        self.page = Some((now, rest));
     }
 
-    /// Returns how many vnodes may be filled at a time.
-    pub(crate) fn at_a_time(&self, now: Time, config: &ReplicaConfig) -> usize {
-        let mut most = config.pulls;
-        if self.bytes_per_second > 0 {
-            // A part counts only when it arrives, so all that are under way must fit into a second.
-            let limit = usize::try_from(self.bytes_per_second).unwrap_or(usize::MAX);
-            most = most.min((limit / config.limits.message_bytes).max(1));
+    /// Notes that the current batch has ended, and begins the rest after its page.
+    pub(crate) fn end_batch(&mut self, now: Time) {
+        if let Some((begun, rest)) = self.page.take()
+            && std::mem::take(&mut self.has_new_client)
+            && self.bytes_per_second == 0
+        {
+            self.next_page = now.after((now.since(begun) * rest as u32).min(LONGEST_REST));
         }
-        if self.gives_way(now) {
-            most.min(AT_A_TIME)
-        } else {
-            most
-        }
+    }
+
+    /// Returns when the next page may be read or stored.
+    pub(crate) fn next_page(&self) -> Time {
+        self.next_page
+    }
+
+    /// May the current batch read or store a page?
+    pub(crate) fn allows_page(&self, now: Time) -> bool {
+        self.page.is_none() && self.next_page <= now
+    }
+
+    /// Returns how many calls may fetch data that counts towards the limit at a time.
+    pub(crate) fn at_a_time(&self, config: &ReplicaConfig) -> usize {
+        // A reply counts only when it arrives, so all that are under way must fit into a second.
+        (self.limit() / config.limits.message_bytes)
+            .max(1)
+            .min(config.pulls)
+    }
+
+    /// Returns the operator's limit in bytes per second; `usize::MAX` if there is none.
+    pub(crate) fn limit(&self) -> usize {
+        let limit = usize::try_from(self.bytes_per_second).ok();
+        limit.filter(|&limit| limit > 0).unwrap_or(usize::MAX)
     }
 
     /// Returns into how many parts background work is cut. All writes of clients wait for a part.
@@ -76,7 +112,7 @@ impl Pace {
         }
     }
 
-    /// Do clients use this node, or one that sends to it?
+    /// Do clients use this node?
     fn gives_way(&self, now: Time) -> bool {
         self.served
             .is_some_and(|served| now.since(served) < GIVES_WAY_FOR)
@@ -98,26 +134,11 @@ impl Pace {
         self.is_awaited = false;
     }
 
-    /// Notes that a part was asked for. Beside clients, the next one waits for it: a quorum does
-    /// not wait for one busy sender, but it does for two.
-    pub(crate) fn handle_asked(&mut self, now: Time) {
-        if self.bytes_per_second == 0 && self.gives_way(now) {
-            self.next = now.after(LONGEST_WAIT);
-        }
-    }
-
-    /// Notes bytes that were received, and asked for at `begun`.
-    pub(crate) fn handle_received(&mut self, now: Time, begun: Time, bytes: usize, need: Need) {
-        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let micros = bytes.saturating_mul(1_000_000);
+    /// Notes received bytes that count towards the limit.
+    pub(crate) fn handle_received(&mut self, now: Time, bytes: usize) {
+        let micros = (bytes as u64).saturating_mul(1_000_000);
         if let Some(pause) = micros.checked_div(self.bytes_per_second) {
             self.next = self.next.max(now).after(Duration::from_micros(pause));
-        } else if self.gives_way(now) {
-            let rest = match need {
-                Need::Balance => REST,
-                Need::MissingCopy => SHORT_REST,
-            };
-            self.next = now.after((now.since(begun) * rest).min(LONGEST_WAIT));
         }
     }
 
@@ -127,27 +148,19 @@ impl Pace {
     }
 }
 
-/// Vnodes that are filled at a time while clients are served. With a single one, a source that
-/// hangs would delay all others.
-const AT_A_TIME: usize = 2;
 /// The parts of background work while clients are served.
 const PARTS: u32 = 8;
 /// A node counts as used for so long after it has served a client. Most clients do not send all the
-/// time, and each of their requests would meet a transfer at full speed.
+/// time, and each of their requests would meet background work at full size.
 const GIVES_WAY_FOR: Duration = Duration::from_secs(1);
 /// A node counts as transferring for so long after a page. The owners of a vnode send in turn.
 const TRANSFER_ENDS_AFTER: Duration = Duration::from_secs(5);
-/// How long the pause after a part is, compared to the time that the part took. Busy nodes need
-/// longer for a part, so they get longer pauses.
-const REST: u32 = 8;
-/// The same while copies are missing: then another failure is worse than slow requests.
-const SHORT_REST: u32 = 1;
-/// The longest pause, and the longest wait for a part. A source that hangs is no reason to wait.
-const LONGEST_WAIT: Duration = Duration::from_millis(200);
+/// A disk that has hung for a moment is no reason for a long rest.
+const LONGEST_REST: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Need, Pace, ReplicaConfig, Time};
+    use super::{Duration, Pace, ReplicaConfig, Rest, Time};
 
     const PART: usize = 10_100;
 
@@ -156,14 +169,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_clients_use_receives_little_at_a_time() {
+    fn a_node_that_clients_use_works_in_small_parts() {
         let mut pace = Pace::default();
-        let config = ReplicaConfig::default();
-        assert_eq!(pace.at_a_time(at(0), &config), 8);
         pace.handle_client(at(0));
-        assert_eq!(pace.at_a_time(at(999), &config), 2);
         assert_eq!(pace.parts(at(999)), 8);
-        assert_eq!(pace.at_a_time(at(1_000), &config), 8);
         assert_eq!(pace.parts(at(1_000)), 1);
     }
 
@@ -173,49 +182,40 @@ mod tests {
         let config = ReplicaConfig::default();
         for (limit, parts) in [(100_000, 1), (20_000_000, 4), (u64::MAX, 8)] {
             pace.set(limit);
-            assert_eq!(pace.at_a_time(at(0), &config), parts);
+            assert_eq!(pace.at_a_time(&config), parts);
+        }
+    }
+
+    /// Returns when the next page is due, if a client comes during a page that ends at `end_ms`.
+    fn after_page(pace: &mut Pace, end_ms: u64, rest: Rest) -> Time {
+        pace.handle_client(at(0));
+        pace.handle_page(at(0), rest);
+        assert!(!pace.allows_page(at(end_ms)), "a batch has one page");
+        pace.end_batch(at(end_ms));
+        pace.next_page()
+    }
+
+    #[test]
+    fn the_rest_after_a_page_is_longer_if_the_page_took_long() {
+        for (end_ms, next_ms) in [(3, 9), (10, 30), (1_000, 1_050)] {
+            let next = after_page(&mut Pace::default(), end_ms, Rest::Usual);
+            assert_eq!(next, at(next_ms));
         }
     }
 
     #[test]
-    fn the_pause_after_a_part_is_longer_if_the_part_took_long() {
-        let mut pace = Pace::default();
-        pace.handle_client(at(0));
-        pace.handle_received(at(10), at(7), PART, Need::Balance);
-        assert!(!pace.allows_more(at(33)));
-        assert_eq!(pace.poll_timeout(), Some(at(34)));
-        pace.begin_look();
-        assert!(pace.allows_more(at(34)));
-        assert_eq!(pace.poll_timeout(), None);
-        // A source that hung is no reason to wait forever.
-        pace.handle_received(at(90), at(10), PART, Need::Balance);
-        assert!(!pace.allows_more(at(289)) && pace.allows_more(at(290)));
-        pace.handle_received(at(1_100), at(1_000), PART, Need::Balance);
-        assert!(pace.allows_more(at(1_100)), "no client is served any more");
-    }
-
-    #[test]
     fn missing_copies_are_made_sooner() {
-        let mut pace = Pace::default();
-        pace.handle_client(at(0));
-        pace.handle_received(at(10), at(7), PART, Need::MissingCopy);
-        assert!(!pace.allows_more(at(12)) && pace.allows_more(at(13)));
+        assert_eq!(after_page(&mut Pace::default(), 3, Rest::Short), at(6));
     }
 
     #[test]
-    fn beside_clients_a_part_waits_for_the_last_one_but_not_for_ever() {
+    fn one_request_causes_one_rest() {
         let mut pace = Pace::default();
-        pace.handle_asked(at(0));
-        assert!(pace.allows_more(at(0)), "no client is served");
-        pace.handle_client(at(0));
-        pace.handle_asked(at(0));
-        assert!(!pace.allows_more(at(199)) && pace.allows_more(at(200)));
-        pace.handle_asked(at(200));
-        pace.handle_received(at(201), at(200), PART, Need::Balance);
-        assert!(pace.allows_more(at(210)));
-        pace.set(10_000_000);
-        pace.handle_asked(at(210));
-        assert!(pace.allows_more(at(210)), "the operator decides");
+        after_page(&mut pace, 3, Rest::Usual);
+        assert!(!pace.allows_page(at(8)) && pace.allows_page(at(9)));
+        pace.handle_page(at(9), Rest::Usual);
+        pace.end_batch(at(12));
+        assert!(pace.allows_page(at(12)));
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
         let mut pace = Pace::default();
         pace.handle_client(at(0));
         assert_eq!(pace.parts_per_round(at(0)), 8);
-        pace.handle_page(at(0));
+        pace.handle_page(at(0), Rest::Usual);
         pace.handle_client(at(4_999));
         assert_eq!(pace.parts_per_round(at(4_999)), 1);
         assert_eq!(pace.parts_per_round(at(5_000)), 8);
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn what_was_received_too_fast_delays_the_next_part() {
-        let receive = |pace: &mut Pace, at| pace.handle_received(at, at, PART, Need::Balance);
+        let receive = |pace: &mut Pace, at| pace.handle_received(at, PART);
         let mut pace = Pace::default();
         receive(&mut pace, at(0));
         assert!(pace.allows_more(at(0)), "there is no limit");
@@ -248,8 +248,7 @@ mod tests {
     fn with_a_limit_clients_cause_no_other_pause() {
         let mut pace = Pace::default();
         pace.set(10_000_000);
-        pace.handle_client(at(0));
-        pace.handle_received(at(50), at(0), PART, Need::Balance);
-        assert!(pace.allows_more(at(52)));
+        after_page(&mut pace, 50, Rest::Usual);
+        assert!(pace.allows_page(at(50)));
     }
 }

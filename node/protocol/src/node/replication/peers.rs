@@ -10,6 +10,7 @@ use crate::node::batch::{Batch, Output};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::confirmation::WaitingRequest;
 use crate::node::replication::relay::Forwarded;
+use crate::node::replication::run_size::RunSize;
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 
@@ -85,9 +86,28 @@ impl Peers {
         state.map(|state| state.hurried.insert(id)).is_some()
     }
 
-    /// Returns the vnodes that wait for a pull or a page.
+    /// Returns the vnodes that wait for a pull.
     pub(crate) fn pulling(&self) -> Vec<VnodeId> {
-        self.calls.values().filter_map(Call::occupied).collect()
+        let pulling = |call: &Call| {
+            if let Purpose::Pull(id) = call.purpose {
+                Some(id)
+            } else {
+                None
+            }
+        };
+        self.calls.values().filter_map(pulling).collect()
+    }
+
+    /// Returns the vnodes that wait for pages.
+    pub(crate) fn syncing(&self) -> Vec<VnodeId> {
+        let syncing = |call: &Call| {
+            if let Purpose::Page(id) = call.purpose {
+                Some(id)
+            } else {
+                None
+            }
+        };
+        self.calls.values().filter_map(syncing).collect()
     }
 
     /// Ends a call; `None` if it has ended before.
@@ -234,6 +254,7 @@ pub(crate) struct PeerState {
     pub(crate) pulled_from_afar: Time,
     /// The vnodes in which the peer lags far behind this node, as last heard.
     pub(crate) behind: BTreeSet<VnodeId>,
+    pub(crate) run_size: RunSize,
     /// Vnodes to compare as soon as the comparison in progress is answered.
     hurried: BTreeSet<VnodeId>,
 }
@@ -251,6 +272,7 @@ impl PeerState {
             outlook: None,
             pulled_from_afar: Time::default(),
             behind: BTreeSet::new(),
+            run_size: RunSize::default(),
             hurried: BTreeSet::new(),
         }
     }
@@ -295,7 +317,7 @@ pub(crate) enum Purpose {
     Pull(VnodeId),
     /// To pull what a vnode lacks of one key.
     PullKey(VnodeId, KeyPrefix),
-    /// To fetch a page of a full sync.
+    /// To fetch pages of a full sync.
     Page(VnodeId),
     /// To send events that no client asked for.
     Spread,
@@ -369,28 +391,6 @@ impl Purpose {
             | Self::Confirm(_)
             | Self::Survey(..)
             | Self::Journal(_) => false,
-        }
-    }
-}
-
-impl Call {
-    /// Returns the vnode that pulls or syncs by this call: each does so by one call at a time.
-    fn occupied(&self) -> Option<VnodeId> {
-        match self.purpose {
-            Purpose::Pull(id) | Purpose::Page(id) => Some(id),
-            Purpose::Compare
-            | Purpose::PullKey(..)
-            | Purpose::Spread
-            | Purpose::Forward(..)
-            | Purpose::Grant(..)
-            | Purpose::Sync(_)
-            | Purpose::Again(_)
-            | Purpose::Scrub(_)
-            | Purpose::Hint(_)
-            | Purpose::Strong(..)
-            | Purpose::Confirm(_)
-            | Purpose::Survey(..)
-            | Purpose::Journal(_) => None,
         }
     }
 }

@@ -201,7 +201,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         | PeerRequest::Strong(vnode, _) => *vnode,
         PeerRequest::Pull(pull) => pull.vnode,
         PeerRequest::PullKey(pull) => pull.vnode,
-        PeerRequest::Sync(sync) => sync.vnode,
+        PeerRequest::Sync(sync) | PeerRequest::SyncRun(sync, _) => sync.vnode,
         PeerRequest::Examine(examine) => examine.vnode,
         PeerRequest::Journal(copy) => copy.vnode,
         PeerRequest::Compare(_) => return None,

@@ -31,6 +31,10 @@ pub struct Conditions {
 pub struct Policies {
     /// All nodes understand format 5.
     pub has_format_5: bool,
+    /// All nodes understand format 6.
+    pub has_format_6: bool,
+    /// An operator has paused the change of the ring.
+    pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.
     pub latest_buckets: BTreeSet<BucketId>,
 }

@@ -68,7 +68,6 @@ use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};
 pub use conditions::{Conditions, Policies};
 use crdt::{Actor, Clock};
-pub(crate) use donor::is_short;
 pub(crate) use folds::Barrier;
 pub(crate) use housekeeping::Round;
 pub use limits::Limits;

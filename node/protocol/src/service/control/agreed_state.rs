@@ -153,6 +153,8 @@ impl Control {
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
             has_format_5: state.gate.has(Feature::LastingExpiry),
+            has_format_6: state.gate.has(Feature::PageRuns),
+            is_ring_paused: state.plan.transfers().is_paused,
             latest_buckets: (state.buckets.iter())
                 .filter(|bucket| bucket.siblings == Siblings::Latest)
                 .map(BucketRecord::storage_id)

@@ -109,7 +109,10 @@ fn is_quick(Queued { input, bytes }: &Queued) -> bool {
 fn is_large(Queued { input, bytes }: &Queued) -> bool {
     match input {
         Input::Request { request, .. } => match request {
-            PeerRequest::Sync(_) | PeerRequest::Examine(_) | PeerRequest::Journal(_) => true,
+            PeerRequest::Sync(_)
+            | PeerRequest::SyncRun(..)
+            | PeerRequest::Examine(_)
+            | PeerRequest::Journal(_) => true,
             PeerRequest::Pull(pull) => pull.want.len() > FEW_DOTS,
             PeerRequest::Absorb(_) => *bytes > FEW_BYTES,
             PeerRequest::Compare(_)

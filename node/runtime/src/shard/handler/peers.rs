@@ -150,6 +150,7 @@ impl RequestHandler {
             PeerReply::Pulled(pulled) => {
                 metrics.rows_pulled.inc_by(pulled.bundle.rows.len() as u64)
             }
+            PeerReply::Run(run) => metrics.rows_pulled.inc_by(run.rows),
             PeerReply::Page(page) => metrics.rows_pulled.inc_by(page.bundle.rows.len() as u64),
             _ => return,
         };

@@ -3,7 +3,7 @@
 //! ```text
 //!   every second, per peer:    Compare(fingerprints)  ->  Differences(clocks that differ)
 //!   events missing for 200 ms: Pull(dots)             ->  Pulled(rows and their events)
-//!   events trimmed there:      Sync(cursor)           ->  Page(rows), ...
+//!   events trimmed there:      SyncRun(cursor)        ->  Run(pages of rows), ...
 //! ```
 //!
 //! So replicas become equal without anybody remembering what was sent to whom. Events that every
@@ -23,23 +23,30 @@
 //! All owners still compare clocks across the link, because trimming needs all of them.
 
 mod pull_order;
+mod receiver;
+mod refill;
+mod sender;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
-use crate::base::messages::{Difference, Differences, Fingerprint, Page, PeerRequest, Pulled};
+use crate::base::messages::{Difference, Differences, Fingerprint, PeerRequest, Pulled};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
-use crate::node::batch::{Batch, Output};
+use crate::node::batch::{Batch, Output, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::repair::ring_change::RingWork;
 use crate::node::replication::{
-    Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Stamps, Unanswered,
+    Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Rest, Stamps, Unanswered,
 };
-use crate::partition::vnode::{Vnode, is_short};
+use crate::partition::transfer::Progress;
+use crate::partition::vnode::Vnode;
 use common::time::Time;
 use crdt::Clock;
 use pull_order::{Candidate, PullOrder};
+use receiver::ReceivedRun;
+use refill::RefillMeter;
 use ring::{NodeId, VnodeId};
+use sender::WantedRun;
 use wire::Durability;
 
 /// What anti-entropy remembers between batches.
@@ -48,6 +55,13 @@ pub(crate) struct Pulls {
     /// Some vnode may lack what another owner has.
     may_pull: bool,
     order: PullOrder,
+    /// Pages that wait to be stored.
+    received: VecDeque<ReceivedRun>,
+    /// The requests of peers whose pages are still being read.
+    wanted: VecDeque<WantedRun>,
+    /// Reading and storing take turns on a node that does both.
+    is_senders_turn: bool,
+    pub(crate) refill: RefillMeter,
     /// For the jitter of comparisons.
     random: fastrand::Rng,
 }
@@ -57,6 +71,10 @@ impl Pulls {
         Self {
             may_pull: false,
             order: PullOrder::default(),
+            received: VecDeque::new(),
+            wanted: VecDeque::new(),
+            is_senders_turn: false,
+            refill: RefillMeter::default(),
             random,
         }
     }
@@ -64,6 +82,19 @@ impl Pulls {
     /// May some vnode lack what another owner has?
     pub(crate) fn may_be_due(&self) -> bool {
         self.may_pull
+    }
+
+    /// Does a page wait to be read or stored?
+    pub(crate) fn has_pages(&self) -> bool {
+        !self.received.is_empty() || !self.wanted.is_empty()
+    }
+
+    /// Drops all pages after a failed batch, and adds the peers that wait for some to `pending`.
+    pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
+        self.received.clear();
+        for wanted in self.wanted.drain(..) {
+            wanted.add_to(pending);
+        }
     }
 }
 
@@ -76,6 +107,7 @@ pub(crate) struct AntiEntropy<'a> {
     pub(crate) hlc: &'a mut Stamps,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,
+    pub(crate) pending: &'a mut Vec<Pending>,
 }
 
 impl AntiEntropy<'_> {
@@ -111,13 +143,35 @@ impl AntiEntropy<'_> {
         self.peers.compare_hurried(self.vnodes, batch);
     }
 
-    /// Starts the pulls that are due, as many as may be under way.
+    /// Reads or stores the next page of a full sync, if the pace allows that.
+    pub(crate) fn move_page(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        if !self.pulls.has_pages() || !self.pace.allows_page(batch.now.time) {
+            return Ok(());
+        }
+        let pulls = &mut *self.pulls;
+        pulls.is_senders_turn =
+            pulls.received.is_empty() || (!pulls.wanted.is_empty() && !pulls.is_senders_turn);
+        match pulls.is_senders_turn {
+            true => self.read_page(batch),
+            false => self.store_page(batch),
+        }
+    }
+
+    /// Notes that this batch reads or stores a page of a vnode.
+    fn begin_page(&mut self, id: VnodeId, now: Time) {
+        let rest = match self.vnodes.topology.lacks_copy(id) {
+            true => Rest::Short,
+            false => Rest::Usual,
+        };
+        self.pace.handle_page(now, rest);
+    }
+
+    /// Starts the pulls and the requests for pages that are due, as many as may be under way.
     pub(crate) fn pull(&mut self, batch: &mut Batch<'_>) {
         self.pace.begin_look();
         if !self.pulls.may_pull || !self.vnodes.takes_growth() {
             return;
         }
-        let mut busy = self.peers.pulling();
         let vnodes = self.vnodes.awake().filter(|vnode| vnode.may_pull());
         let vnodes = vnodes.map(|vnode| Candidate {
             id: vnode.id(),
@@ -126,41 +180,50 @@ impl AntiEntropy<'_> {
         let mut vnodes: Vec<Candidate> = vnodes.collect();
         self.pulls.order.sort(&mut vnodes);
         self.pulls.may_pull = !vnodes.is_empty();
+        self.pull_events(&vnodes, batch);
+        self.ask_for_pages(vnodes, batch);
+    }
+
+    fn pull_events(&mut self, vnodes: &[Candidate], batch: &mut Batch<'_>) {
+        let mut busy = self.peers.pulling();
         let under_way = vnodes
             .iter()
             .filter(|vnode| vnode.is_being_filled && busy.contains(&vnode.id));
-        let most = self.pace.at_a_time(batch.now.time, self.config);
+        let most = self.pace.at_a_time(self.config);
         let mut may_fill = most.saturating_sub(under_way.count());
-        for vnode in vnodes {
+        for &vnode in vnodes {
             if busy.len() >= self.config.pulls {
                 return;
             }
             if !busy.contains(&vnode.id)
                 && (!vnode.is_being_filled || may_fill > 0)
-                && let Some((peer, purpose, request)) = self.next_pull(vnode, batch.now.time)
+                && let Some((peer, request)) = self.next_pull(vnode, batch.now.time)
             {
-                self.peers.call(peer, purpose, request, batch);
+                self.peers
+                    .call(peer, Purpose::Pull(vnode.id), request, batch);
                 busy.push(vnode.id);
                 self.pulls.order.handle_pull(vnode);
                 if vnode.is_being_filled {
                     may_fill -= 1;
-                    self.pace.handle_asked(batch.now.time);
                 }
             }
         }
     }
 
-    /// Returns the next page of a vnode's full sync, or else the pull that is due for it.
-    fn next_pull(&mut self, vnode: Candidate, now: Time) -> Option<(NodeId, Purpose, PeerRequest)> {
+    /// Returns the pull that is due for a vnode.
+    fn next_pull(&mut self, vnode: Candidate, now: Time) -> Option<(NodeId, PeerRequest)> {
         if vnode.is_being_filled && !self.pace.allows_more(now) {
             return None;
         }
         let id = vnode.id;
         let relay = self.relay_of(vnode.id);
         let vnode = self.vnodes.get_mut(&id)?;
-        if let Some((source, sync)) = vnode.next_page() {
-            return Some((source, Purpose::Page(id), PeerRequest::Sync(sync)));
+        // Before the first page, each trimmed version in a pulled row would leave a gap.
+        if vnode.awaits_first_page() {
+            return None;
         }
+        // The pages wait for the source's backlog, so that backlog must not wait for a relay.
+        let source = vnode.full_sync().progress().map(Progress::source);
         let peers = vnode.peers().map(|(peer, view)| (peer, view.is_distant));
         let mut peers: Vec<(NodeId, bool)> = peers.collect();
         if !peers.is_empty() {
@@ -170,7 +233,7 @@ impl AntiEntropy<'_> {
         }
         peers.sort_by_key(|&(_, is_distant)| is_distant);
         peers.into_iter().find_map(|(peer, is_distant)| {
-            if let Some(relay) = relay.filter(|_| is_distant) {
+            if let Some(relay) = relay.filter(|_| is_distant && source != Some(peer)) {
                 let since = vnode
                     .missing_since(peer)?
                     .max(self.peers.last_pull_from_afar(relay));
@@ -179,7 +242,7 @@ impl AntiEntropy<'_> {
                 }
             }
             let pull = vnode.due_pull(now, peer, self.config.pull_delay)?;
-            Some((peer, Purpose::Pull(id), PeerRequest::Pull(pull)))
+            Some((peer, PeerRequest::Pull(pull)))
         })
     }
 
@@ -213,6 +276,7 @@ impl AntiEntropy<'_> {
         };
         if let Some(asked) = peer.compares_since.take() {
             self.hlc.observe_wall_clock(asked, from, &differences);
+            peer.run_size.handle_round_trip(batch.now.time.since(asked));
         }
         if differences.pulls_from_afar {
             peer.pulled_from_afar = batch.now.time;
@@ -283,6 +347,19 @@ impl AntiEntropy<'_> {
         }
         let id = pulled.vnode;
         self.note_received(id, pulled.bundle.size(), call, batch);
+        if let (Purpose::Pull(_), Some(vnode)) = (&call.purpose, self.vnodes.get_mut(&id))
+            && pulled.more
+        {
+            if !vnode.full_sync().is_under_way() && vnode.needs_sync(from, &pulled.trimmed) {
+                // These rows are pulled again after the first page.
+                vnode.handle_pulled(from, true);
+                vnode.begin_sync(from);
+                return Ok(());
+            }
+            self.pulls
+                .refill
+                .advance(batch.now.time, bundle.rows.len(), 0);
+        }
         let absorbed =
             self.replication()
                 .absorb_bundle(id, &pulled.bundle, Durability::Memory, batch)?;
@@ -294,41 +371,6 @@ impl AntiEntropy<'_> {
             }
         }
         self.report_phase_after(id, batch);
-        Ok(())
-    }
-
-    /// Handles a page of a full sync.
-    pub(crate) fn handle_page(
-        &mut self,
-        from: NodeId,
-        call: &Call,
-        page: &Page,
-        batch: &mut Batch<'_>,
-    ) -> Result<(), SourceError> {
-        if let Some(vnode) = self.vnodes.get_mut(&page.vnode)
-            && vnode.is_bundle_outdated(from, &page.bundle)
-        {
-            vnode.interrupt_sync();
-            return Ok(());
-        }
-        self.pace.handle_page(batch.now.time);
-        if is_short(page, &self.config.limits) {
-            self.pace.handle_client(batch.now.time);
-        }
-        self.note_received(page.vnode, page.size(), call, batch);
-        let hlc = self
-            .hlc
-            .observe(page.bundle.events.iter().map(|event| event.hlc), batch.now);
-        let own_changes =
-            self.vnodes
-                .change(page.vnode, &self.config.limits, batch, |vnode, _, stage| {
-                    vnode.absorb_page(hlc, page, stage)
-                })?;
-        if let Ok(own_changes) = own_changes {
-            self.replication()
-                .entered(page.vnode, Durability::Memory, &own_changes, batch);
-        }
-        self.report_phase_after(page.vnode, batch);
         Ok(())
     }
 
@@ -348,15 +390,7 @@ impl AntiEntropy<'_> {
         }
         let is_receiving = |vnode: &Vnode| self.vnodes.topology.is_receiving(vnode);
         if self.vnodes.get(&id).is_some_and(is_receiving) {
-            let need = self.vnodes.topology.need_for(id);
-            // Both nodes rest while a part is on a long link.
-            let begun = if is_distant {
-                batch.now.time
-            } else {
-                call.begun
-            };
-            self.pace
-                .handle_received(batch.now.time, begun, bytes, need);
+            self.pace.handle_received(batch.now.time, bytes);
             batch.barrier = batch.barrier.max(Durability::Wal);
         }
     }

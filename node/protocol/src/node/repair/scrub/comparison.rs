@@ -128,6 +128,7 @@ impl Question {
                     | PeerReply::Differences(_)
                     | PeerReply::Pulled(_)
                     | PeerReply::Page(_)
+                    | PeerReply::Run(_)
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
                     | PeerReply::Surveyed(_)

@@ -16,8 +16,6 @@ use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::VnodeId;
 
-pub(crate) use pages::is_short;
-
 /// The parts of a vnode that it answers other owners from.
 pub(super) struct Donor<'a> {
     pub(super) id: VnodeId,

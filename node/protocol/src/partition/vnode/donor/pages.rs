@@ -12,16 +12,6 @@ use crate::partition::vnode::Limits;
 use crate::partition::vnode::donor::Donor;
 use crate::partition::vnode::donor::bundle::BundleBuilder;
 
-/// Is this page much smaller than its source may send, although more rows follow? Then the source
-/// is busy with clients.
-pub(crate) fn is_short(page: &Page, limits: &Limits) -> bool {
-    let rows = page.bundle.rows.len();
-    let bytes = page.bundle.size();
-    matches!(page.next, Some(Cursor::RowsAfter(_)))
-        && rows < limits.rows_per_page / 2
-        && bytes < rows_budget(limits).bytes() / 2
-}
-
 /// Returns what fits into a page of rows.
 fn rows_budget(limits: &Limits) -> Budget {
     Budget::batch(limits.rows_per_page).within(limits.message_bytes)
