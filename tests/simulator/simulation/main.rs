@@ -3,6 +3,7 @@
 mod archives;
 mod bounded_counters;
 mod exactly_once;
+mod growth;
 mod growth_limits;
 mod health;
 mod mutants;
