@@ -115,11 +115,19 @@ groups:
         expr: |-
           starling_vnodes_catching_up + starling_vnodes_recovering_votes > 0
           unless on (instance) starling_ring_layouts > 1
+          unless on (instance) starling_refill_vnodes > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Vnodes of {{ $labels.instance }} do not catch up."
           runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingRefillStalled
+        expr: starling_refill_stalled_seconds > 120
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped receiving the data that it lacks."
+          runbook_url: docs/ring.md#follow-a-refill
       - alert: StarlingEventLogFilling
         expr: starling_event_log_bytes > starling_event_log_limit_bytes / 4
         for: 5m

@@ -151,6 +151,22 @@ tests:
               runbook_url: docs/troubleshoot.md#it-is-3-am
   - interval: 1m
     input_series:
+      - {series: 'starling_refill_stalled_seconds{instance="a"}', values: 0+60x80}
+      - {series: 'starling_refill_vnodes{instance="a"}', values: 3x80}
+      - {series: 'starling_vnodes_catching_up{instance="a"}', values: 3x80}
+      - {series: 'starling_vnodes_recovering_votes{instance="a"}', values: 0x80}
+    alert_rule_test:
+      - {alertname: StarlingRefillStalled, eval_time: 2m}
+      - {alertname: StarlingCatchingUp, eval_time: 70m}
+      - alertname: StarlingRefillStalled
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a has stopped receiving the data that it lacks.
+              runbook_url: docs/ring.md#follow-a-refill
+  - interval: 1m
+    input_series:
       - {series: 'starling_event_log_bytes{instance="a"}', values: 0 30x80}
       - {series: 'starling_event_log_limit_bytes{instance="a"}', values: 100x81}
     alert_rule_test:

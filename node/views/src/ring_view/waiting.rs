@@ -61,7 +61,10 @@ pub fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
     let mut disks = participants.iter().filter_map(|node| disk(view, *node));
     let awaited = disks.next().filter(|_| !is_settled);
     let awaited = awaited.or_else(|| filling.next()).or(slowest);
-    Ok(awaited.unwrap_or(Waiting::Step))
+    Ok(match awaited {
+        Some(Waiting::Filling(..) | Waiting::Node(_)) if view.report.is_paused => Waiting::Resume,
+        awaited => awaited.unwrap_or(Waiting::Step),
+    })
 }
 
 /// Returns the problem of a node's disk that holds up a change. Others cannot copy from damaged
@@ -124,14 +127,7 @@ pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
         ),
         Waiting::Filling(node, vnodes) => {
             let name = view.name(*node);
-            let pace = match view.report.bytes_per_second {
-                0 => {
-                    ", slowly while clients use the cluster; `starling ring limit 50MB` allows \
-                     that much per second instead"
-                }
-                _ => "",
-            };
-            format!("{name} is receiving {vnodes} vnodes{pace}")
+            format!("{name} is receiving {vnodes} vnodes")
         }
         Waiting::Node(node) => format!(
             "waiting for {} to catch up with the latest step",

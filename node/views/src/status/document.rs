@@ -4,7 +4,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::bytes::hex;
-use crate::report::{ClusterReport, RegionSummary, hint_count, region_of, state_name};
+use crate::report::{
+    ClusterReport, RefillStatus, RegionSummary, hint_count, region_of, state_name,
+};
 use crate::ring_view::under_way;
 use common::health::{self, BucketHealth, overdue};
 use starling::wire::{self, MemberStatus, MemberView};
@@ -83,6 +85,8 @@ pub struct Member {
     pub catching_up: u32,
     /// Those that are damaged.
     pub vnodes_quarantined: u32,
+    /// The progress of the vnodes that it is copying from other owners.
+    pub refill: Option<RefillStatus>,
     /// Its rows, approximately.
     pub rows: u64,
     /// The size of its store.
@@ -240,6 +244,7 @@ impl Member {
             vnodes: member.vnodes,
             catching_up: member.catching_up,
             vnodes_quarantined: member.vnodes_quarantined,
+            refill: cluster.refill(member.node),
             rows: member.rows,
             disk_bytes: member.disk_bytes,
             reads: member.reads,

@@ -246,6 +246,10 @@ table! {
         pulls: Counter;
         /// Rows received through pulls and full syncs.
         rows_pulled: Counter;
+        /// Vnodes that this node is copying from other owners.
+        refill_vnodes: Gauge => statistics.refill.map_or(0, |refill| refill.vnodes);
+        /// For how long those vnodes have received nothing. A pause does not count.
+        refill_stalled_seconds: Gauge => statistics.refill.unwrap_or_default().stalled_seconds;
         /// Pulled writes that this node already had. Usually near 0.
         pulled_but_equal_dots: Counter;
         /// Keys on which a read found two owners to differ.
