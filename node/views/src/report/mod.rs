@@ -8,7 +8,6 @@
 mod advice;
 mod members;
 mod poll;
-mod refills;
 mod regions;
 mod settings;
 #[cfg(test)]
@@ -25,7 +24,6 @@ pub(crate) use members::region_of;
 pub use members::{phi, phi_text, state_name};
 pub use poll::decode;
 use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
-pub use refills::RefillStatus;
 pub use regions::{RegionState, RegionSummary};
 use ring::{FormingId, NodeId, RingState};
 use starling::wire::{ForeignNode, MemberStatus, Reason, RingReport};

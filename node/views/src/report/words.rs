@@ -18,7 +18,7 @@ impl ClusterReport {
         .into_iter()
         .flatten();
         let buckets = bucket_notes(&self.health).chain(size_notes(&self.reports));
-        self.refill_notes().chain(settings).chain(buckets).collect()
+        settings.chain(buckets).collect()
     }
 
     /// Returns a paragraph for each problem, with what to do about it.

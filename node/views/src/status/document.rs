@@ -3,10 +3,9 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::refills::{RefillStatus, refill_of};
 use crate::bytes::hex;
-use crate::report::{
-    ClusterReport, RefillStatus, RegionSummary, hint_count, region_of, state_name,
-};
+use crate::report::{ClusterReport, RegionSummary, hint_count, region_of, state_name};
 use crate::ring_view::under_way;
 use common::health::{self, BucketHealth, overdue};
 use starling::wire::{self, MemberStatus, MemberView};
@@ -244,7 +243,7 @@ impl Member {
             vnodes: member.vnodes,
             catching_up: member.catching_up,
             vnodes_quarantined: member.vnodes_quarantined,
-            refill: cluster.refill(member.node),
+            refill: refill_of(cluster, member.node),
             rows: member.rows,
             disk_bytes: member.disk_bytes,
             reads: member.reads,

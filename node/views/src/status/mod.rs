@@ -1,6 +1,7 @@
 //! The status of a cluster: what `starling status` prints, and what the dashboard shows.
 
 mod document;
+mod refills;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use common::health::Assessment;
 pub use document::{
     BucketCoverage, ClusterStatus, Coverage, ForeignNode, Member, Observer, Reason, Region,
 };
+pub use refills::{RefillStatus, refill_notes};
 use ring::Layout;
 use starling::Client;
 use starling::wire::{MemberStatus, Vitals};
@@ -125,7 +127,7 @@ impl Summary {
             destination.is_some() && view.is_some_and(|view| view.staged.iter().next().is_some());
         Self {
             advice: cluster.advice(),
-            notes: cluster.notes(),
+            notes: refill_notes(&cluster).chain(cluster.notes()).collect(),
             with_old_authority: cluster.with_old_authority(),
             regions: cluster.regions(),
             status: ClusterStatus::of(&cluster),

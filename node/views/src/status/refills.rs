@@ -3,7 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::ClusterReport;
+use crate::report::ClusterReport;
 use crate::ring_view::RingView;
 use crate::text::{format_age, group_digits, quantity};
 use ring::{Layout, NodeId, PartitionId};
@@ -26,37 +26,35 @@ pub struct RefillStatus {
     pub paused: bool,
 }
 
-impl ClusterReport {
-    /// Returns the progress of a node; `None` if it copies nothing.
-    pub fn refill(&self, node: u64) -> Option<RefillStatus> {
-        let refill = self
-            .reports
-            .get(&node)?
-            .vitals
-            .as_ref()?
-            .refill
-            .as_deref()?;
-        let later = self.vnodes_of_later_steps(NodeId(node));
-        Some(RefillStatus::of(refill, later.unwrap_or(0)))
-    }
+/// Returns the progress of a node; `None` if it copies nothing.
+pub(super) fn refill_of(cluster: &ClusterReport, node: u64) -> Option<RefillStatus> {
+    let refill = cluster
+        .reports
+        .get(&node)?
+        .vitals
+        .as_ref()?
+        .refill
+        .as_deref()?;
+    let later = vnodes_of_later_steps(cluster, NodeId(node));
+    Some(RefillStatus::of(refill, later.unwrap_or(0)))
+}
 
-    /// Returns a sentence for each node that copies data.
-    pub(super) fn refill_notes(&self) -> impl Iterator<Item = String> {
-        let members = self.members().iter();
-        members.filter_map(|member| Some(self.refill(member.node)?.sentence(&member.name)))
-    }
+/// Returns a sentence for each node that copies data.
+pub fn refill_notes(cluster: &ClusterReport) -> impl Iterator<Item = String> {
+    let members = cluster.members().iter();
+    members.filter_map(|member| Some(refill_of(cluster, member.node)?.sentence(&member.name)))
+}
 
-    /// Counts the partitions that a ring change has yet to give a node, for the default n.
-    fn vnodes_of_later_steps(&self, node: NodeId) -> Option<u64> {
-        let target = RingView::of(self).ok()?.target(false).ok()?;
-        let owns = |layout: &Layout, partition| {
-            let owners = layout.owners(layout.n(), PartitionId(partition));
-            owners.is_some_and(|owners| owners.contains(node))
-        };
-        let later = (0..self.status.partitions)
-            .filter(|&partition| owns(&target, partition) && !owns(self.ring.newest(), partition));
-        Some(later.count() as u64)
-    }
+/// Counts the partitions that a ring change has yet to give a node, for the default n.
+fn vnodes_of_later_steps(cluster: &ClusterReport, node: NodeId) -> Option<u64> {
+    let target = RingView::of(cluster).ok()?.target(false).ok()?;
+    let owns = |layout: &Layout, partition| {
+        let owners = layout.owners(layout.n(), PartitionId(partition));
+        owners.is_some_and(|owners| owners.contains(node))
+    };
+    let later = (0..cluster.status.partitions)
+        .filter(|&partition| owns(&target, partition) && !owns(cluster.ring.newest(), partition));
+    Some(later.count() as u64)
 }
 
 impl RefillStatus {
