@@ -46,6 +46,8 @@ pub(crate) fn sync_first_page(owner: &mut Owner, from: &Owner) {
     for unreachable in NODES {
         owner.vnode.handle_unreachable(unreachable);
     }
+    // The sync would wait for those owners, until a pull shows that it keeps events out.
+    owner.vnode.begin_sync(node_of(from));
     owner.add_contexts();
 }
 
