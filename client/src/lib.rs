@@ -158,7 +158,7 @@
 //! | `NotOwner`, node of another forming | refresh, next owner, free | refresh, next owner, free |
 //! | `UnknownBucket`, but known to the client | refresh, after a pause | refresh, after a pause |
 //! | `NotInitialised`, `ShuttingDown` | next owner, free | next owner, free |
-//! | `DiskFull`, `Storage` | next owner, three times | next owner, three times |
+//! | `DiskFull`, `Storage` | next owner, three times, free | next owner, three times, free |
 //! | `Insufficient` with a time to wait | | same node once more, after a pause |
 //! | `Insufficient` without a time to wait | | no |
 //! | `SessionBehind` | next owner | next owner |

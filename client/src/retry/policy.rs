@@ -164,9 +164,10 @@ fn policy_of_failure(kind: FailureKind, access: Access) -> RetryPolicy {
         // A new bucket becomes known to all nodes within seconds.
         (FailureKind::UnknownBucket, Access::Read | Access::Write) => REFRESH_MAP.pausing(),
         // Another owner may have free disk space, or an intact disk. A quorum is possible as long
-        // as only a minority of the owners fails.
+        // as only a minority of the owners fails. A disk can stay full for days, so its refusals
+        // must not use up the budget.
         (FailureKind::DiskFull | FailureKind::Storage, Access::Read | Access::Write) => {
-            NEXT_OWNER.at_most(LARGEST_MINORITY).avoiding()
+            NEXT_OWNER.at_most(LARGEST_MINORITY).avoiding().free()
         }
         // This node is not part of the cluster yet, or is stopping. The others are not affected.
         (FailureKind::NotInitialised | FailureKind::ShuttingDown, Access::Read | Access::Write) => {

@@ -27,6 +27,17 @@ fn a_write_that_a_failed_store_may_have_kept_waits_before_it_goes_to_another_own
     }
 }
 
+#[test]
+fn a_write_goes_past_a_bad_disk_without_any_budget() {
+    for kind in [FailureKind::DiskFull, FailureKind::Storage] {
+        let mut call = TestCall::new(Access::Write);
+        while call.budget.take(Duration::ZERO) {}
+        let first = call.choose();
+        let decision = call.fail(first, Cause::Failed(kind), Outcome::NotApplied);
+        assert!(matches!(decision, Decision::Retry { .. }), "{decision:?}");
+    }
+}
+
 /// Returns the nodes that a write asks if the first two fail in this way.
 fn asked_after(kind: FailureKind) -> Vec<ring::NodeId> {
     let mut call = TestCall::new(Access::Write);
