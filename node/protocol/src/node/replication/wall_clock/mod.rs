@@ -6,7 +6,8 @@
 //! says what the peer's wall clock says. The first of these rules that applies gives a node the
 //! **agreed time**:
 //!
-//! 1. Most clocks are near their median: most of all nodes, or of those that answer.
+//! 1. Most clocks are near their median: most of all nodes, or of those that answer. Two clocks
+//!    that differ by more than drift allows count only if neither node has the agreed time.
 //! 2. The node has had the agreed time before, and keeps it by its steady clock.
 //! 3. A peer has it.
 //! 4. Most of those clocks agree that are not behind a time which has certainly passed.
@@ -229,9 +230,20 @@ impl WallClock {
         let has_asked_all = self.has_asked_all();
         let (median, near) = median_of(&all);
         let voters = if has_asked_all { all.len() } else { self.nodes };
-        if near > 1 && 2 * near > voters {
+        // Of two clocks that differ, each would take itself for the median.
+        let is_tie =
+            |peer: &Offset| self.is_wrong(*peer) && (self.is_agreed || peer.correction.is_some());
+        let is_tie = matches!(&all[..], [_, peer] if is_tie(peer));
+        if near > 1 && 2 * near > voters && !is_tie {
             return self.agree_on(median);
         } else if self.is_agreed {
+            // A clock that is slewed back makes no jump, so its correction has to be measured.
+            if let [_, peer] = all[..]
+                && self.correction != 0
+                && peer.correction == Some(0)
+            {
+                self.correct_by(peer);
+            }
             return;
         }
         self.correction = 0;
@@ -261,8 +273,16 @@ impl WallClock {
     }
 
     fn correct_by(&mut self, offset: Offset) {
-        let is_wrong = offset.ahead_ms.abs() > self.max_drift_ms.saturating_add(offset.error_ms);
-        self.correction = if is_wrong { offset.ahead_ms } else { 0 };
+        self.correction = if self.is_wrong(offset) {
+            offset.ahead_ms
+        } else {
+            0
+        };
+    }
+
+    /// Is this node's clock further from another one than drift allows?
+    fn is_wrong(&self, offset: Offset) -> bool {
+        offset.ahead_ms.abs() > self.max_drift_ms.saturating_add(offset.error_ms)
     }
 }
 

@@ -212,3 +212,16 @@ fn the_agreed_time_outlasts_a_jump_with_only_one_peer() {
     node.ask(&[(2, 0)]);
     assert!(node.corrected().abs() < 50);
 }
+
+#[test]
+fn a_clock_that_is_a_few_seconds_off_follows_its_only_peer_if_that_has_the_agreed_time() {
+    for ahead in [700, 4_000, -4_000] {
+        let mut node = Node::new(3, ahead);
+        for _ in 0..3 {
+            node.clock
+                .observe(Time::default(), NodeId(2), START, Some(START));
+            node.miss(3);
+            assert_eq!(node.corrected(), 0, "{ahead} ms ahead");
+        }
+    }
+}
