@@ -90,7 +90,6 @@ async fn a_large_key_arrives_in_parts_and_a_mirror_has_a_limit() -> anyhow::Resu
     for name in ["a", "b"] {
         map.set(name)
             .add_all((0..900).map(|number| number.to_string()))
-            .w(3)
             .timeout(PATIENCE)
             .await?;
     }
@@ -119,7 +118,7 @@ async fn a_range_shows_its_keys_their_contexts_and_their_expiry() -> anyhow::Res
     client.create_bucket("days").await?;
     let raw = client.bucket("days");
     let typed = client.typed::<u32>("days");
-    typed.put(("ada", "2"), &0).w(3).await?;
+    typed.put(("ada", "2"), &0).await?;
     let mut watch = typed.watch_range("ada", "2"..="4").from_now();
     ensure!(catch_up(&mut watch).await?.is_empty());
     for key in [("ada", "1"), ("eve", "3"), ("ada", "5"), ("ada", "4")] {

@@ -38,18 +38,11 @@ async fn catch_up<T>(watch: &mut Watch<T>) -> anyhow::Result<Vec<Event<T>>> {
 
 /// Sets the first keys to a number.
 async fn write(client: &Client, keys: u32, number: u32) -> anyhow::Result<()> {
-    write_to(2, client, keys, number).await
-}
-
-/// Waits for `w` owners. A watch reads from any one owner, so only a write that all three have is
-/// sure to be there when it has caught up.
-async fn write_to(w: u8, client: &Client, keys: u32, number: u32) -> anyhow::Result<()> {
     for key in 0..keys {
         let register = client.bucket(BUCKET).register(key.to_string());
         register
             .typed::<u32>()
             .set(&number)
-            .w(w)
             .timeout(PATIENCE)
             .await?;
     }
@@ -205,9 +198,9 @@ async fn workers_share_a_bucket_and_continue_from_their_checkpoints() -> anyhow:
         }
         anyhow::Ok(changed)
     };
-    write_to(3, &client, 60, 1).await?;
+    write(&client, 60, 1).await?;
     ensure!(run(2).await? == 60);
-    write_to(3, &client, 10, 2).await?;
+    write(&client, 10, 2).await?;
     let changed = run(3).await?;
     ensure!((10..20).contains(&changed), "{changed}");
     let own = bucket.watch().checkpoints(&bucket, "job").try_next().await;
@@ -258,7 +251,7 @@ async fn a_watch_ends_when_its_right_is_revoked_or_its_bucket_dropped() -> anyho
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_live_key_stays_readable_and_ages_without_a_quorum() -> anyhow::Result<()> {
     let (mut cluster, client) = start().await?;
-    write_to(3, &client, 1, 1).await?;
+    write(&client, 1, 1).await?;
     let live = client.typed::<u32>(BUCKET).live("0").await?;
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;

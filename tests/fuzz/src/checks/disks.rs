@@ -84,6 +84,7 @@ fn used_cluster() -> (StepCluster, NodeId) {
 
 fn use_everything(cluster: &mut StepCluster, node: NodeId, sequence: u64) {
     let poll = Poll {
+        needs_current_owner: false,
         vnode: cluster.vnode(),
         scope: PollScope {
             bucket: BucketId(1),

@@ -26,6 +26,7 @@ fn page(
     covers: &DotSet,
 ) -> Option<ChangePage> {
     let poll = Poll {
+        needs_current_owner: false,
         vnode: cluster.vnode(),
         scope: PollScope {
             bucket: ALL_BUCKETS,

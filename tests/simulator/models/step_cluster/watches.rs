@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::ring_changes::begin_to_leave;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
+use protocol::disk_space::Room;
 use protocol::keys::{Bounds, RowKey};
 use protocol::messages::{
     KeyUpdate, PeerRequest, Poll, PollAnswer, PollScope, Refusal, Shape, Start,
@@ -27,6 +28,7 @@ struct Watcher {
     rows: Bounds,
     shape: Shape,
     r: u8,
+    needs_current_owner: bool,
     keep_ms: u64,
     copy: BTreeMap<RowKey, usize>,
 }
@@ -38,6 +40,7 @@ impl Watcher {
             rows: (Vec::new(), vec![u8::MAX]),
             shape: Shape::Row(Leaf::Value),
             r: 2,
+            needs_current_owner: false,
             keep_ms: 3_600_000,
             copy: BTreeMap::new(),
         }
@@ -54,6 +57,7 @@ impl Watcher {
             start: self.start.clone(),
             covers: Default::default(),
             r: self.r,
+            needs_current_owner: self.needs_current_owner,
             keep_ms: self.keep_ms,
             wait_until: wait.map(|wait| cluster.now().time.after(wait)),
             patience: Duration::from_secs(1),
@@ -461,4 +465,46 @@ fn a_journal_is_cut_at_the_cap_and_its_watcher_is_told() {
     }
     assert!(cluster.replica(a).watch_counts().journal_cuts > 0);
     assert_eq!(watcher.follow(&mut cluster, a), Err(PollAnswer::Gap));
+}
+
+#[test]
+fn the_first_caught_up_covers_the_writes_that_an_owner_has_missed() {
+    for (needs_current_owner, rows) in [(false, 0), (true, 1)] {
+        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let [a, _, c] = cluster.nodes();
+        cluster.advance(5);
+        cluster.cut(c);
+        cluster.coordinate(a, put(1), 2, 0, false).unwrap();
+        cluster.restart(c);
+        cluster.heal();
+        let mut watcher = Watcher {
+            needs_current_owner,
+            ..Watcher::new()
+        };
+        assert_eq!(watcher.follow(&mut cluster, c), Ok(rows));
+    }
+}
+
+#[test]
+fn a_watcher_leaves_an_owner_whose_disk_is_full_or_that_is_cut_off() {
+    for is_full in [true, false] {
+        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let [a, _, sick] = cluster.nodes();
+        cluster.advance(5);
+        let mut watcher = Watcher {
+            needs_current_owner: true,
+            ..Watcher::new()
+        };
+        assert_eq!(watcher.follow(&mut cluster, sick), Ok(0));
+        let waiting = watcher.send(&mut cluster, sick, Some(Duration::from_secs(30)));
+        match is_full {
+            true => cluster.set_room(sick, Room::Scarce),
+            false => cluster.cut(sick),
+        }
+        cluster.coordinate(a, put(1), 2, 0, false).unwrap();
+        cluster.advance(6);
+        assert_eq!(cluster.polled(waiting), Some(Ok(PollAnswer::Lagging)));
+        assert_eq!(watcher.follow(&mut cluster, sick), Err(PollAnswer::Lagging));
+        assert_eq!(watcher.follow(&mut cluster, a), Ok(1));
+    }
 }

@@ -223,6 +223,12 @@ pub(crate) enum Observation<'a> {
     },
     /// An owner says this of itself after the cluster has converged.
     StatusAtRest { node: usize, status: &'a NodeStatus },
+    /// A watcher that had not caught up was shown these events.
+    WatcherCatchesUp {
+        vnode: VnodeId,
+        quorum: ReadQuorum,
+        shown: &'a DotSet,
+    },
     /// A watcher has applied a page.
     PageApplied {
         /// The events that it was shown before, and with this page.

@@ -1,8 +1,9 @@
 //! What a watcher is shown never steps back, and whenever it has caught up, its copy equals what
 //! reads show. With the default r it is not reset, unless something was lost, cut or deleted,
-//! or a disk had no room to begin a journal.
+//! or a disk had no room to begin a journal. It catches up with every write that a read must see.
 
 use super::Observation;
+use super::quorum_reads::must_see;
 use crate::sim::Feature;
 use crate::sim::ledger::Ledger;
 use wire::State;
@@ -24,6 +25,22 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 }
             }
             Ok(())
+        }
+        Observation::WatcherCatchesUp {
+            vnode,
+            quorum,
+            shown,
+        } if quorum.r > 1 => {
+            let subjects = ledger.subjects.iter().enumerate();
+            let subjects = subjects.filter(|(_, subject)| subject.vnode == vnode);
+            let mut writes = subjects.flat_map(|(subject, _)| ledger.acked(subject));
+            let missed = writes.find(|acked| {
+                !acked.dots.iter().all(|&dot| shown.contains(dot))
+                    && must_see(quorum, acked, ledger)
+            });
+            missed.map_or(Ok(()), |acked| {
+                Err(format!("a watcher catches up without {:?}", acked.dots))
+            })
         }
         Observation::StrongKeysWatched { copy, expected } if copy != expected => {
             Err(format!("a watcher has {copy:?}, not {expected:?}"))

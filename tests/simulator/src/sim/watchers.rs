@@ -9,12 +9,13 @@ use super::bits;
 use super::buckets::{bucket_of, vnode_of};
 use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
+use super::regions::region_of;
 use super::requests::{Caller, Reply, milliseconds};
 use super::simulation::{RunPhase, Simulation};
 use super::snapshots::Shown;
 use super::strong_clients::{self, StrongValues, note_value};
 use super::turns::TurnBucket;
-use crate::invariants::{Observation, Violation};
+use crate::invariants::{Observation, ReadQuorum, Violation};
 use crdt::dots::DotSet;
 use protocol::quorum::majority;
 use ring::{PartitionId, VnodeId};
@@ -41,6 +42,8 @@ pub(crate) struct Watcher {
     unreadable: BTreeSet<Key>,
     /// The node that it has polled last.
     polled: usize,
+    /// When it has sent its last poll, if it had not caught up then.
+    catches_up_since: Option<Instant>,
     /// A node that it cannot reach, and until when.
     hidden: (usize, Instant),
     /// The events that it was shown since its last crash, and since its last reset.
@@ -118,6 +121,7 @@ impl Simulation {
                     candidates: Vec::new(),
                     unreadable: BTreeSet::new(),
                     polled: 0,
+                    catches_up_since: None,
                     hidden: (0, 0),
                     shown: DotSet::default(),
                     ever_shown: DotSet::default(),
@@ -202,7 +206,9 @@ impl Simulation {
     }
 
     fn send_poll(&mut self, watcher: usize, node: usize) {
-        self.watchers[watcher].polled = node;
+        let state = &mut self.watchers[watcher];
+        state.polled = node;
+        state.catches_up_since = (!state.follower.is_caught_up()).then(|| self.queue.now());
         let state = &self.watchers[watcher];
         if state.hidden.0 == node && self.queue.now() < state.hidden.1 && self.has_faults() {
             return self.end_poll(watcher, None);
@@ -280,6 +286,18 @@ impl Simulation {
             copy: &state.copy,
             expected: states.as_ref(),
         });
+        if let Some(began) = state.catches_up_since {
+            self.ledger.check(&Observation::WatcherCatchesUp {
+                vnode: state.vnode,
+                quorum: ReadQuorum {
+                    n: state.vnode.n,
+                    r: state.r,
+                    region: Some(region_of(&self.plan, state.polled)),
+                    began,
+                },
+                shown: &shown.clock,
+            });
+        }
         state.shown = shown.clock;
         if state.is_done && state.bucket == strong_clients::BUCKET {
             let mut expected = self.strong.values.clone();

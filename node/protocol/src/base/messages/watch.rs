@@ -28,6 +28,8 @@ pub struct Poll {
     pub covers: DotSet,
     /// How many owners must hold what the answer shows.
     pub r: u8,
+    /// Whether an owner that may lack acknowledged writes must refuse. A backup uses `covers`.
+    pub needs_current_owner: bool,
     /// For how long the journal must keep the changes that follow, in milliseconds.
     pub keep_ms: u64,
     /// Until when to wait if nothing has changed. `None` answers at once.
@@ -96,6 +98,8 @@ pub enum PollAnswer {
     Gap,
     /// The vnode catches up, and its rows may not match its clock.
     CatchingUp,
+    /// The vnode may lack acknowledged writes, or cannot record the next ones.
+    Lagging,
     /// Too few owners have confirmed the page in time.
     Unconfirmed {
         /// The number of owners that hold it.

@@ -81,6 +81,18 @@ impl Topology {
         ring.map_or_else(Vec::new, |ring| ring.all_owners(id.n, id.partition))
     }
 
+    /// Returns the owners in this region that reads of a vnode ask. Removed ones do not count.
+    pub(crate) fn local_read_owners(&self, id: VnodeId) -> Vec<NodeId> {
+        let Some(ring) = &self.ring else {
+            return Vec::new();
+        };
+        let owners = ring.owners(id.n, id.partition);
+        let owners = owners.iter().flat_map(|list| list.iter());
+        owners
+            .filter(|&node| !self.is_distant(node) && !ring.is_removed(node))
+            .collect()
+    }
+
     /// Returns the nodes in other regions.
     pub(crate) fn distant(&self) -> &BTreeSet<NodeId> {
         &self.distant

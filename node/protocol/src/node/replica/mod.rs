@@ -299,7 +299,7 @@ impl Replica {
                 command,
                 until,
             } => self.strong().handle_command(ticket, *command, until, batch),
-            Input::Poll { ticket, poll } => self.watches.handle_poll(ticket, poll),
+            Input::Poll { ticket, poll } => self.watches().handle_poll(ticket, poll, batch),
             Input::InterruptPolls => self.watches().interrupt(batch),
             Input::Scrub => self.scrubber().request_all(batch.now.time),
             Input::Unreadable(id) => self.vnodes.suspect(id),

@@ -44,6 +44,9 @@ impl Replica {
             self.watches()
                 .handle_confirmation(id, from, reply.as_ref(), batch);
             return Ok(());
+        } else if let Purpose::Hear(ticket) = call.purpose {
+            self.watches().handle_clock(ticket, reply);
+            return Ok(());
         } else if let Purpose::Journal(asked) = call.purpose {
             self.watches()
                 .handle_copy(from, &asked, reply.as_ref(), batch);
@@ -103,6 +106,7 @@ impl Replica {
                 | Purpose::Scrub(_)
                 | Purpose::Strong(..)
                 | Purpose::Confirm(_)
+                | Purpose::Hear(_)
                 | Purpose::Survey(..)
                 | Purpose::Journal(_),
                 _,
@@ -133,6 +137,7 @@ impl Replica {
             | Purpose::Sync(_)
             | Purpose::Strong(..)
             | Purpose::Confirm(_)
+            | Purpose::Hear(_)
             | Purpose::Survey(..)
             | Purpose::Journal(_) => {}
         }

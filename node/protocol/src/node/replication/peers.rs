@@ -337,6 +337,8 @@ pub(crate) enum Purpose {
     Strong(VnodeId, StrongPurpose),
     /// To have an owner confirm what polls of this vnode would show.
     Confirm(VnodeId),
+    /// To learn the clock of an owner, for the poll with this ticket.
+    Hear(u64),
     /// To copy entries of a journal.
     Journal(Box<CopyJournal>),
     /// To learn what a node has of a vnode, for the survey that began at this time.
@@ -389,6 +391,7 @@ impl Purpose {
             | Self::Hint(_)
             | Self::Strong(..)
             | Self::Confirm(_)
+            | Self::Hear(_)
             | Self::Survey(..)
             | Self::Journal(_) => false,
         }

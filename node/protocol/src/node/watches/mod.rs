@@ -16,6 +16,7 @@
 
 mod confirmation;
 mod copy;
+mod freshness;
 mod waiting;
 
 use std::collections::VecDeque;
@@ -28,6 +29,7 @@ use crate::partition::journal::Subscription;
 use common::time::Time;
 use confirmation::Unconfirmed;
 use copy::Copies;
+use freshness::Freshness;
 use waiting::Waiting;
 
 /// The polls that a replica has not answered.
@@ -35,6 +37,7 @@ use waiting::Waiting;
 pub(crate) struct Watches {
     /// Those to read a page for, in order.
     ready: VecDeque<(u64, Box<Poll>)>,
+    freshness: Freshness,
     waiting: Waiting,
     unconfirmed: Unconfirmed,
     copies: Copies,
@@ -49,16 +52,12 @@ pub(crate) struct WatchHandler<'a> {
 }
 
 impl Watches {
-    /// Takes a poll. It is served at the end of the batch, or of a later one.
-    pub(crate) fn handle_poll(&mut self, ticket: u64, poll: Box<Poll>) {
-        self.ready.push_back((ticket, poll));
-    }
-
     /// Returns when there is something to do.
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let is_ready = !self.ready.is_empty() && self.unconfirmed.has_room();
         let times = [
             is_ready.then(Time::default),
+            self.freshness.poll_timeout(),
             self.waiting.poll_timeout(),
             self.unconfirmed.poll_timeout(),
         ];
@@ -83,6 +82,7 @@ impl Watches {
     fn take_all(&mut self) -> Vec<u64> {
         let mut tickets = std::mem::take(&mut self.waiting).into_tickets();
         tickets.extend(self.ready.drain(..).map(|(ticket, _)| ticket));
+        tickets.extend(self.freshness.take_all());
         tickets.extend(self.unconfirmed.take_all());
         tickets
     }
@@ -99,6 +99,7 @@ impl WatchHandler<'_> {
     /// Does what the batch has made possible. All writes wait, so it reads about one page.
     pub(crate) fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         self.wake(batch);
+        self.check_freshness(batch);
         let mut left = 2 * self.replication.config.limits.rows_per_page;
         while left > 0
             && self.watches.unconfirmed.has_room()
@@ -180,6 +181,9 @@ impl WatchHandler<'_> {
             return Ok(Err(Refusal::Dropped));
         }
         self.subscribe(poll, batch)?;
+        if self.must_leave(poll, batch.now.time) {
+            return Ok(Ok(PollAnswer::Lagging));
+        }
         let Replication { vnodes, config, .. } = &mut self.replication;
         let Some(vnode) = vnodes.get(&poll.vnode) else {
             return Ok(Err(vnodes.refusal(poll.vnode)));

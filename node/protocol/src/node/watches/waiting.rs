@@ -31,6 +31,15 @@ impl Waiting {
         self.polls.insert(ticket, (until, poll));
     }
 
+    /// Returns the vnodes at which polls wait.
+    pub(super) fn vnodes(&self) -> impl Iterator<Item = VnodeId> {
+        let in_use = self
+            .by_scope
+            .iter()
+            .filter(|(_, scopes)| !scopes.is_empty());
+        in_use.map(|(&id, _)| id)
+    }
+
     /// Takes the polls of a vnode whose scope is concerned.
     pub(super) fn take_concerned(
         &mut self,

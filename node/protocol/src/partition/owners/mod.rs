@@ -92,6 +92,11 @@ impl PeerView {
         self.has_more && !self.missing.is_empty()
     }
 
+    /// Returns since when the owner is known to have an event that this clock lacks.
+    pub(crate) fn ahead_since(&self, clock: &Clock) -> Option<Time> {
+        (!clock.dots().covers(&self.missing)).then_some(self.missing_since)
+    }
+
     /// Is it known to hold exactly these events, and all of them durably?
     pub(crate) fn rests_at(&self, clock: &Clock) -> bool {
         let is_current = self.is_fully_synced && !self.has_news && self.missing.is_empty();

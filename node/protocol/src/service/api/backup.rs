@@ -82,6 +82,7 @@ impl ClientApi {
         };
         let deadline = deadline(now, read.timeout_ms)?;
         let poll = Box::new(Poll {
+            needs_current_owner: false,
             vnode,
             scope: PollScope {
                 bucket: ALL_BUCKETS,
@@ -136,6 +137,7 @@ impl ClientApi {
             PollAnswer::Behind
             | PollAnswer::Interrupted
             | PollAnswer::CatchingUp
+            | PollAnswer::Lagging
             | PollAnswer::Unconfirmed { .. } => {
                 return Ok(Response::Backup(BackupResponse::Behind));
             }

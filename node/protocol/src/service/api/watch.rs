@@ -59,6 +59,7 @@ impl ClientApi {
         };
         let deadline = deadline(now, watch.timeout_ms)?;
         let wait = Duration::from_millis(watch.wait_ms.into());
+        let r = quorum(cluster, bucket, "r", watch.r.or(bucket.life.defaults.r))?;
         let poll = Box::new(Poll {
             vnode,
             scope: PollScope {
@@ -68,7 +69,8 @@ impl ClientApi {
             shape: shape_of(bucket),
             start,
             covers: DotSet::default(),
-            r: quorum(cluster, bucket, "r", watch.r.or(bucket.life.defaults.r))?,
+            r,
+            needs_current_owner: r > 1,
             keep_ms: watch.keep_ms,
             wait_until: (!wait.is_zero()).then(|| now.time.after(wait)),
             patience: deadline.since(now.time),
@@ -156,6 +158,7 @@ impl ClientApi {
             PollAnswer::Behind => return Ok(Response::Watch(WatchResponse::Behind)),
             PollAnswer::Gap => return Ok(Response::Watch(WatchResponse::Gap)),
             PollAnswer::CatchingUp => return Err(failure::watch_catching_up()),
+            PollAnswer::Lagging => return Err(failure::watch_lagging()),
             PollAnswer::Unconfirmed { holding, required } => {
                 return Err(failure::watch_unconfirmed(holding, required));
             }

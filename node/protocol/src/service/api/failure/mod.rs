@@ -19,7 +19,7 @@ pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_miss
 pub(super) use operations::{Work, in_region, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
-pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_unconfirmed};
+pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_lagging, watch_unconfirmed};
 use wire::{
     Failure, FailureCode, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError,
 };

@@ -19,6 +19,14 @@ pub(in crate::service::api) fn watch_catching_up() -> Failure {
     )
 }
 
+pub(in crate::service::api) fn watch_lagging() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "this owner may lack recent changes, because it reaches too few other owners or does not \
+         keep up with them; the cursor still holds: try again later, and see `starling status`",
+    )
+}
+
 pub(in crate::service::api) fn watch_unconfirmed(holding: usize, required: usize) -> Failure {
     refused(
         FailureKind::QuorumNotReached,

@@ -1,0 +1,187 @@
+//! Keeps a watcher from believing an owner that lacks acknowledged writes.
+//!
+//! A watcher that has not caught up polls without waiting. Such a poll first hears the clocks of r
+//! owners, and is served once this vnode has their events. Quorums overlap, so "caught up" then
+//! covers every write that a majority had acknowledged before the poll.
+//!
+//! Polls that wait save that round trip. The regular comparisons of clocks show within seconds that
+//! their owner lags or is cut off, and the watcher is then sent to another owner.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::WatchHandler;
+use crate::base::messages::{PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Selection};
+use crate::node::batch::Batch;
+use crate::node::replication::{Purpose, Replication};
+use common::time::Time;
+use crdt::Clock;
+use ring::VnodeId;
+
+/// The polls that hear other owners, by their tickets.
+#[derive(Debug, Default)]
+pub(super) struct Freshness {
+    hearings: BTreeMap<u64, Hearing>,
+    next_look: Time,
+    next_lag_check: Time,
+}
+
+#[derive(Debug)]
+struct Hearing {
+    poll: Box<Poll>,
+    /// The clocks of other owners, and how many of them this vnode has to cover.
+    clocks: Vec<Clock>,
+    required: usize,
+    until: Time,
+}
+
+impl Freshness {
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        (!self.hearings.is_empty()).then_some(self.next_look)
+    }
+
+    /// Drops all polls, and returns their tickets.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = u64> {
+        std::mem::take(&mut self.hearings).into_keys()
+    }
+}
+
+impl WatchHandler<'_> {
+    /// Takes a poll. It is served at the end of the batch, or of a later one.
+    pub(crate) fn handle_poll(&mut self, ticket: u64, poll: Box<Poll>, batch: &mut Batch<'_>) {
+        let Replication { vnodes, peers, .. } = &mut self.replication;
+        let is_served = vnodes
+            .get(&poll.vnode)
+            .is_some_and(|vnode| vnode.serves_polls());
+        if !poll.needs_current_owner || poll.wait_until.is_some() || !is_served {
+            return self.watches.ready.push_back((ticket, poll));
+        }
+        let owners = vnodes.topology.local_read_owners(poll.vnode);
+        let mut required = usize::from(poll.r).min(owners.len());
+        for owner in owners {
+            if owner == vnodes.topology.node() {
+                required -= 1;
+            } else {
+                let request = PeerRequest::Read(clock_of(poll.vnode));
+                peers.call(owner, Purpose::Hear(ticket), request, batch);
+            }
+        }
+        let hearing = Hearing {
+            until: batch.now.time.after(poll.patience.min(TOLERATED_LAG)),
+            poll,
+            clocks: Vec::new(),
+            required,
+        };
+        self.watches.freshness.hearings.insert(ticket, hearing);
+        self.serve_if_heard(ticket);
+    }
+
+    /// Handles the end of a call that asked an owner for its clock.
+    pub(crate) fn handle_clock(&mut self, ticket: u64, reply: Option<PeerReply>) {
+        if let Some(hearing) = self.watches.freshness.hearings.get_mut(&ticket)
+            && let Some(PeerReply::Rows(read)) = reply
+            && !read.catching_up
+        {
+            hearing.clocks.push(read.clock);
+            self.serve_if_heard(ticket);
+        }
+    }
+
+    fn serve_if_heard(&mut self, ticket: u64) {
+        let vnodes = &self.replication.vnodes;
+        let is_heard = |_: &u64, hearing: &mut Hearing| {
+            vnodes.get(&hearing.poll.vnode).is_some_and(|vnode| {
+                let covered = hearing
+                    .clocks
+                    .iter()
+                    .filter(|clock| vnode.clock().covers(clock));
+                covered.count() >= hearing.required
+            })
+        };
+        let heard = self
+            .watches
+            .freshness
+            .hearings
+            .extract_if(ticket..=ticket, is_heard);
+        self.watches
+            .ready
+            .extend(heard.map(|(ticket, hearing)| (ticket, hearing.poll)));
+    }
+
+    /// Ends the hearings that are complete or hopeless, and the waits at vnodes that lag.
+    pub(super) fn check_freshness(&mut self, batch: &mut Batch<'_>) {
+        let now = batch.now.time;
+        if self
+            .watches
+            .freshness
+            .poll_timeout()
+            .is_some_and(|next| next <= now)
+        {
+            self.watches.freshness.next_look = now.after(LOOK_EVERY);
+            for ticket in Vec::from_iter(self.watches.freshness.hearings.keys().copied()) {
+                self.serve_if_heard(ticket);
+                let hearing = self.watches.freshness.hearings.get(&ticket);
+                if hearing
+                    .is_some_and(|it| it.until <= now || self.lags(it.poll.vnode, it.poll.r, now))
+                {
+                    self.watches.freshness.hearings.remove(&ticket);
+                    self.answer(ticket, Ok(PollAnswer::Lagging), batch);
+                }
+            }
+        }
+        if self.watches.freshness.next_lag_check <= now {
+            self.watches.freshness.next_lag_check = now.after(Duration::from_secs(1));
+            for id in Vec::from_iter(self.watches.waiting.vnodes()) {
+                if self.lags(id, u8::from(id.n) / 2 + 1, now) {
+                    // Each poll is judged by its own r when it is served.
+                    let polls = self.watches.waiting.take_concerned(id, |_| true);
+                    self.watches.ready.extend(polls);
+                }
+            }
+        }
+    }
+
+    /// Should a watcher that has caught up wait for changes at another owner?
+    pub(super) fn must_leave(&self, poll: &Poll, now: Time) -> bool {
+        let vnode = self
+            .replication
+            .vnodes
+            .get(&poll.vnode)
+            .filter(|vnode| vnode.serves_polls());
+        // A full disk begins no journal, so the cursor would be lost with the next change.
+        let lacks_journal = vnode.is_some_and(|it| it.journals().get(poll.scope.bucket).is_none());
+        poll.needs_current_owner
+            && poll.wait_until.is_some()
+            && (lacks_journal || self.lags(poll.vnode, poll.r, now))
+    }
+
+    /// Does a vnode keep up with fewer than `r` owners of its region, itself included?
+    fn lags(&self, id: VnodeId, r: u8, now: Time) -> bool {
+        let Replication { vnodes, peers, .. } = &self.replication;
+        let Some(vnode) = vnodes.get(&id) else {
+            return false;
+        };
+        let neighbours = || vnode.peers().filter(|(_, view)| !view.is_distant);
+        let followed = neighbours().filter(|&(owner, view)| {
+            let ahead_since = view.ahead_since(vnode.clock());
+            !peers.is_silent(owner) && ahead_since.is_none_or(|at| now.since(at) < TOLERATED_LAG)
+        });
+        1 + followed.count() < usize::from(r).min(1 + neighbours().count())
+    }
+}
+
+fn clock_of(vnode: VnodeId) -> ReadRows {
+    ReadRows {
+        vnode,
+        selection: Selection::nothing_of(None),
+        whole_clock: true,
+        durable: None,
+        bodies_up_to: None,
+        archive: None,
+        with_windows: false,
+    }
+}
+
+/// A healthy owner pulls a missing write within this time.
+const TOLERATED_LAG: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
