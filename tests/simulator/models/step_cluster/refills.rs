@@ -3,8 +3,11 @@
 use fastrand::Rng;
 
 use super::ring_changes::begin_to_leave;
+use crdt::Clock;
+use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, counter};
 use protocol::keys::KeyPrefix;
+use protocol::messages::{PeerReply, PeerRequest, Pull};
 use protocol::vnode::{Action, Command, Policies};
 use ring::change::Phase;
 use ring::{BucketId, NodeId, Token};
@@ -34,9 +37,17 @@ impl Counters {
         let mut command = command(self.sent.len() as u64 + 1, action);
         command.targets[0].prefix = self.cluster.prefix(&index.to_string());
         self.sent.push(command.clone());
-        self.cluster
-            .coordinate(coordinator, command, 2, 0, false)
-            .unwrap();
+        // Owners refuse a total that builds on an attempt which they lack, and pull that attempt.
+        let is_acknowledged = (0..3).any(|age_ms| {
+            let attempt = Command {
+                age_ms,
+                ..command.clone()
+            };
+            self.cluster
+                .coordinate(coordinator, attempt, 2, 0, false)
+                .is_ok()
+        });
+        assert!(is_acknowledged, "{command:?}");
         self.expected[index] = value;
     }
 
@@ -141,6 +152,41 @@ fn a_refill_reports_its_progress_and_continues_after_a_long_cut() {
     cluster.advance_in_steps(300, 100);
     assert_eq!(progress(&cluster, lost), None);
     assert_eq!(cluster.rows(lost), cluster.rows(owner));
+}
+
+#[test]
+fn a_node_with_clients_sends_a_backlog_in_small_parts() {
+    let mut config = super::in_newest_format();
+    config.limits.events_per_pull = 80;
+    let mut cluster = StepCluster::new(3, 3, config);
+    cluster.advance(3);
+    let [owner, asker, away] = cluster.nodes();
+    cluster.cut(away);
+    load(&mut cluster, owner);
+    let events_sent = |cluster: &mut StepCluster, wanted: usize| {
+        let mut want = DotSet::default();
+        for dot in cluster.clock(owner).unwrap().dots().iter().take(wanted) {
+            want.insert(dot);
+        }
+        let pull = Pull {
+            vnode: cluster.vnode(),
+            incarnation: 0,
+            want,
+            have: Clock::default(),
+        };
+        match cluster.ask(asker, owner, PeerRequest::Pull(pull)) {
+            Some(PeerReply::Pulled(pulled)) => pulled.bundle.events.len(),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(events_sent(&mut cluster, 200), 80);
+    cluster.read(owner, "key").unwrap();
+    assert_eq!(events_sent(&mut cluster, 200), 10);
+    assert_eq!(
+        events_sent(&mut cluster, 80),
+        80,
+        "a confirmation needs all"
+    );
 }
 
 fn with_small_pages(nodes: u64) -> StepCluster {

@@ -88,7 +88,7 @@ impl Replica {
                 self.peers.compare_hurried(&mut self.vnodes, batch);
                 PeerReply::Differences(differences)
             }
-            PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
+            PeerRequest::Pull(pull) => self.answer_pull(from, &pull, batch)?,
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
             PeerRequest::Sync(sync) => self.anti_entropy().answer_sync(&sync, batch)?,
             PeerRequest::SyncRun(sync, bytes) => {
@@ -126,8 +126,13 @@ impl Replica {
     /// Returns the rows behind dots that a peer lacks. If this node is a stand-in for the vnode,
     /// they come from its hints: another stand-in may build on a write that this one has
     /// coordinated.
-    fn answer_pull(&mut self, pull: &Pull, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
-        let limits = &self.config.limits;
+    fn answer_pull(
+        &mut self,
+        from: NodeId,
+        pull: &Pull,
+        batch: &Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let limits = &self.anti_entropy().limits_of(from, pull, batch.now.time);
         let pulled = match self.vnodes.get(&pull.vnode) {
             Some(vnode) => {
                 let pulled = vnode.answer_pull(pull, limits, &batch.stage);

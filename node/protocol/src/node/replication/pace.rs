@@ -113,7 +113,7 @@ impl Pace {
     }
 
     /// Do clients use this node?
-    fn gives_way(&self, now: Time) -> bool {
+    pub(crate) fn gives_way(&self, now: Time) -> bool {
         self.served
             .is_some_and(|served| now.since(served) < GIVES_WAY_FOR)
     }

@@ -86,11 +86,11 @@ impl Peers {
         state.map(|state| state.hurried.insert(id)).is_some()
     }
 
-    /// Returns the vnodes that wait for a pull.
-    pub(crate) fn pulling(&self) -> Vec<VnodeId> {
+    /// Returns the vnodes that wait for a pull, each with the peer that it has asked.
+    pub(crate) fn pulling(&self) -> BTreeMap<VnodeId, NodeId> {
         let pulling = |call: &Call| {
             if let Purpose::Pull(id) = call.purpose {
-                Some(id)
+                Some((id, call.peer))
             } else {
                 None
             }

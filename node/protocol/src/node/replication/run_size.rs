@@ -42,10 +42,17 @@ impl RunSize {
         let needed = usize::try_from(needed).unwrap_or(usize::MAX);
         needed.min(self.window).max(LEAST_BYTES)
     }
+
+    /// Returns about how many pulled events a shard can store during a round trip.
+    pub(crate) fn events(&self) -> usize {
+        let events = self.round_trip.unwrap_or_default().as_millis() * EVENTS_PER_MILLISECOND;
+        usize::try_from(events).unwrap_or(usize::MAX)
+    }
 }
 
 /// More than a shard can store of small rows.
 const BYTES_PER_MICROSECOND: u128 = 64;
+const EVENTS_PER_MILLISECOND: u128 = 40;
 /// A few pages, so that the source reads the next run while the receiver stores this one.
 const LEAST_BYTES: usize = 128 << 10;
 const LEAST_RISE: Duration = Duration::from_micros(100);

@@ -27,7 +27,7 @@ mod receiver;
 mod refill;
 mod sender;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::base::messages::{Difference, Differences, Fingerprint, PeerRequest, Pulled};
 use crate::base::storage::SourceError;
@@ -38,6 +38,7 @@ use crate::node::repair::ring_change::RingWork;
 use crate::node::replication::{
     Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Rest, Stamps, Unanswered,
 };
+use crate::partition::owners::PeerView;
 use crate::partition::transfer::Progress;
 use crate::partition::vnode::Vnode;
 use common::time::Time;
@@ -188,20 +189,20 @@ impl AntiEntropy<'_> {
         let mut busy = self.peers.pulling();
         let under_way = vnodes
             .iter()
-            .filter(|vnode| vnode.is_being_filled && busy.contains(&vnode.id));
+            .filter(|vnode| vnode.is_being_filled && busy.contains_key(&vnode.id));
         let most = self.pace.at_a_time(self.config);
         let mut may_fill = most.saturating_sub(under_way.count());
         for &vnode in vnodes {
             if busy.len() >= self.config.pulls {
                 return;
             }
-            if !busy.contains(&vnode.id)
+            if !busy.contains_key(&vnode.id)
                 && (!vnode.is_being_filled || may_fill > 0)
-                && let Some((peer, request)) = self.next_pull(vnode, batch.now.time)
+                && let Some((peer, request)) = self.next_pull(vnode, &busy, batch.now.time)
             {
                 self.peers
                     .call(peer, Purpose::Pull(vnode.id), request, batch);
-                busy.push(vnode.id);
+                busy.insert(vnode.id, peer);
                 self.pulls.order.handle_pull(vnode);
                 if vnode.is_being_filled {
                     may_fill -= 1;
@@ -211,12 +212,24 @@ impl AntiEntropy<'_> {
     }
 
     /// Returns the pull that is due for a vnode.
-    fn next_pull(&mut self, vnode: Candidate, now: Time) -> Option<(NodeId, PeerRequest)> {
+    fn next_pull(
+        &mut self,
+        vnode: Candidate,
+        busy: &BTreeMap<VnodeId, NodeId>,
+        now: Time,
+    ) -> Option<(NodeId, PeerRequest)> {
         if vnode.is_being_filled && !self.pace.allows_more(now) {
             return None;
         }
         let id = vnode.id;
         let relay = self.relay_of(vnode.id);
+        // Beside clients, a peer sends one backlog at a time, and is free while a part is stored.
+        let is_taken = |(&other, &peer): (&VnodeId, &NodeId)| {
+            self.has_backlog(id, peer) && self.has_backlog(other, peer)
+        };
+        if self.pace.gives_way(now) && busy.iter().any(is_taken) {
+            return None;
+        }
         let vnode = self.vnodes.get_mut(&id)?;
         // Before the first page, each trimmed version in a pulled row would leave a gap.
         if vnode.awaits_first_page() {
@@ -244,6 +257,15 @@ impl AntiEntropy<'_> {
             let pull = vnode.due_pull(now, peer, self.config.pull_delay)?;
             Some((peer, PeerRequest::Pull(pull)))
         })
+    }
+
+    /// Does a vnode lack more of a peer's logged events than one pull brings?
+    fn has_backlog(&self, id: VnodeId, peer: NodeId) -> bool {
+        let view = self
+            .vnodes
+            .get(&id)
+            .and_then(|vnode| vnode.owners().peer(peer));
+        view.is_some_and(PeerView::has_backlog)
     }
 
     /// Returns the neighbour that pulls a vnode's events from other regions; `None` if this node

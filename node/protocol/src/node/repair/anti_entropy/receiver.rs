@@ -14,7 +14,6 @@ use crate::base::messages::{Cursor, Page, PeerRequest, Run, codec};
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{Call, Purpose};
-use crate::partition::owners::PeerView;
 use crate::partition::vnode::Vnode;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
@@ -75,12 +74,7 @@ impl AntiEntropy<'_> {
         let (source, from) = self.next_to_receive(id)?;
         let is_first = *from == Cursor::Rows;
         // With a backlog, the source would search its log again for each page.
-        if !is_first
-            && vnode
-                .owners()
-                .peer(source)
-                .is_some_and(PeerView::has_backlog)
-        {
+        if !is_first && self.has_backlog(id, source) {
             return None;
         }
         let (_, mut sync) = vnode.next_page()?;

@@ -1,10 +1,10 @@
-//! The source of a full sync. It reads one page in each batch, so that no write waits long, and
+//! The source of a refill. It reads one page in each batch, so that no write waits long, and
 //! answers with a run of pages.
 
 use std::time::Duration;
 
 use super::AntiEntropy;
-use crate::base::messages::{Cursor, Page, PeerReply, Refusal, Run, Sync};
+use crate::base::messages::{Cursor, Page, PeerReply, Pull, Refusal, Run, Sync};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending, rows_of_page};
 use crate::partition::vnode::Limits;
@@ -66,6 +66,20 @@ impl WantedRun {
 }
 
 impl AntiEntropy<'_> {
+    /// Returns the limits for the answer to a pull. Clients wait while an answer is built, so a
+    /// backlog goes in small parts, unless the round trips would then take longer than the work.
+    pub(crate) fn limits_of(&mut self, peer: NodeId, pull: &Pull, now: Time) -> Limits {
+        let mut limits = self.config.limits.clone();
+        let most = limits.events_per_pull;
+        // A confirmation relies on getting up to `most` events in one answer.
+        if pull.want.len() > most as u64 {
+            let least = most.div_ceil(self.pace.parts(now) as usize);
+            let for_link = self.peers.get_mut(&peer).map(|peer| peer.run_size.events());
+            limits.events_per_pull = for_link.unwrap_or(0).clamp(least, most);
+        }
+        limits
+    }
+
     /// Answers a request for one page. An older receiver recognises a busy source by a short page.
     pub(crate) fn answer_sync(
         &mut self,
