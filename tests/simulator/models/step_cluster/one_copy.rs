@@ -9,6 +9,7 @@ use protocol::batch::WriteError;
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadOperation, WriteDone,
 };
+use protocol::disk_space::Room;
 use protocol::keys::RowKey;
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
@@ -135,6 +136,53 @@ fn a_delete_that_found_nothing_removes_nothing_when_it_comes_late() {
         owners.write(owners.absent, &delete(1));
         counter::value(owners.read_at_rest().values()) == Ok(1)
     });
+}
+
+#[test]
+fn a_late_removal_at_a_full_disk_leaves_a_later_write() {
+    for (leaf, later) in [
+        (Leaf::Value, command(2, Action::Put("new".into()))),
+        (Leaf::Max, offer(2, 7)),
+    ] {
+        let mut owners = Owners::new(0);
+        let removal = command(1, Action::Clear(Some(leaf)));
+        owners.cluster.set_room(owners.absent, Room::Scarce);
+        owners.retry_and_go_on(&removal, &later);
+        let late = owners
+            .cluster
+            .coordinate(owners.absent, removal, 2, 0, false);
+        assert_eq!(
+            late.err(),
+            Some(OperationError::Rejected(Rejected::DiskFull))
+        );
+        owners.cluster.set_room(owners.absent, Room::Ample);
+        assert!(!shows_nothing(&owners.read_at_rest()), "{leaf:?}");
+    }
+}
+
+#[test]
+fn a_key_can_be_deleted_when_all_disks_are_full_and_each_lacks_a_write() {
+    let mut owners = Owners::new(0);
+    let all: [NodeId; 3] = owners.cluster.nodes();
+    for node in all {
+        owners
+            .cluster
+            .write_at(node, command(node.0, Action::Put("old".into())), false)
+            .unwrap();
+        owners.cluster.set_room(node, Room::Scarce);
+    }
+    owners.cluster.advance(3);
+    owners
+        .cluster
+        .coordinate(
+            owners.absent,
+            command(4, Action::Clear(Some(Leaf::Value))),
+            3,
+            0,
+            false,
+        )
+        .unwrap();
+    assert!(shows_nothing(&owners.read_at_rest()));
 }
 
 #[test]

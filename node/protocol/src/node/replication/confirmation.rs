@@ -15,6 +15,7 @@
 //! event that the receiver may lack, and a client that retries because the nodes are slow would
 //! make them slower.
 
+use crate::base::disk_space::Room;
 use crate::base::messages::{Again, PeerReply, PeerRequest, Pull, Pulled, Refusal};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Held, Output};
@@ -128,7 +129,18 @@ impl Replication<'_> {
             batch.barrier = batch.barrier.max(*durability);
             return Some(self.confirm_held(answer_to, *id, dots, batch));
         }
-        if !self.vnodes.takes_growth() {
+        let has_room = match self.vnodes.conditions.room {
+            Room::Ample => true,
+            // A delete needs a coordinator with all events, even if every disk is full. The owner
+            // that has most of them completes its copy, which takes the least space.
+            Room::Scarce => {
+                let view = vnode.owners().peer(from);
+                matches!(answer_to, AnswerTo::Write(_))
+                    && view.is_some_and(|view| view.lacks_of(vnode.clock()) >= want.len())
+            }
+            Room::Spent => false,
+        };
+        if !has_room {
             return Some(PeerReply::Refused(Refusal::DiskFull));
         }
         let page = u64::try_from(self.config.limits.events_per_pull).unwrap_or(u64::MAX);
@@ -197,7 +209,7 @@ impl Replication<'_> {
                 && !vnode.is_bundle_outdated(from, &pulled.bundle)
                 && !vnode.sends_too_early(from, &pulled.bundle)
         };
-        if self.vnodes.get(&id).is_some_and(accepts) && self.vnodes.takes_growth() {
+        if self.vnodes.get(&id).is_some_and(accepts) && self.vnodes.conditions.room.takes_writes() {
             self.absorb_bundle(id, &pulled.bundle, durability, batch)
         } else {
             Ok(Ok(()))

@@ -288,7 +288,7 @@ impl Owner<'_, '_> {
         let seen = |owner: &Self| owner.vnode().map_or(0, |vnode| vnode.clock().dots().len());
         let id = self.id;
         let before = seen(self);
-        if let Some(PeerReply::Pulled(pulled)) = reply {
+        if let Some(PeerReply::Pulled(pulled)) = reply.filter(|_| self.vnodes.takes_growth()) {
             // A vnode that refuses has restarted, which the next step notices.
             let absorbed = self.replicate(|replication, batch| {
                 replication.absorb_pulled(from, id, &pulled, Durability::Memory, batch)

@@ -92,6 +92,11 @@ impl PeerView {
         self.has_more && !self.missing.is_empty()
     }
 
+    /// Returns how many events of this clock the owner lacked at the last comparison.
+    pub(crate) fn lacks_of(&self, clock: &Clock) -> u64 {
+        clock.missing_from(&self.clock).len()
+    }
+
     /// Returns since when the owner is known to have an event that this clock lacks.
     pub(crate) fn ahead_since(&self, clock: &Clock) -> Option<Time> {
         (!clock.dots().covers(&self.missing)).then_some(self.missing_since)

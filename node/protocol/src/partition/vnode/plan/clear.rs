@@ -138,25 +138,28 @@ impl Planner<'_> {
 
     /// Searches the events that other owners lack for removals from a range. The rows that those
     /// have emptied are not here to be removed again.
-    fn unshared(&self, target: &Target, (from, to): &Bounds) -> Result<Unshared, SourceError> {
-        let Some(disagreement) = &self.disagreement else {
+    fn unshared(&mut self, target: &Target, (from, to): &Bounds) -> Result<Unshared, SourceError> {
+        let Some(disagreement) = &mut self.disagreement else {
             return Ok(Unshared::default());
         };
         let vnode = self.vnode;
         let limit = self.limits.events_per_pull;
         let wanted = &disagreement.lacking_there;
-        let found = vnode.log.search(wanted, &vnode.clock, limit, self.stage)?;
+        let found = match &mut disagreement.logged {
+            Some(found) => found,
+            empty => empty.insert(vnode.log.search(wanted, &vnode.clock, limit, self.stage)?),
+        };
         let mut unshared = Unshared {
             has_removals: found.is_cut || !found.unlogged.is_empty(),
             resets: BTreeSet::new(),
         };
-        let of_key = |event: &Event| event.row.is_of(&target.prefix);
-        for Event { row, operation, .. } in found.events.into_iter().filter(of_key) {
+        let of_key = |event: &&Event| event.row.is_of(&target.prefix);
+        for Event { row, operation, .. } in found.events.iter().filter(of_key) {
             let is_removal = operation.is_none_or(|operation| operation.effect == Effect::Removal);
             let is_within = (&from[..]..&to[..]).contains(&row.as_bytes());
             unshared.has_removals |= row.leaf() == Leaf::Cleared || (is_removal && is_within);
             if is_removal && is_within && row.leaf() == Leaf::Share {
-                unshared.resets.insert(row);
+                unshared.resets.insert(row.clone());
             }
         }
         Ok(unshared)

@@ -10,6 +10,7 @@
 //! Usually the clocks are equal, and a removal names exactly the versions that it finds.
 
 use crate::base::command::{Command, Heard};
+use crate::partition::vnode::event_log::LogSearch;
 use crdt::dots::DotSet;
 use crdt::{Clock, Context, Row};
 
@@ -21,6 +22,8 @@ pub(super) struct Disagreement<'a> {
     pub(super) lacking_here: DotSet,
     /// The events that this vnode has and some owner lacks.
     pub(super) lacking_there: DotSet,
+    /// The log entries of those events, read at most once for all keys of a batch.
+    pub(super) logged: Option<LogSearch>,
 }
 
 impl<'a> Disagreement<'a> {
@@ -33,13 +36,16 @@ impl<'a> Disagreement<'a> {
             heard,
             lacking_here,
             lacking_there,
+            logged: None,
         })
     }
 
     /// Must the command be left to an owner that has more? What is missing here may be another
-    /// attempt of it, and later writes. Only on a full disk does a removal go on without them.
+    /// attempt of it, and later writes. On a full disk, a removal with a context goes on without
+    /// them, because its context cannot cover a later write.
     pub(super) fn prevents(&self, command: &Command, can_pull: bool) -> bool {
-        if command.needs_recent_state() || (command.can_hear && can_pull) {
+        let needs_all = command.can_hear && (can_pull || command.removes_blindly());
+        if needs_all || command.needs_recent_state() {
             return !self.lacking_here.is_empty();
         }
         if self.lacking_here.is_empty() || !command.removes_blindly() {

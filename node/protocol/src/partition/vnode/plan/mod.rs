@@ -210,7 +210,10 @@ impl<'a> Planner<'a> {
         let can_pull = self.conditions.room.takes_growth();
         let prevents = |disagreement: &Disagreement<'_>| disagreement.prevents(command, can_pull);
         if self.disagreement.as_ref().is_some_and(prevents) {
-            return Ok(Err(Rejected::OwnersDiffer));
+            return Ok(Err(match can_pull {
+                true => Rejected::OwnersDiffer,
+                false => Rejected::DiskFull,
+            }));
         }
         for (index, target) in command.targets.iter().enumerate() {
             self.target = index;
