@@ -1,5 +1,6 @@
 //! A node stores no value while less than its reserve is free, and nothing below a quarter of it.
 //! It takes deletes from half of the reserve on, and everything when there is ample space.
+//! A delete that depends on writes for which the node had no space is left to another owner.
 
 use super::Observation;
 use crate::sim::disk_space::{AMPLE, RESERVE};
@@ -11,6 +12,7 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
         free_bytes,
         puts,
         only_deletes,
+        is_behind,
         is_applied,
         is_refused,
     } = *observation
@@ -18,7 +20,11 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
         return Ok(());
     };
     let needed = if puts { RESERVE } else { RESERVE / 4 };
-    let enough = if only_deletes { RESERVE / 2 } else { AMPLE };
+    let enough = if only_deletes && !is_behind {
+        RESERVE / 2
+    } else {
+        AMPLE
+    };
     if is_applied && free_bytes < needed {
         Err(format!("node {node} writes with {free_bytes} free bytes"))
     } else if is_refused && free_bytes >= enough {

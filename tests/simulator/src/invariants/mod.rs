@@ -201,6 +201,8 @@ pub(crate) enum Observation<'a> {
         /// The write stores a value.
         puts: bool,
         only_deletes: bool,
+        /// The node lacks events that another owner has reported for this write.
+        is_behind: bool,
         is_applied: bool,
         /// It was refused for a lack of space.
         is_refused: bool,

@@ -55,6 +55,7 @@ impl Simulation {
         let now = self.queue.now();
         let known = self.known_operations(node);
         self.measure_disk(node);
+        let behind = self.writes_that_lack_events(node);
         let here = &mut self.nodes[node];
         let moment = here.moment(now);
         here.batch_wall_ahead = here.wall_ahead;
@@ -91,7 +92,7 @@ impl Simulation {
         let (events, rows) = self.record_batch(node, &outputs, &changes);
         self.observe_writes(node, &outputs, &known);
         self.observe_deadlines(node, &outputs);
-        self.observe_space(node, &outputs);
+        self.observe_space(node, &outputs, &behind);
         let batch = changes;
         let in_flight = InFlight {
             batch,

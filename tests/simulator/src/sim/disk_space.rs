@@ -5,7 +5,7 @@ use super::queue::SECOND;
 use super::simulation::{SimEvent, Simulation};
 use crate::invariants::Observation;
 use protocol::disk_space::RoomGauge;
-use protocol::replica::{Output, WriteError};
+use protocol::replica::{Input, Output, WriteError};
 use protocol::vnode::{Action, Rejected, Sending};
 
 /// The bytes that a node wants to keep free.
@@ -33,8 +33,30 @@ impl Simulation {
         }
     }
 
+    /// Returns the tickets of the waiting writes that have heard of events which the node lacks.
+    pub(crate) fn writes_that_lack_events(&self, node: usize) -> Vec<u64> {
+        let Some(process) = &self.nodes[node].process else {
+            return Vec::new();
+        };
+        let lacks_events = |input: &Input| {
+            let Input::Write {
+                ticket,
+                vnode,
+                command,
+                ..
+            } = input
+            else {
+                return None;
+            };
+            let heard = &command.heard.as_ref()?.by_any;
+            let clock = process.replica.vnode(*vnode)?.clock();
+            (!clock.dots().covers(heard)).then_some(*ticket)
+        };
+        process.inbox.iter().filter_map(lacks_events).collect()
+    }
+
     /// Checks the writes of clients that a batch has accepted against the free space.
-    pub(crate) fn observe_space(&mut self, node: usize, outputs: &[Output]) {
+    pub(crate) fn observe_space(&mut self, node: usize, outputs: &[Output], behind: &[u64]) {
         for output in outputs {
             let Output::Written { ticket, result } = output else {
                 continue;
@@ -59,6 +81,7 @@ impl Simulation {
                     .clone()
                     .any(|action| matches!(action, Action::Put(_))),
                 only_deletes: actions.all(|action| matches!(action, Action::Clear(_))),
+                is_behind: behind.contains(ticket),
                 is_applied,
                 is_refused,
             };
