@@ -53,6 +53,9 @@ SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 # How long `make chaos` goes on, and each target of `make fuzz`.
 MINUTES ?= 10
 
+# How many keys `make drill` writes.
+KEYS ?= 4000000
+
 # The targets that `make fuzz` runs; all if there is none.
 TARGETS ?=
 
@@ -83,7 +86,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
 	unit doctests mutants sim replay chaos release-check crates newest upgrade chart gateway redis \
-	instructions fuzz fix reference bench bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
+	instructions fuzz fix reference bench drill bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
 unit: export CARGO_INCREMENTAL = 1
@@ -251,6 +254,11 @@ reference: setup ## Generates docs/reference from the code; CI checks that it is
 
 bench: $(BINARY) ## Starts three nodes, and prints the first tables of docs/performance.md.
 	$(call step,bench,mkdir -p target && deploy/bench.sh $(BINARY) target/latency.svg)
+
+drill: ## Takes a cluster with KEYS=n keys through a lost node, ring changes and a restore.
+	$(call step,release build,deploy/setup.sh optimised \
+		cargo build --release --locked --package starling-node --package starling-drill)
+	$(call step,drill,$(dir $(RELEASED))starling-drill $(BINARY) $(KEYS) $(dir $(SUMMARY))drill.svg)
 
 bench-help: $(DEMO) ## How to measure a cluster.
 	@$(DEMO) bench --help $(ARGS)

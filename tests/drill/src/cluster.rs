@@ -1,0 +1,180 @@
+//! The nodes of the drill, with the default configuration, run as an operator would run them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use tokio::process::{Child, Command};
+
+use crate::recorder::Recorder;
+use starling::Client;
+
+/// Nodes by their numbers. Dropping the cluster kills them.
+pub struct Cluster {
+    binary: PathBuf,
+    directory: PathBuf,
+    addresses: BTreeMap<u8, SocketAddr>,
+    running: BTreeMap<u8, Child>,
+    recorder: Arc<Recorder>,
+}
+
+impl Cluster {
+    /// Starts three nodes with four partitions.
+    pub async fn form(
+        binary: &Path,
+        directory: &Path,
+        recorder: Arc<Recorder>,
+    ) -> anyhow::Result<Self> {
+        let mut cluster = Self {
+            binary: fs::canonicalize(binary).with_context(|| binary.display().to_string())?,
+            directory: directory.to_owned(),
+            addresses: BTreeMap::new(),
+            running: BTreeMap::new(),
+            recorder,
+        };
+        cluster.run("cert ca -d certs").await?;
+        cluster.run("cert client -d certs drill").await?;
+        let mut init = "init -c n1.toml --partition-bits 2".to_owned();
+        for node in 1..=3 {
+            let address = cluster.add(node).await?;
+            init += &format!(
+                " --member name=n{node},cert=certs/n{node}.pem,addr={address},zone=n{node}"
+            );
+        }
+        cluster.repeat(&init, SOON).await?;
+        cluster.wait_until_healthy().await?;
+        Ok(cluster)
+    }
+
+    /// Starts a node with an empty disk, and returns its address.
+    pub async fn add(&mut self, node: u8) -> anyhow::Result<SocketAddr> {
+        self.run(&format!("cert node -d certs n{node}")).await?;
+        let (address, seeds) = (self.free_address()?, self.seeds());
+        let config = format!(
+            "[node]\nname = 'n{node}'\nzone = 'n{node}'\ndata_dir = 'n{node}'\nseeds = {seeds:?}\n\
+             [listen]\nquic = '{address}'\nhttp = '{address}'\n\
+             [tls]\nca = 'certs/ca.pem'\ncert = 'certs/n{node}.pem'\nkey = 'certs/n{node}.key'\n"
+        );
+        fs::write(self.directory.join(format!("n{node}.toml")), config)?;
+        self.addresses.insert(node, address);
+        self.start(node)?;
+        Ok(address)
+    }
+
+    pub fn start(&mut self, node: u8) -> anyhow::Result<()> {
+        let data = self.directory.join(format!("n{node}"));
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(data.with_extension("log"))?;
+        let mut command = self.command(&format!("server -c n{node}.toml"));
+        let child = command.stdout(log.try_clone()?).stderr(log).spawn()?;
+        self.recorder
+            .watch(child.id().context("the node has ended")?, data.join("db"));
+        self.running.insert(node, child);
+        Ok(())
+    }
+
+    /// Sends a signal to a node, and waits until the node has ended.
+    pub async fn stop(&mut self, node: u8, signal: &str) -> anyhow::Result<()> {
+        let mut child = self
+            .running
+            .remove(&node)
+            .context("the node does not run")?;
+        let kill = format!(
+            "kill -{signal} {}",
+            child.id().context("the node has ended")?
+        );
+        Command::new("sh").args(["-c", &kill]).status().await?;
+        child.wait().await?;
+        Ok(())
+    }
+
+    /// Applies a change of the ring, and waits until all data has moved.
+    pub async fn change_ring(&self, change: &str) -> anyhow::Result<()> {
+        // The change is refused until the cluster has heard of a new node.
+        self.repeat(&format!("ring {change} --apply"), SOON).await?;
+        self.run("ring transfers --wait 1h").await?;
+        self.wait_until_healthy().await
+    }
+
+    pub async fn wait_until_healthy(&self) -> anyhow::Result<()> {
+        self.repeat("status", 20 * SOON).await
+    }
+
+    pub async fn client(&self) -> anyhow::Result<Client> {
+        Ok(Client::connect_url(&self.url()).await?)
+    }
+
+    /// Runs a command of `starling` that must succeed.
+    pub async fn run(&self, line: &str) -> anyhow::Result<()> {
+        let mut command = self.command(line);
+        if !self.running.is_empty() {
+            command.env("STARLING_URL", self.url());
+        }
+        let output = command.output().await?;
+        let text = [output.stdout, output.stderr].concat();
+        ensure!(
+            output.status.success(),
+            "starling {line}: {}",
+            String::from_utf8_lossy(&text)
+        );
+        Ok(())
+    }
+
+    /// Runs a command once a second until it succeeds.
+    async fn repeat(&self, line: &str, attempts: u32) -> anyhow::Result<()> {
+        for _ in 1..attempts {
+            if self.run(line).await.is_ok() {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        self.run(line).await
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(&self.binary);
+        command
+            .args(line.split(' '))
+            .current_dir(&self.directory)
+            .kill_on_drop(true);
+        command
+    }
+
+    fn url(&self) -> String {
+        let (seeds, certs) = (self.seeds().join(","), self.directory.join("certs"));
+        let certs = certs.display();
+        format!(
+            "starling://{seeds}/?ca={certs}/ca.pem&cert={certs}/drill.pem&key={certs}/drill.key"
+        )
+    }
+
+    fn seeds(&self) -> Vec<String> {
+        self.running
+            .keys()
+            .map(|node| self.addresses[node].to_string())
+            .collect()
+    }
+
+    /// Returns a port below the ephemeral range, so that no client takes it during a restart.
+    fn free_address(&self) -> anyhow::Result<SocketAddr> {
+        let random = || SocketAddr::from(([127, 0, 0, 1], fastrand::u16(20_000..32_000)));
+        let is_free = |address: &SocketAddr| {
+            self.addresses.values().all(|taken| taken != address)
+                && UdpSocket::bind(address).is_ok()
+                && TcpListener::bind(address).is_ok()
+        };
+        std::iter::repeat_with(random)
+            .take(100)
+            .find(is_free)
+            .context("no port is free")
+    }
+}
+
+/// The attempts of a command that should succeed within seconds.
+const SOON: u32 = 30;
