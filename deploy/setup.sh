@@ -352,7 +352,7 @@ compile_rocksdb() {
     esac
     jobs=$(compile_jobs)
     say "building RocksDB $version with -O$level, once for this user: about" \
-        "$(((level ? 20 : 12) / jobs)) min with $jobs compilers at a time (log: $log)"
+        "$(((level ? 20 : 7) / jobs)) min with $jobs compilers at a time (log: $log)"
     # The compilers run in their own session, so that they can be killed together. They do not
     # inherit descriptor 9, the lock: one that outlives this script must not block the next run.
     (
