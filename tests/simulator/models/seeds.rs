@@ -11,3 +11,10 @@ fn a_few_seeds_violate_no_invariant() {
         }
     }
 }
+
+#[test]
+fn a_poll_hears_the_owners_if_its_vnode_catches_up_in_the_same_batch() {
+    if let Err(failure) = sim::run(Plan::of(9_800_832), false) {
+        panic!("{failure}");
+    }
+}

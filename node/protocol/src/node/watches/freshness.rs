@@ -7,13 +7,14 @@
 //! Polls that wait save that round trip. The regular comparisons of clocks show within seconds that
 //! their owner lags or is cut off, and the watcher is then sent to another owner.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::WatchHandler;
 use crate::base::messages::{PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Selection};
 use crate::node::batch::Batch;
 use crate::node::replication::{Purpose, Replication};
+use crate::partition::vnode::Vnode;
 use common::time::Time;
 use crdt::Clock;
 use ring::VnodeId;
@@ -22,6 +23,8 @@ use ring::VnodeId;
 #[derive(Debug, Default)]
 pub(super) struct Freshness {
     hearings: BTreeMap<u64, Hearing>,
+    /// The ready polls that have heard nobody, because their vnode served no polls.
+    unheard: BTreeSet<u64>,
     next_look: Time,
     next_lag_check: Time,
 }
@@ -42,6 +45,7 @@ impl Freshness {
 
     /// Drops all polls, and returns their tickets.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = u64> {
+        self.unheard.clear();
         std::mem::take(&mut self.hearings).into_keys()
     }
 }
@@ -49,13 +53,14 @@ impl Freshness {
 impl WatchHandler<'_> {
     /// Takes a poll. It is served at the end of the batch, or of a later one.
     pub(crate) fn handle_poll(&mut self, ticket: u64, poll: Box<Poll>, batch: &mut Batch<'_>) {
-        let Replication { vnodes, peers, .. } = &mut self.replication;
-        let is_served = vnodes
-            .get(&poll.vnode)
-            .is_some_and(|vnode| vnode.serves_polls());
-        if !poll.needs_current_owner || poll.wait_until.is_some() || !is_served {
+        if !poll.needs_current_owner || poll.wait_until.is_some() {
             return self.watches.ready.push_back((ticket, poll));
         }
+        if !self.is_served(&poll) {
+            self.watches.freshness.unheard.insert(ticket);
+            return self.watches.ready.push_back((ticket, poll));
+        }
+        let Replication { vnodes, peers, .. } = &mut self.replication;
         let owners = vnodes.topology.local_read_owners(poll.vnode);
         let mut required = usize::from(poll.r).min(owners.len());
         for owner in owners {
@@ -74,6 +79,16 @@ impl WatchHandler<'_> {
         };
         self.watches.freshness.hearings.insert(ticket, hearing);
         self.serve_if_heard(ticket);
+    }
+
+    /// Has the vnode of a ready poll caught up since the poll skipped its hearing?
+    pub(super) fn needs_late_hearing(&mut self, ticket: u64, poll: &Poll) -> bool {
+        self.watches.freshness.unheard.remove(&ticket) && self.is_served(poll)
+    }
+
+    fn is_served(&self, poll: &Poll) -> bool {
+        let vnode = self.replication.vnodes.get(&poll.vnode);
+        vnode.is_some_and(Vnode::serves_polls)
     }
 
     /// Handles the end of a call that asked an owner for its clock.

@@ -142,6 +142,10 @@ impl WatchHandler<'_> {
         mut poll: Box<Poll>,
         batch: &mut Batch<'_>,
     ) -> Result<usize, SourceError> {
+        if self.needs_late_hearing(ticket, &poll) {
+            self.handle_poll(ticket, poll, batch);
+            return Ok(0);
+        }
         // If the batch fails from here on, nothing else remembers the poll.
         self.pending.push(Pending::Poll(ticket));
         let page = match self.read(&poll, batch)? {
