@@ -8,7 +8,7 @@ use crate::partition::vnode::Vnode;
 use common::time::Time;
 use wire::Refill;
 
-/// What has arrived since the present refill began.
+/// Counts the rows that a shard has received in its current refill, and their rate.
 #[derive(Debug, Default)]
 pub(crate) struct RefillMeter {
     total: Sample,
