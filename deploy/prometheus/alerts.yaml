@@ -128,6 +128,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has stopped receiving the data that it lacks."
           runbook_url: docs/ring.md#follow-a-refill
+      - alert: StarlingNodeLags
+        expr: starling_problem{code="lagging"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not keep up with the other nodes."
+          runbook_url: docs/troubleshoot.md#a-node-is-sick
+      - alert: StarlingSweepBlocked
+        expr: starling_sweep_blocked == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Expired keys pile up on {{ $labels.instance }}: fix or stop {{ $labels.owner }}."
+          runbook_url: docs/troubleshoot.md#a-node-is-sick
       - alert: StarlingEventLogFilling
         expr: starling_event_log_bytes > starling_event_log_limit_bytes / 4
         for: 5m

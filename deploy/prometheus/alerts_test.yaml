@@ -167,6 +167,27 @@ tests:
               runbook_url: docs/ring.md#follow-a-refill
   - interval: 1m
     input_series:
+      - {series: 'starling_problem{instance="b", code="lagging"}', values: 1x20}
+      - {series: 'starling_sweep_blocked{instance="a", owner="n2"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: StarlingNodeLags, eval_time: 2m}
+      - {alertname: StarlingSweepBlocked, eval_time: 2m}
+      - alertname: StarlingNodeLags
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: b, code: lagging, severity: warning}
+            exp_annotations:
+              summary: b does not keep up with the other nodes.
+              runbook_url: docs/troubleshoot.md#a-node-is-sick
+      - alertname: StarlingSweepBlocked
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, owner: n2, severity: warning}
+            exp_annotations:
+              summary: "Expired keys pile up on a: fix or stop n2."
+              runbook_url: docs/troubleshoot.md#a-node-is-sick
+  - interval: 1m
+    input_series:
       - {series: 'starling_event_log_bytes{instance="a"}', values: 0 30x80}
       - {series: 'starling_event_log_limit_bytes{instance="a"}', values: 100x81}
     alert_rule_test:

@@ -50,6 +50,12 @@ pub enum Problem {
         /// The number of all vnodes that are not damaged.
         all: u64,
     },
+    /// Vnodes that have lost their data do not count for reads until they have heard these owners.
+    AwaitsOwners(Vec<String>),
+    /// The peers agree that this node does not keep up.
+    Lagging,
+    /// Expired keys stay on the disk because these running owners do not keep up.
+    SweepWaits(Vec<String>),
     /// This number of vnodes is damaged and not used.
     Damaged(u64),
     /// This number of vnodes does not vote on strong keys yet.
@@ -96,6 +102,9 @@ impl Problem {
             Self::AwaitsConnections(_) | Self::FetchesMissedWrites(_) => codes::STARTING,
             Self::CatchingUp { .. } => codes::CATCHING_UP,
             Self::Damaged(_) => codes::DAMAGED,
+            Self::AwaitsOwners(_) => "awaits_owners",
+            Self::Lagging => "lagging",
+            Self::SweepWaits(_) => codes::SWEEP_WAITS,
             Self::RecoversVotes(_) | Self::LacksVoters(_) => codes::RECOVERS_VOTES,
             Self::LongEventLog { .. } => codes::LONG_EVENT_LOG,
             Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
@@ -126,6 +135,16 @@ impl Problem {
                  clients use the other owners"
                     .to_owned()
             }
+            Self::AwaitsOwners(owners) => format!(
+                "this node has lost data, and only {} may have some of it; majority reads need \
+                 the other owners meanwhile, but reads with r = 1 and plain writes still work",
+                some_of(owners)
+            ),
+            Self::Lagging => "this node does not keep up, so clients use other owners".to_owned(),
+            Self::SweepWaits(owners) => format!(
+                "expired keys stay on this disk, because {} lags and could still extend them",
+                some_of(owners)
+            ),
             Self::Guest => "this node has no share of the data yet".to_owned(),
             Self::Left => "this node has handed over its data".to_owned(),
             Self::Removed => "this node was removed permanently; its data is still on its disk, \
@@ -205,6 +224,12 @@ impl Problem {
             Self::AwaitsConnections(_) => {
                 "wait; if nothing changes, check listen.advertise, DNS, and the firewall for UDP"
             }
+            Self::AwaitsOwners(_) => {
+                "start the missing node; if it is lost for good, give up its writes with \
+                 `starling ring remove NODE --apply --accept-data-loss`"
+            }
+            Self::Lagging => "check its disk, its CPU and its network; it recovers by itself",
+            Self::SweepWaits(_) => "wait if that node is being refilled; otherwise fix or stop it",
             Self::FetchesMissedWrites(_) => "wait before you stop another node",
             Self::CatchingUp { .. } => {
                 "wait; if the number does not fall, check that it can reach the other owners"
@@ -245,6 +270,9 @@ impl Problem {
             | Self::FetchesMissedWrites(_)
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
+            | Self::AwaitsOwners(_)
+            | Self::Lagging
+            | Self::SweepWaits(_)
             | Self::RecoversVotes(_)
             | Self::LacksVoters(_)
             | Self::LongEventLog { .. }

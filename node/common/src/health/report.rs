@@ -35,6 +35,8 @@ pub mod codes {
     pub const CERTIFICATE_ENDS: &str = "certificate_ends";
     /// The event log grows because another owner lags. That does this node no harm.
     pub const LONG_EVENT_LOG: &str = "long_event_log";
+    /// Expired keys stay because another owner lags.
+    pub const SWEEP_WAITS: &str = "sweep_waits";
 }
 
 /// The reports of the nodes that answered, by node id.
@@ -166,6 +168,7 @@ pub fn is_urgent(reason: &Reason) -> bool {
     ![
         codes::CERTIFICATE_ENDS,
         codes::LONG_EVENT_LOG,
+        codes::SWEEP_WAITS,
         codes::STARTING,
     ]
     .contains(&reason.code.as_str())

@@ -14,6 +14,7 @@ mod admission;
 mod answer;
 mod begin_write;
 mod clocks_first;
+mod conditions;
 mod config;
 mod doubts;
 mod hearing;
@@ -144,36 +145,6 @@ impl Coordinator {
         first.is_none_or(|(ticket, _)| *ticket > self.last_before_ring)
     }
 
-    /// Records whether this node's calls reach a peer. The calls in flight still end with a reply
-    /// of their own.
-    pub fn handle_reachable(&mut self, peer: NodeId, reachable: bool) {
-        if !reachable && self.is_reachable(peer) {
-            self.interrupt_polls();
-        }
-        self.peers.set_connected(peer, reachable);
-    }
-
-    /// Records what the members report of a peer. Before the first report its health is
-    /// [`PeerHealth::Good`].
-    pub fn handle_health(&mut self, peer: NodeId, health: PeerHealth) {
-        if health == PeerHealth::Down && self.is_reachable(peer) {
-            self.interrupt_polls();
-        }
-        self.peers.set_health(peer, health);
-    }
-
-    /// Lets all clients send their polls again, because what was checked before may no longer hold:
-    /// their rights, their bucket, its owners, or that this node hears of all changes.
-    pub fn interrupt_polls(&mut self) {
-        self.polls.interrupt(&mut self.outbox);
-    }
-
-    /// Sets the share of the writes that this node must refuse because its store lags, in
-    /// thousandths: 1,000 for all of them.
-    pub fn set_pressure(&mut self, thousandths: u16) {
-        self.admission.set_pressure(thousandths);
-    }
-
     /// Begins a client's operation. `ticket` is a new number; it comes back with the result.
     pub fn handle_operation(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         match self.admit(now, &operation) {
@@ -215,6 +186,9 @@ impl Coordinator {
             .filter(may_coordinate)
             .ok_or(OperationError::NotOwner)?;
         self.check_quorum(&owners, operation)?;
+        if self.peers.steps_back(&owners, operation) {
+            return Err(OperationError::Lagging);
+        }
         Ok(owners)
     }
 

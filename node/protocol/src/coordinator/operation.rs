@@ -307,6 +307,8 @@ pub enum OperationError {
     NotOwner,
     /// Too many operations are in flight, or this one arrived after its deadline. Nothing was done.
     Overloaded,
+    /// This node does not keep up, and other owners do. Nothing was done.
+    Lagging,
     /// Too few owners can be reached. Nothing was done.
     Unavailable {
         /// The number of reachable owners, this node included.

@@ -4,14 +4,16 @@
 //! A peer whose calls fail here is avoided at once, whatever the other members report. A peer that
 //! is considered down is avoided too, although its connection may seem to stand for up to five
 //! seconds. A peer that is suspected, or that went down too often recently, is asked last. So is a
-//! peer that leaves this node's reads unanswered. The faster of the other peers come first. Of two
-//! equally fast peers, the one whose vnode lags comes last. Peers in other regions come after all.
+//! peer that leaves this node's reads unanswered, or that lags. The faster of the other peers come
+//! first. Peers in other regions come after all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::quorum::MOST_STAND_INS;
+use common::quorum::{LiveOwners, MOST_STAND_INS, Quorum};
 use ring::latency::PeerRank;
 use ring::{NodeId, PreferenceList, Ring, VnodeId};
+
+use super::ClientOperation;
 
 /// The health of a peer as the members report it. The better one is the smaller.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +35,8 @@ pub(crate) struct Reachability {
     health: BTreeMap<NodeId, PeerHealth>,
     /// The vnodes of each peer that lag far behind those of this node.
     lagging: BTreeMap<NodeId, BTreeSet<VnodeId>>,
+    /// The peers agree that this node lags.
+    pub(super) lags_here: bool,
 }
 
 impl Reachability {
@@ -94,12 +98,30 @@ impl Reachability {
                 is_distant,
                 is_slow,
                 health,
-                rank,
                 is_lagging(node),
+                rank,
                 distance,
             )
         });
         reachable
+    }
+
+    /// Returns whether this node lags, and healthy owners can carry out an operation without it.
+    pub(super) fn steps_back(&self, owners: &LiveOwners, operation: &ClientOperation) -> bool {
+        if !self.lags_here {
+            return false;
+        }
+        let required = match operation {
+            ClientOperation::Read(read) if read.r > 1 => read.r,
+            ClientOperation::Write(write) => write.w.max(write.pw),
+            ClientOperation::Poll(operation) => operation.poll.r,
+            ClientOperation::Strong(_) => owners.majority(),
+            ClientOperation::Read(_) | ClientOperation::Inspect(_) => return false,
+        };
+        let is_healthy =
+            |node| self.connected.contains(&node) && self.health_of(node) == PeerHealth::Good;
+        let required = required.max(owners.majority());
+        owners.count(Quorum::Write(required), is_healthy) >= required
     }
 
     /// Returns whether any of these owners can be reached.
@@ -183,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lagging_owner_is_asked_after_equally_fast_ones() {
+    fn a_lagging_owner_is_asked_last() {
         let mut peers = Reachability::default();
         for peer in [1, 3, 4].map(NodeId) {
             peers.set_connected(peer, true);
@@ -201,7 +223,11 @@ mod tests {
             pace.handle_sent(slow, (now - Duration::from_millis(9), 1));
             pace.handle_answer(now, slow, (now - Duration::from_millis(9), 1));
         }
-        assert_eq!(order_at(&peers, &pace), [5, 1, 3, 4], "node 1 is faster");
+        assert_eq!(
+            order_at(&peers, &pace),
+            [5, 3, 4, 1],
+            "although node 1 is faster"
+        );
         peers.set_lagging(NodeId(1), BTreeSet::new());
         assert_eq!(order(&peers), [5, 1, 3, 4]);
     }

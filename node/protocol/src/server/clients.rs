@@ -252,6 +252,7 @@ impl<C: Client, P> Server<C, P> {
     /// Hands an operation to the coordinator.
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         self.expired += u64::from(operation.deadline() <= now.time);
+        self.refresh_verdicts(now);
         self.coordinator.handle_operation(now, ticket, operation);
     }
 

@@ -276,7 +276,7 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Changes what the readiness depends on, and shows the result.
-    fn change_health(&mut self, change: impl FnOnce(&mut Health)) {
+    pub(super) fn change_health(&mut self, change: impl FnOnce(&mut Health)) {
         if let Some(plane) = &mut self.control_plane {
             change(&mut plane.health);
             let health = plane.health.clone();

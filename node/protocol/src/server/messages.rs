@@ -71,6 +71,8 @@ pub enum Caller {
     Replica(u64),
     /// The control machine.
     Control(Call),
+    /// The server, which asks whether this node lags.
+    Verdict,
     /// A survey of the control machine, with its number.
     Survey(u64),
     /// A shard that has greeted a peer, and needs no reply.

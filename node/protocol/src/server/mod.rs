@@ -23,6 +23,7 @@
 //! | `read_memory` | when a read may begin |
 //! | `peers` | whose requests are served, and who may be called |
 //! | `replicas` | what goes to the replicas, and where their outputs go |
+//! | `verdicts` | whether this node lags, and sends clients elsewhere |
 //! | `control_plane` | what follows from the effects of `Control` |
 //! | `report`, `readiness`, `statistics` | what a node says of itself |
 
@@ -39,6 +40,7 @@ mod report;
 mod statistics;
 #[cfg(test)]
 mod tests;
+mod verdicts;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -85,6 +87,7 @@ pub struct Server<C, P> {
     /// The peers' requests that the replicas work on, by ticket.
     requests: FxHashMap<u64, P>,
     peers: Peers,
+    verdicts: verdicts::Verdicts,
     /// The ring that this node uses, and its number.
     ring: Option<(u64, Ring)>,
     /// The buckets that are dropped in the agreed state. The replicas learn of them later.
@@ -132,6 +135,7 @@ impl<C: Client, P> Server<C, P> {
             read_memory: ReadMemory::new(setup.shard.count()),
             requests: FxHashMap::default(),
             peers: Peers::default(),
+            verdicts: verdicts::Verdicts::default(),
             ring: None,
             dropped: DroppedBuckets::default(),
             served: None,

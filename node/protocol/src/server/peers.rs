@@ -93,6 +93,7 @@ impl<C: Client, P> Server<C, P> {
                 });
             }
             NodeRequest::Replica { left, request } => {
+                self.refresh_verdicts(now);
                 self.requests.insert(ticket, reply_to);
                 let input = Input::Request {
                     from,
@@ -135,6 +136,7 @@ impl<C: Client, P> Server<C, P> {
             }
             Caller::Replica(tag) => {
                 let reply = reply.and_then(NodeReply::into_replica);
+                self.note_verdict(now.time, from, reply.as_ref());
                 let input = Input::Reply { from, tag, reply };
                 self.emit(Effect::Submit(Queued { input, bytes }));
             }
@@ -145,6 +147,10 @@ impl<C: Client, P> Server<C, P> {
             Caller::Survey(number) => {
                 let report = reply.and_then(NodeReply::into_report);
                 self.with_control(|control| control.handle_report(now, number, from, report));
+            }
+            Caller::Verdict => {
+                let reply = reply.and_then(NodeReply::into_replica);
+                self.note_verdict(now.time, from, reply.as_ref());
             }
             Caller::Greeting => {}
         }

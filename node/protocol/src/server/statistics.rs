@@ -55,6 +55,11 @@ pub struct Statistics {
     pub lags: BTreeMap<NodeId, Lag>,
     /// The peers that may have writes from before this start that are missing here.
     pub peers_ahead: BTreeSet<NodeId>,
+    /// The silent owners without which vnodes that have lost their data do not count for reads.
+    pub needed_owners: BTreeSet<NodeId>,
+    /// The running owners that keep expired keys from being removed.
+    pub sweep_blockers: BTreeSet<NodeId>,
+
     /// How far each other region is behind this node.
     pub region_lags: BTreeMap<Region, Duration>,
     /// The approximate number of rows.
@@ -183,6 +188,11 @@ impl Statistics {
             hints_damaged: damaged_hints(replica.hints()),
             lags: replica.lags(now),
             peers_ahead: replica.peers_ahead(),
+            needed_owners: replica.needed_owners(),
+            sweep_blockers: replica
+                .awake()
+                .flat_map(|vnode| vnode.sweep_blockers(now))
+                .collect(),
             region_lags: replica.region_lags(now),
             events: replica.awake().map(Vnode::logged_events).sum(),
             log: replica.log_usage(),
@@ -258,6 +268,8 @@ impl Statistics {
             of_peer.overdue_there += lag.overdue_there;
         }
         self.peers_ahead.extend(&other.peers_ahead);
+        self.needed_owners.extend(&other.needed_owners);
+        self.sweep_blockers.extend(&other.sweep_blockers);
         for (region, &lag) in &other.region_lags {
             let known = self.region_lags.entry(region.clone()).or_default();
             *known = lag.max(*known);

@@ -17,7 +17,7 @@ use protocol::cluster::Hello;
 use protocol::control::StoredState;
 use protocol::replica::Past;
 use protocol::storage::{KeyRange, Table};
-use protocol::vnode::{forget_votes, mark_all_catching_up};
+use protocol::vnode::{forget_votes, mark_all_catching_up, mark_all_restored};
 use ring::NodeId;
 use store::{DataDirectory, Engine, LastShutdown, MemoryEngine, StoreError};
 use transport::{Endpoint, EndpointConfig};
@@ -69,8 +69,10 @@ impl Opened {
         let is_empty = stored.is_none() && !has_rows(&*engine)?;
         let seed = random()?;
         if last == LastShutdown::Restored {
-            let markers = forget_votes(&*engine).map_err(StartError::Read)?;
-            engine.write(&markers).map_err(StartError::Store)?;
+            for mark in [forget_votes, mark_all_restored] {
+                let markers = mark(&*engine).map_err(StartError::Read)?;
+                engine.write(&markers).map_err(StartError::Store)?;
+            }
             if let Some(stored) = &mut stored {
                 cluster_file::forget_votes(directory.path(), stored)
                     .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;

@@ -38,18 +38,46 @@ fn a_node_with_an_empty_disk_does_not_count_for_reads_while_an_owner_is_only_slo
 }
 
 #[test]
-fn a_node_with_an_empty_disk_stops_waiting_for_unreachable_and_then_for_silent_owners() {
-    let (mut cluster, [new, unreachable, _]) = with_unshared_write();
-    cluster.cut(unreachable);
-    cluster.replace_disk(new);
-    cluster.advance(15);
-    assert!(!is_catching_up(&cluster, new));
+fn a_node_with_an_empty_disk_waits_for_an_absent_owner_even_across_restarts() {
+    for make_absent in [StepCluster::cut, StepCluster::freeze] {
+        let (mut cluster, [new, absent, _]) = with_unshared_write();
+        make_absent(&mut cluster, absent);
+        cluster.replace_disk(new);
+        for restart in [StepCluster::restart, StepCluster::lose_power] {
+            cluster.advance(10);
+            restart(&mut cluster, new);
+            cluster.advance(90);
+            assert!(is_catching_up(&cluster, new));
+            assert_eq!(cluster.replica(new).needed_owners(), [absent].into());
+        }
+        cluster.heal();
+        cluster.advance(10);
+        assert!(!is_catching_up(&cluster, new));
+    }
+}
 
-    let (mut cluster, [new, silent, _]) = with_unshared_write();
-    cluster.freeze(silent);
-    cluster.replace_disk(new);
-    cluster.advance(90);
-    assert!(!is_catching_up(&cluster, new));
+#[test]
+fn of_five_owners_an_empty_disk_does_without_one_but_not_without_two() {
+    for absent in [1, 2] {
+        let mut cluster = StepCluster::new(5, 5, ReplicaConfig::default());
+        cluster.advance(5);
+        let [new, others @ ..] = cluster.nodes::<5>();
+        others[..absent]
+            .iter()
+            .for_each(|&owner| cluster.cut(owner));
+        cluster.replace_disk(new);
+        cluster.advance(15);
+        assert_eq!(is_catching_up(&cluster, new), absent == 2);
+    }
+}
+
+#[test]
+fn after_a_power_failure_a_node_stops_waiting_for_an_unreachable_owner() {
+    let (mut cluster, [restarted, unreachable, _]) = with_unshared_write();
+    cluster.cut(unreachable);
+    cluster.lose_power(restarted);
+    cluster.advance(15);
+    assert!(!is_catching_up(&cluster, restarted));
 }
 
 #[test]

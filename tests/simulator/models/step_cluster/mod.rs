@@ -13,6 +13,7 @@ mod folds;
 mod gaps;
 mod hints;
 mod housekeeping;
+mod laggards;
 mod one_copy;
 mod read_back;
 mod refills;

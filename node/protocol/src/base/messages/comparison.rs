@@ -73,6 +73,42 @@ pub struct Outlook {
     pub keeps_hints: bool,
     /// The time that it has agreed on with other nodes, in milliseconds since the Unix epoch.
     pub agreed_ms: Option<u64>,
+    /// Only sent from format 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fitness: Option<Fitness>,
+}
+
+/// How well the two nodes of a comparison keep up, as the answering node sees it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fitness {
+    /// Whether the asking node lags. `None` if the two share no vnode within a region.
+    pub caller_lags: Option<bool>,
+    /// For how many milliseconds a full disk has kept the answering node from storing new values.
+    pub full_for_ms: Option<u64>,
+    /// Some vnodes of the answering node are catching up after the loss of their data.
+    pub has_lost_data: bool,
+}
+
+impl Differences {
+    /// Adds the answer of another shard of the same node.
+    pub(crate) fn add(&mut self, other: Self) {
+        let own = self
+            .outlook
+            .as_mut()
+            .and_then(|outlook| outlook.fitness.as_mut());
+        if let Some((own, other)) = own.zip(other.fitness()) {
+            own.caller_lags = own.caller_lags.max(other.caller_lags);
+            own.full_for_ms = own.full_for_ms.min(other.full_for_ms);
+            own.has_lost_data |= other.has_lost_data;
+        }
+        self.differing.extend(other.differing);
+        self.unknown.extend(other.unknown);
+        self.pulls_from_afar |= other.pulls_from_afar;
+    }
+
+    pub(crate) fn fitness(&self) -> Option<Fitness> {
+        self.outlook.as_ref()?.fitness
+    }
 }
 
 /// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.

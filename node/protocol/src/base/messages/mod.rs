@@ -42,7 +42,7 @@ use crdt::{Clock, Dot, Row};
 use ring::{NodeId, VnodeId};
 use wire::{Durability, Finished};
 
-pub use comparison::{Difference, Differences, Fingerprint, Holdings, Outlook};
+pub use comparison::{Difference, Differences, Fingerprint, Fitness, Holdings, Outlook};
 pub use excerpt::Excerpt;
 pub use full_sync::{Cursor, Page, Run, Sync};
 pub use reading::{Range, ReadRows, RowsRead, Selection};

@@ -38,6 +38,8 @@ pub(crate) struct Vnodes {
     pub(super) slots: Slots<Vnode, Quarantine>,
     pub(crate) topology: Topology,
     pub(crate) conditions: Conditions,
+    /// When the vnodes could last store new values, which a full disk prevents.
+    pub(crate) grew_at: Time,
     dropped: DroppedBuckets,
     /// The last shutdown may have lost acknowledged writes: the machine crashed.
     may_lack_writes: bool,
@@ -72,6 +74,7 @@ impl Vnodes {
             slots: Slots::default(),
             topology: Topology::new(node, shard),
             conditions,
+            grew_at: Time::default(),
             dropped: DroppedBuckets::default(),
             may_lack_writes,
             has_looked_for_leftovers: false,

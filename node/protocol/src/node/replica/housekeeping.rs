@@ -171,7 +171,7 @@ impl Replica {
         let most = STEP_ENTRIES.max(2 * self.pending.len());
         let left = self.housekeeping.begin_step();
         let now = batch.now.time;
-        let has_silent_peers = !self.peers.silences(now).is_empty();
+        let is_any_absent = self.peers.is_any_absent();
         self.vnodes.wake_due(now, passed_ms);
         // Each vnode counts as an entry, so the step ends before it needs more of them.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
@@ -186,7 +186,7 @@ impl Replica {
                 // What has come for a waiting request is not granted away before it has enough.
                 grantees: (!self.rights_queue.is_waiting_in(id)).then_some(&reachable),
             };
-            let absence = has_silent_peers
+            let absence = is_any_absent
                 .then(|| (self.peers).absence_among(&self.vnodes.other_owners(id), batch.now));
             let cleaned =
                 self.vnodes

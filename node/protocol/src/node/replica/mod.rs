@@ -154,6 +154,9 @@ impl Replica {
         let mut batch = Batch::new(self.hlc.correct(now), inputs.len(), source);
         self.vnodes.conditions.certainty = self.hlc.certainty();
         self.hints.handle_time(batch.now.time);
+        if self.vnodes.takes_growth() {
+            self.vnodes.grew_at = batch.now.time;
+        }
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
         }

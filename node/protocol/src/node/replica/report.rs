@@ -162,6 +162,20 @@ impl Replica {
         owned.flat_map(Vnode::owners_ahead).collect()
     }
 
+    /// Returns the silent owners for which vnodes wait that have lost their data.
+    #[must_use]
+    pub fn needed_owners(&self) -> BTreeSet<NodeId> {
+        let is_refilled =
+            |vnode: &&Vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode);
+        let awaited = self
+            .awake()
+            .filter(is_refilled)
+            .flat_map(|vnode| vnode.owners().awaited_neighbours());
+        awaited
+            .filter(|&owner| self.peers.is_silent(owner))
+            .collect()
+    }
+
     /// Returns how far each peer and this node are apart.
     #[must_use]
     pub fn lags(&self, now: Time) -> BTreeMap<NodeId, Lag> {

@@ -1,12 +1,13 @@
 //! Answers to the requests of peers.
 
 use crate::base::messages::{
-    CopyJournal, Outlook, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, Replicate,
-    RowsRead,
+    CopyJournal, Fitness, Outlook, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal,
+    Replicate, RowsRead,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
 use crate::node::replica::Replica;
+use common::time::Time;
 use ring::NodeId;
 
 impl Replica {
@@ -69,18 +70,12 @@ impl Replica {
             }
             PeerRequest::Compare(prints) => {
                 let now = batch.now.time;
-                self.peers.handle_contact(from, now);
+                // A node whose disk hangs still asks for verdicts, but learns no events that way.
+                if !prints.is_empty() {
+                    self.peers.handle_contact(from, now);
+                }
                 let mut differences = self.replication().differences(now, from, &prints);
-                differences.outlook =
-                    self.vnodes
-                        .conditions
-                        .policies
-                        .has_format_5
-                        .then(|| Outlook {
-                            silent: self.peers.silences(now),
-                            keeps_hints: !self.hints.is_empty(),
-                            agreed_ms: self.hlc.agreed_ms(),
-                        });
+                differences.outlook = self.outlook_for(from, now);
                 // Times to live are refused until the clock of this peer is known.
                 if let Some(peer) = self.peers.get_mut(&from).filter(|_| self.hlc.awaits(from)) {
                     peer.next_compare = now;
@@ -101,6 +96,26 @@ impl Replica {
             PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
         };
         Ok(Some(reply))
+    }
+
+    fn outlook_for(&self, caller: NodeId, now: Time) -> Option<Outlook> {
+        let policies = &self.vnodes.conditions.policies;
+        let fitness = policies.has_format_6.then(|| Fitness {
+            caller_lags: self.peers.lags(caller),
+            full_for_ms: u64::try_from(now.since(self.vnodes.grew_at).as_millis())
+                .ok()
+                .filter(|_| !self.vnodes.takes_growth()),
+            has_lost_data: self
+                .vnodes
+                .awake()
+                .any(|vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode)),
+        });
+        policies.has_format_5.then(|| Outlook {
+            silent: self.peers.silences(now),
+            keeps_hints: !self.hints.is_empty(),
+            agreed_ms: self.hlc.agreed_ms(),
+            fitness,
+        })
     }
 
     /// Returns the rows of a selection, and the clock that belongs to them.

@@ -1,4 +1,4 @@
-//! Since when no node has heard an owner. What was written after that is unknown to it.
+//! Since when an owner can have stored nothing new: no node has heard it, or its disk is full.
 
 use std::time::Duration;
 
@@ -23,26 +23,45 @@ impl Peers {
         silences.collect()
     }
 
-    /// Returns which of the other owners of a vnode do not answer; `None` if all do.
+    /// Returns whether some peer is silent, or has a full disk.
+    pub(crate) fn is_any_absent(&self) -> bool {
+        self.iter()
+            .any(|(peer, _)| self.is_silent(peer) || self.is_full(peer))
+    }
+
+    /// Returns which of the other owners of a vnode store nothing new; `None` if all do.
     pub(crate) fn absence_among(&self, owners: &[NodeId], now: Moment) -> Option<Absence> {
-        let mut absent = owners.to_vec();
-        absent.retain(|&owner| self.is_silent(owner));
+        let mut silent = owners.to_vec();
+        silent.retain(|&owner| self.is_silent(owner));
+        let mut absent = silent.clone();
         let mut shortest_ms = u64::MAX;
+        let mut confirmed_at = Time::NEVER;
         for (peer, state) in self.iter() {
             let outlook = state.outlook.as_ref();
             let keeps_hints = outlook.is_some_and(|(outlook, _)| outlook.keeps_hints);
-            if absent.contains(&peer) {
+            if silent.contains(&peer) {
                 shortest_ms = shortest_ms.min(milliseconds(now.time.since(state.heard)));
             } else if owners.contains(&peer) || keeps_hints {
-                let told = absent
+                let told = silent
                     .iter()
                     .map(|&owner| silence_ms(outlook, owner, now.time));
                 shortest_ms = told.fold(shortest_ms, u64::min);
+            }
+            if let Some(full_for_ms) = self.fitness(peer).and_then(|fitness| fitness.full_for_ms)
+                && let Some((_, arrived)) = outlook
+                && owners.contains(&peer)
+            {
+                absent.push(peer);
+                shortest_ms = shortest_ms
+                    .min(full_for_ms.saturating_add(milliseconds(now.time.since(*arrived))));
+                let asked = arrived.since_start().saturating_sub(state.round_trip);
+                confirmed_at = confirmed_at.min(Time::default().after(asked));
             }
         }
         (!absent.is_empty()).then(|| Absence {
             owners: absent,
             since_ms: now.wall_ms.saturating_sub(shortest_ms) + MARGIN_MS,
+            confirmed_at,
         })
     }
 }

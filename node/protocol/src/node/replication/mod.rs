@@ -4,6 +4,7 @@
 mod absence;
 mod config;
 mod confirmation;
+mod laggards;
 mod pace;
 mod peers;
 mod relay;
@@ -32,6 +33,7 @@ use wire::Durability;
 
 pub use config::{HintConfig, ReplicaConfig};
 pub(crate) use confirmation::{AnswerTo, WaitingRequest};
+pub(crate) use laggards::agree_on_lag;
 pub(crate) use pace::{Pace, Rest};
 pub(crate) use peers::{Call, ComparisonId, HintCall, Peers, Purpose, StrongPurpose, Unanswered};
 pub use stamps::Past;
@@ -214,6 +216,7 @@ impl Replication<'_> {
         let hlc = self
             .hlc
             .observe(bundle.events.iter().map(|event| event.hlc), batch.now);
+        self.vnodes.grew_at = batch.now.time;
         let answers = self
             .vnodes
             .change(id, &self.config.limits, batch, |vnode, _, stage| {

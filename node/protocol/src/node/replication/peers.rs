@@ -4,6 +4,7 @@ use std::collections::btree_map::OccupiedEntry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::laggards::Strikes;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{CopyJournal, Fingerprint, Outlook, PeerReply, PeerRequest};
 use crate::node::batch::{Batch, Output};
@@ -255,6 +256,12 @@ pub(crate) struct PeerState {
     /// The vnodes in which the peer lags far behind this node, as last heard.
     pub(crate) behind: BTreeSet<VnodeId>,
     pub(crate) run_size: RunSize,
+    /// How long the last comparison took that the peer has answered.
+    pub(crate) round_trip: Duration,
+    /// `None` for a peer in another region, and before the first comparison.
+    pub(super) strikes: Option<Strikes>,
+    /// Whether the coordinator was told that the peer lags.
+    pub(crate) is_avoided: bool,
     /// Vnodes to compare as soon as the comparison in progress is answered.
     hurried: BTreeSet<VnodeId>,
 }
@@ -273,6 +280,9 @@ impl PeerState {
             pulled_from_afar: Time::default(),
             behind: BTreeSet::new(),
             run_size: RunSize::default(),
+            round_trip: Duration::ZERO,
+            strikes: None,
+            is_avoided: false,
             hurried: BTreeSet::new(),
         }
     }

@@ -169,9 +169,7 @@ impl Dispatcher {
         comparison.missing -= 1;
         let answer = match (comparison.answer.take(), reply) {
             (Some(PeerReply::Differences(mut all)), PeerReply::Differences(more)) => {
-                all.differing.extend(more.differing);
-                all.unknown.extend(more.unknown);
-                all.pulls_from_afar |= more.pulls_from_afar;
+                all.add(more);
                 PeerReply::Differences(all)
             }
             (Some(PeerReply::Differences(_)) | None, reply) => reply,

@@ -286,6 +286,8 @@ impl Owner<'_, '_> {
             next.wake(overdue_at);
         } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
             job.step = Step::Done(Err(StrongError::NotProposer));
+        } else if self.steps_back() {
+            job.step = Step::Done(Err(StrongError::NotReady));
         } else if !is_ready && now.since(job.since) >= self.state.view.patience {
             let has_room = self.vnodes.conditions.room.takes_writes();
             job.step = Step::Done(Err(if has_room {

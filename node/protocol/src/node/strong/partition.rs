@@ -205,6 +205,18 @@ impl Owner<'_, '_> {
         self.vnodes.conditions.room.takes_writes() && self.vnode().is_ok_and(is_ready)
     }
 
+    /// Should this node leave proposing to the other owners, because it is sick and they are not?
+    pub(super) fn steps_back(&self) -> bool {
+        let others = &self.state.view.others;
+        let able = || {
+            others
+                .iter()
+                .filter(|&&owner| self.peers.keeps_up(owner))
+                .count()
+        };
+        (!self.vnodes.takes_growth() || self.peers.lags_here()) && 2 * able() > others.len() + 1
+    }
+
     pub(super) fn read<T>(
         &mut self,
         read: impl FnOnce(&Vnode, &Stage<'_>) -> Result<T, SourceError>,

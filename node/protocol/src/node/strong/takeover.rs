@@ -71,6 +71,7 @@ impl Owner<'_, '_> {
             return Ok(None);
         };
         let is_current = self.state.view.serves()
+            && !self.steps_back()
             && term.sequence < u32::MAX
             && term.claim.term >= self.vnodes.topology.strong.least_term()
             && self
@@ -130,7 +131,7 @@ impl Owner<'_, '_> {
     pub(super) fn take_over(&mut self, has_commands: bool, next: &mut Next) -> Result<bool, Halt> {
         let now = self.now();
         let view = self.state.view.digest;
-        let may_propose = self.is_ready() && self.state.view.serves();
+        let may_propose = self.is_ready() && self.state.view.serves() && !self.steps_back();
         let is_needed = has_commands && self.other_proposer().is_none();
         let returns = has_commands && self.state.view.is_first() && self.state.returns_at <= now;
         let reason = if self.state.leases.are_overdue() {

@@ -156,18 +156,31 @@ impl WatchHandler<'_> {
         }
     }
 
-    /// Should a watcher that has caught up wait for changes at another owner?
+    /// Should a watcher ask another owner?
     pub(super) fn must_leave(&self, poll: &Poll, now: Time) -> bool {
-        let vnode = self
-            .replication
-            .vnodes
-            .get(&poll.vnode)
-            .filter(|vnode| vnode.serves_polls());
+        let Replication { vnodes, peers, .. } = &self.replication;
+        let vnode = vnodes.get(&poll.vnode).filter(|vnode| vnode.serves_polls());
         // A full disk begins no journal, so the cursor would be lost with the next change.
         let lacks_journal = vnode.is_some_and(|it| it.journals().get(poll.scope.bucket).is_none());
-        poll.needs_current_owner
-            && poll.wait_until.is_some()
-            && (lacks_journal || self.lags(poll.vnode, poll.r, now))
+        // If no owner can do better, a snapshot is still of use.
+        let is_cluster_full = || {
+            let mut owners = vnodes.topology.local_read_owners(poll.vnode).into_iter();
+            owners.all(|owner| owner == vnodes.topology.node() || peers.is_full(owner))
+        };
+        match poll.wait_until {
+            _ if !poll.needs_current_owner => {
+                lacks_journal
+                    && vnodes
+                        .topology
+                        .local_read_owners(poll.vnode)
+                        .into_iter()
+                        .filter(|&owner| peers.keeps_up(owner))
+                        .count()
+                        > usize::from(poll.vnode.n) / 2
+            }
+            Some(_) => lacks_journal || self.lags(poll.vnode, poll.r, now),
+            None => lacks_journal && !is_cluster_full(),
+        }
     }
 
     /// Does a vnode keep up with fewer than `r` owners of its region, itself included?

@@ -6,6 +6,10 @@
 //! so. An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
 //! bucket is the first to use count at once.
 //!
+//! A vnode that has lost its data may have been one of only two copies of a write. So it skips
+//! owners in its region only while the remaining ones meet every write majority: none of three,
+//! and one of four or five.
+//!
 //! After `kill -9` or an orderly stop a vnode lacks nothing that it acknowledged as `wal` or
 //! `synced`, so it counts at once.
 
@@ -23,6 +27,10 @@ pub(crate) struct CatchUp {
     is_under_way: bool,
     /// The store has the marker.
     is_marked: bool,
+    /// The vnode is new, was emptied, or comes from a copy of the disk.
+    has_lost_data: bool,
+    /// The unreachable owners in this region that such a vnode does without.
+    skipped: usize,
     /// The owners that this vnode no longer waits for: it has seen what they had, or they are
     /// unreachable.
     finished: BTreeSet<NodeId>,
@@ -35,7 +43,42 @@ impl CatchUp {
         Self {
             is_under_way: must_catch_up || is_marked,
             is_marked,
+            has_lost_data: false,
+            skipped: 0,
             finished: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the state of a vnode that starts with this marker in the store.
+    pub(crate) fn recover(may_lack_writes: bool, is_new: bool, marker: Option<&[u8]>) -> Self {
+        let is_loss_marked = marker == Some(LOST_DATA);
+        let is_marked = if is_new {
+            is_loss_marked
+        } else {
+            marker.is_some()
+        };
+        Self {
+            has_lost_data: is_new || is_loss_marked,
+            ..Self::new(may_lack_writes || is_new, is_marked)
+        }
+    }
+
+    /// Is the vnode catching up after the loss of its data?
+    pub(crate) fn has_lost_data(&self) -> bool {
+        self.is_under_way && self.has_lost_data
+    }
+
+    /// Does the vnode still wait for an owner?
+    pub(crate) fn awaits(&self, owner: NodeId) -> bool {
+        self.is_under_way && !self.finished.contains(&owner)
+    }
+
+    /// Stops waiting for an unreachable owner in this region, if that is safe with `n` copies.
+    pub(crate) fn skip(&mut self, owner: NodeId, n: usize) {
+        // Beside this vnode, n / 2 owners hold each majority write. One of them must be heard.
+        if self.awaits(owner) && (!self.has_lost_data || self.skipped + 1 < n / 2) {
+            self.skipped += 1;
+            self.finish_with(owner);
         }
     }
 
@@ -76,7 +119,8 @@ impl CatchUp {
         }
         self.is_marked = self.is_under_way;
         if self.is_marked {
-            stage.put(Table::Meta, catch_up_key(id), Vec::new());
+            let marker = if self.has_lost_data { LOST_DATA } else { &[] };
+            stage.put(Table::Meta, catch_up_key(id), marker.to_vec());
         } else {
             stage.delete(Table::Meta, catch_up_key(id));
         }
@@ -93,6 +137,18 @@ impl CatchUp {
 /// # Errors
 /// When the store cannot be read.
 pub fn mark_all_catching_up(source: &dyn Source) -> Result<WriteBatch, SourceError> {
+    mark_all(source, &[])
+}
+
+/// Marks every vnode in a store that comes from an older copy of its disk.
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn mark_all_restored(source: &dyn Source) -> Result<WriteBatch, SourceError> {
+    mark_all(source, LOST_DATA)
+}
+
+fn mark_all(source: &dyn Source, value: &[u8]) -> Result<WriteBatch, SourceError> {
     let mut stage = Stage::new(source);
     let mut markers = Vec::new();
     let (from, to) = checkpoint_range();
@@ -101,10 +157,16 @@ pub fn mark_all_catching_up(source: &dyn Source) -> Result<WriteBatch, SourceErr
         ControlFlow::Continue(())
     })?;
     for marker in markers {
-        stage.put(Table::Meta, marker, Vec::new());
+        // A power failure during a refill must not erase the note of the loss.
+        if stage.get(Table::Meta, &marker)?.as_deref() != Some(LOST_DATA) {
+            stage.put(Table::Meta, marker, value.to_vec());
+        }
     }
     Ok(stage.into_changes())
 }
+
+/// The marker of a vnode that has lost its data. Earlier releases take any value for a marker.
+const LOST_DATA: &[u8] = &[1];
 
 #[cfg(test)]
 mod tests {

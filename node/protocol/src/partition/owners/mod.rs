@@ -22,7 +22,7 @@ use incarnations::Incarnations;
 use ring::NodeId;
 
 pub(crate) use catch_up::CatchUp;
-pub use catch_up::mark_all_catching_up;
+pub use catch_up::{mark_all_catching_up, mark_all_restored};
 pub(crate) use clocks::Clocks;
 pub(crate) use filling::Filling;
 pub(crate) use first_clocks::FirstClocks;
@@ -284,6 +284,24 @@ impl Owners {
         self.catch_up.end_if_done(self.peers.keys().copied());
     }
 
+    /// Stops waiting for an unreachable peer, unless that may have the last copy of a lost write.
+    pub(crate) fn skip(&mut self, peer: NodeId, n: usize) {
+        if self.peer(peer).is_none_or(|view| view.is_distant) {
+            return self.stop_waiting_for(peer);
+        }
+        let neighbours = self.peers.values().filter(|view| !view.is_distant).count();
+        self.catch_up.skip(peer, n.min(neighbours + 1));
+        self.catch_up.end_if_done(self.peers.keys().copied());
+    }
+
+    /// Returns the owners in this region with which this vnode has yet to catch up.
+    pub(crate) fn awaited_neighbours(&self) -> impl Iterator<Item = NodeId> {
+        let neighbours = self.peers().filter(|(_, view)| !view.is_distant);
+        neighbours
+            .map(|(node, _)| node)
+            .filter(|&node| self.catch_up.awaits(node))
+    }
+
     /// Checks whether this vnode has caught up with a peer.
     pub(crate) fn catch_up_with(&mut self, peer: NodeId, clock: &Clock) {
         let view = self
@@ -460,6 +478,12 @@ impl Owners {
             };
             (node, lag)
         })
+    }
+
+    /// Returns for how long this vnode has had an event that the vnode of a peer lacks.
+    pub(crate) fn lag_of(&self, now: Time, peer: NodeId) -> Duration {
+        let view = self.peer(peer).filter(|view| !view.lacks_vnode);
+        view.map_or(Duration::ZERO, |view| self.history.lag_of(now, &view.clock))
     }
 
     /// Returns for how long this vnode has had an event that most of these owners lack.

@@ -133,7 +133,12 @@ impl Vnode {
     /// Handles a peer that has been unreachable for so long that this vnode no longer waits for it
     /// to catch up.
     pub fn handle_unreachable(&mut self, peer: NodeId) {
-        self.state.owners.stop_waiting_for(peer);
+        self.state.owners.skip(peer, self.state.id.n.into());
+        self.resume_sync_without(peer);
+    }
+
+    /// Lets an interrupted full sync go on although a peer is unreachable.
+    pub(crate) fn resume_sync_without(&mut self, peer: NodeId) {
         self.full_sync.resume_without(peer, &self.state.owners);
     }
 
@@ -233,6 +238,11 @@ impl Vnode {
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.state.owners.catch_up().is_under_way()
+    }
+
+    /// Is the vnode catching up after the loss of its data?
+    pub(crate) fn has_lost_data(&self) -> bool {
+        self.state.owners.catch_up().has_lost_data()
     }
 
     /// Writes or deletes the marker that this vnode is catching up. True if the marker was written.

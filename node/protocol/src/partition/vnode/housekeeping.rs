@@ -227,7 +227,7 @@ fn remove_outlasting(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>
 
 fn sweep_windows(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
     let mut sweeper = vnode.window_sweeper();
-    let swept = sweeper.sweep(round.hlc, round.passed_ms, round.limits, stage)?;
+    let swept = sweeper.sweep(round.hlc, round.now, round.passed_ms, round.limits, stage)?;
     Ok(Cleaned {
         has_more: swept.has_more(),
         ..Cleaned::of_events(swept.made)

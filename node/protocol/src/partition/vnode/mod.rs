@@ -62,7 +62,7 @@ use crate::base::messages::{Page, Pull, PullKey, Pulled, Sync};
 use crate::base::proposals::Voting;
 use crate::base::storage::{SourceError, Stage};
 use crate::partition::owners::Filling;
-pub use crate::partition::owners::{Owners, PeerView, mark_all_catching_up};
+pub use crate::partition::owners::{Owners, PeerView, mark_all_catching_up, mark_all_restored};
 use crate::partition::transfer::{FullSync, MissingCauses};
 use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};

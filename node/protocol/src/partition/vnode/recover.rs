@@ -54,8 +54,12 @@ impl Vnode {
         source: &dyn Source,
     ) -> Result<Self, SourceError> {
         let checkpoint = EventLog::read_checkpoint(id, source)?;
-        let must_catch_up = setup.may_lack_writes || checkpoint.is_none();
-        let is_marked = source.get(Table::Meta, &catch_up_key(id))?.is_some();
+        let marker = source.get(Table::Meta, &catch_up_key(id))?;
+        let catch_up = CatchUp::recover(
+            setup.may_lack_writes,
+            checkpoint.is_none(),
+            marker.as_deref(),
+        );
         let unlogged = checkpoint.unwrap_or_default();
         let summary = Summary::read(id, source)?;
         let mut records =
@@ -70,7 +74,7 @@ impl Vnode {
         records.recover_deferred(&deferred, source)?;
         let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
         let full_sync = FullSync::recover(id, &clock, source)?;
-        let catch_up = CatchUp::new(must_catch_up, is_marked);
+
         let archives = Archives::recover(id, setup.bits, source)?;
         let archive = archives.successor(&clock, |dot| unlogged.contains(dot));
         let summarised = Summarised {

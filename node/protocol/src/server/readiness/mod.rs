@@ -1,6 +1,6 @@
 //! Whether a node is ready to serve clients, and its problems: what `/readyz` returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::statistics::Statistics;
@@ -32,6 +32,8 @@ pub struct Health {
     pub obstacle: Option<String>,
     /// What the node waits for after its start. `None` for good once it has waited.
     pub start_up: Option<Problem>,
+    /// The peers agree that this node does not keep up.
+    pub lags: bool,
 }
 
 impl Health {
@@ -59,6 +61,24 @@ impl Health {
             readiness.is_ready = false;
             readiness.problems.push(obstacle.clone());
         }
+        // A full disk or a refill explains a lag better.
+        let lags = self.lags && readiness.problems.is_empty();
+        readiness.problems.extend(lags.then_some(Problem::Lagging));
+        let names = |nodes: &BTreeSet<NodeId>| {
+            let name = |node: &NodeId| {
+                self.names
+                    .get(node)
+                    .cloned()
+                    .unwrap_or_else(|| node.to_string())
+            };
+            (!nodes.is_empty()).then(|| nodes.iter().map(name).collect())
+        };
+        readiness
+            .problems
+            .extend(names(&statistics.needed_owners).map(Problem::AwaitsOwners));
+        readiness
+            .problems
+            .extend(names(&statistics.sweep_blockers).map(Problem::SweepWaits));
         let long_log = long_event_log(statistics, &self.names);
         readiness.problems.extend(long_log);
         readiness.add_certificates(certificates);
@@ -134,6 +154,9 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
     match problem {
         Problem::DiskNearlyFull
         | Problem::RecoversVotes(_)
+        | Problem::Lagging
+        | Problem::AwaitsOwners(_)
+        | Problem::SweepWaits(_)
         | Problem::LacksVoters(_)
         | Problem::LongEventLog { .. }
         | Problem::RenewalRefused(_)

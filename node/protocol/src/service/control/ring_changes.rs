@@ -277,9 +277,14 @@ impl Control {
             let ring = Box::new(ring.clone());
             let before = std::mem::replace(&mut self.ring.counts, counts.clone());
             let mut new_counts = counts.clone();
+            // A new cluster has no writes to catch up on, so it serves without a late founder.
+            let is_unused = self
+                .state()
+                .is_some_and(|state| state.buckets.counts().is_empty());
             // A node that has lost its disk may have had vnodes of which it only learns now.
-            new_counts
-                .retain(|n| !before.is_empty() && !before.contains(n) && self.has_kept_its_disk());
+            new_counts.retain(|n| {
+                (is_unused || !before.is_empty()) && !before.contains(n) && self.has_kept_its_disk()
+            });
             mutant!(NewBucketCatchesUp => new_counts.clear());
             self.emit(Effect::Submit(Input::Topology {
                 ring,

@@ -13,8 +13,16 @@ use ring::{MemberState, Region};
 impl Metrics {
     pub(crate) fn show_readiness(&self, is_ready: bool, problems: &[Problem]) {
         self.ready.set(is_ready.into());
+        self.sweep_blocked.clear();
         self.problem.clear();
         for problem in problems {
+            if let Problem::SweepWaits(owners) = problem {
+                for owner in owners {
+                    self.sweep_blocked
+                        .get_or_create(&[("owner", owner.clone())])
+                        .set(1);
+                }
+            }
             self.problem
                 .get_or_create(&[("code", problem.code())])
                 .set(1);

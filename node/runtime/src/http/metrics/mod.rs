@@ -149,7 +149,7 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
         .get_or_create(&[kind])
         .observe(0.0);
     metrics.client(&Role::Client("shop".to_owned()));
-    metrics.show_readiness(false, &[Problem::NoCluster]);
+    metrics.show_readiness(false, &[Problem::SweepWaits(vec!["n1".to_owned()])]);
     metrics.show_partitions(Coverage::default());
     metrics.bucket("carts");
     let member = protocol::control::MemberGauge {

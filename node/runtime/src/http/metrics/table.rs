@@ -306,6 +306,8 @@ table! {
         /// How far another `region` is behind: the age of the oldest write here that most of its
         /// owners there are not known to have. Up to 2 while it keeps up.
         region_lag_seconds: Family<Names<1>, FloatGauge>;
+        /// 1 for each running `owner` that keeps this node from removing expired keys.
+        sweep_blocked: Family<Names<1>, Gauge>;
         /// Nodes with data in another `region` that this node considers up. 0 if the region is down
         /// or cut off.
         region_nodes_up: Family<Names<1>, Gauge>;

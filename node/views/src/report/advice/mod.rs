@@ -55,6 +55,14 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         let has_answered = cluster.reports.contains_key(&member.node);
         if is_cut_off(member.node) || is_foreign(member) {
             // The advice on its region or its forming says it all.
+        } else if !has_answered
+            && cluster
+                .ring
+                .roles()
+                .iter()
+                .any(|(node, role)| node.0 == member.node && role.is_replaced())
+        {
+            // Nobody should start a node that has been replaced.
         } else if let Some(&by) = unreached.get(&member.node) {
             advice.extend((!is_cut_off(by)).then(|| link_advice(name_of(by), member)));
         } else if member.reachable || !(is_split || has_answered) {

@@ -1,6 +1,7 @@
 //! What is swept while an owner is down, and what waits for it.
 
 use super::{LATE, Owners, SOON, add};
+use protocol::disk_space::Room;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::vnode::Action;
 use wire::Expiry::{After, AtLeast, IfNone};
@@ -68,5 +69,35 @@ fn a_window_waits_for_an_owner_that_only_another_one_hears() {
     owners.cut(2);
     owners.expire(2, AtLeast(LATE));
     owners.cluster.advance(60);
+    assert_eq!(owners.elements_after_healing(), ["x"]);
+}
+
+#[test]
+fn a_cache_does_not_grow_while_an_owner_has_a_full_disk() {
+    for (full, room) in [(0, Room::Scarce), (2, Room::Spent)] {
+        let mut owners = Owners::new();
+        owners.cluster.set_room(owners.all[full], room);
+        let mut rows = Vec::new();
+        for second in 0..300 {
+            let put = owners.command(&second.to_string(), Some(add("x")), After(SOON));
+            owners.send(1, put);
+            owners.cluster.advance(1);
+            rows.push(owners.stored_rows()[1]);
+        }
+        assert!(rows[299] <= rows[100] + 20 && rows[100] < 150, "{rows:?}");
+        owners.cluster.set_room(owners.all[full], Room::Ample);
+        owners.cluster.advance(60);
+        assert_eq!(owners.stored_rows(), [0; 3]);
+    }
+}
+
+#[test]
+fn a_full_owner_keeps_a_key_whose_extension_it_has_missed() {
+    let mut owners = Owners::new();
+    owners.add(0, "x", After(SOON));
+    owners.cluster.set_room(owners.all[0], Room::Scarce);
+    owners.expire(1, AtLeast(LATE));
+    owners.cluster.advance(60);
+    owners.cluster.set_room(owners.all[0], Room::Ample);
     assert_eq!(owners.elements_after_healing(), ["x"]);
 }

@@ -128,6 +128,7 @@ impl AntiEntropy<'_> {
             let jitter = self.pulls.random.f64() / 2.0 + 0.75;
             let next = now.after(self.config.compare_every.mul_f64(jitter));
             let questions = self.vnodes.questions_to(peer);
+            self.review(peer, batch);
             let Some(state) = self.peers.get_mut(&peer) else {
                 continue;
             };
@@ -142,6 +143,25 @@ impl AntiEntropy<'_> {
             self.peers.ask_to_compare(peer, fingerprints, batch);
         }
         self.peers.compare_hurried(self.vnodes, batch);
+    }
+
+    /// Judges whether a peer keeps up, and tells the coordinator when that changes.
+    fn review(&mut self, peer: NodeId, batch: &mut Batch<'_>) {
+        self.peers.review(peer, self.vnodes, batch.now.time);
+        let lags = self.peers.lags(peer) == Some(true);
+        if let Some(state) = self
+            .peers
+            .get_mut(&peer)
+            .filter(|state| state.is_avoided != lags)
+        {
+            state.is_avoided = lags;
+            let vnodes = if lags {
+                self.vnodes.owned().collect()
+            } else {
+                state.behind.clone()
+            };
+            batch.outputs.push(Output::Behind { peer, vnodes });
+        }
     }
 
     /// Reads or stores the next page of a full sync, if the pace allows that.
@@ -298,7 +318,8 @@ impl AntiEntropy<'_> {
         };
         if let Some(asked) = peer.compares_since.take() {
             self.hlc.observe_wall_clock(asked, from, &differences);
-            peer.run_size.handle_round_trip(batch.now.time.since(asked));
+            peer.round_trip = batch.now.time.since(asked);
+            peer.run_size.handle_round_trip(peer.round_trip);
         }
         if differences.pulls_from_afar {
             peer.pulled_from_afar = batch.now.time;
@@ -452,8 +473,19 @@ impl AntiEntropy<'_> {
             }
         };
         if is_unreachable {
+            // Two new disks must not count each other among the owners that remember.
+            let has_lost_data = |(node, _)| {
+                self.peers
+                    .fitness(node)
+                    .is_some_and(|fitness| fitness.has_lost_data)
+            };
+            let is_another_new = self.peers.iter().any(has_lost_data);
+            let is_needed = is_another_new && !self.vnodes.topology.is_distant(peer);
             self.vnodes
-                .visit_awake(|vnode| vnode.handle_unreachable(peer));
+                .visit_awake(|vnode| match is_needed && vnode.has_lost_data() {
+                    true => vnode.resume_sync_without(peer),
+                    false => vnode.handle_unreachable(peer),
+                });
         }
     }
 
@@ -476,7 +508,9 @@ impl AntiEntropy<'_> {
             vnodes.extend(others.filter(|id| !state.compared.contains_key(*id)));
             if state.behind != vnodes {
                 state.behind.clone_from(&vnodes);
-                batch.outputs.push(Output::Behind { peer, vnodes });
+                batch
+                    .outputs
+                    .extend((!state.is_avoided).then_some(Output::Behind { peer, vnodes }));
             }
         }
     }

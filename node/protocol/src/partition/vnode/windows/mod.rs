@@ -17,12 +17,14 @@
 //!
 //! A window that a missing owner may know waits for that owner, which may have extended it. All
 //! others would fill the disks during a long outage. So a window that is opened while an owner is
-//! silent notes the time. If no node has heard that owner since, the barriers do without it.
+//! silent or has a full disk notes the time. If no node has heard that owner since, or the owner
+//! confirms after a barrier that its disk has stayed full, the barrier does without it.
 
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use crate::base::command::{Command, Target};
 use crate::base::keys::RowKey;
@@ -30,6 +32,7 @@ use crate::base::storage::{ReadAhead, SourceError, Stage};
 use crate::base::windows::{Windows, last_end};
 use crate::mutants::mutant;
 use crate::partition::vnode::{State, Vnode};
+use common::time::Time;
 use crdt::Row;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
@@ -46,16 +49,17 @@ pub(super) struct WindowQueue {
     due: BTreeSet<(u64, RowKey)>,
     /// Those that wait for all owners, and those that wait only for the present ones.
     lanes: [Lane; 2],
-    /// The owners that do not answer.
     pub(super) absence: Option<Absence>,
 }
 
-/// Owners of a vnode that do not answer.
+/// Owners of a vnode that do not answer, or have a full disk.
 #[derive(Debug)]
 pub(crate) struct Absence {
     pub(crate) owners: Vec<NodeId>,
     /// They know no window that was opened after this time.
     pub(crate) since_ms: u64,
+    /// Those with a full disk have confirmed that in answers to questions from this time or later.
+    pub(crate) confirmed_at: Time,
 }
 
 /// Windows that wait for barriers with the same owners.
@@ -64,6 +68,9 @@ struct Lane {
     /// Those that wait for `barrier`.
     waiting: BTreeMap<RowKey, Step>,
     barrier: DotSet,
+    /// When the barrier was set, and when the owners that it needs had passed it.
+    began_at: Time,
+    passed_at: Option<Time>,
     /// Those that need a later barrier.
     next: BTreeMap<RowKey, Step>,
 }
@@ -206,7 +213,31 @@ impl Vnode {
         due.map(|(_, window)| ReadAhead::of_key(&window.prefix()))
     }
 
-    /// Notes which owners do not answer.
+    /// Returns the owners that hold up the sweep, and would not if they were stopped.
+    pub(crate) fn sweep_blockers(&self, now: Time) -> impl Iterator<Item = NodeId> {
+        let WindowQueue {
+            lanes,
+            absence,
+            passed_ms,
+            ..
+        } = &self.state.rows.windows;
+        // The absence of an owner that keeps restarting begins again and again.
+        let skipped = absence
+            .as_ref()
+            .filter(|absence| absence.since_ms + OTHERS_WAIT_MS < *passed_ms);
+        let stuck = lanes.iter().filter(move |lane| {
+            !lane.waiting.is_empty() && now.since(lane.began_at) >= REPORT_AFTER
+        });
+        let blockers = stuck.flat_map(|lane| {
+            self.peers()
+                .filter(|(_, view)| !view.durable().dots().covers(&lane.barrier))
+        });
+        blockers
+            .map(|(owner, _)| owner)
+            .filter(move |owner| skipped.is_none_or(|absence| !absence.owners.contains(owner)))
+    }
+
+    /// Notes which owners store nothing new.
     pub(crate) fn set_absence(&mut self, absence: Option<Absence>) {
         self.state.rows.windows.absence = absence;
     }
@@ -245,3 +276,6 @@ const OTHERS_WAIT_MS: u64 = 15_000;
 
 /// How far the stamp of a write may be ahead of the cluster's time.
 const STAMPS_AHEAD_MS: u64 = 1_000;
+
+/// After this time at one barrier, the operator is told which owner holds it up.
+const REPORT_AFTER: Duration = Duration::from_secs(40);

@@ -11,6 +11,7 @@ use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
 use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::partition::vnode::{Limits, State};
+use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::{End, Window, WindowId};
@@ -127,6 +128,7 @@ impl WindowSweeper<'_> {
     pub(crate) fn sweep(
         &mut self,
         hlc: Hlc,
+        now: Time,
         passed_ms: u64,
         limits: &Limits,
         stage: &mut Stage<'_>,
@@ -150,17 +152,23 @@ impl WindowSweeper<'_> {
             self.close(&key, &mut swept, stage)?;
         }
         for awaited in [Awaited::AllOwners, Awaited::PresentOwners] {
-            if !self.queue().lane(awaited).waiting.is_empty() && self.has_passed_barrier(awaited) {
+            if !self.queue().lane(awaited).waiting.is_empty()
+                && self.has_passed_barrier(awaited, now)
+            {
                 while !swept.has_more()
                     && let Some((key, step)) = self.queue().lane(awaited).waiting.pop_first()
                 {
                     self.take_step(key, step, awaited, &mut swept, stage)?;
                 }
+            } else {
+                self.forget_removed(awaited, &mut swept, stage)?;
             }
             let lane = self.state.rows.windows.lane(awaited);
             if lane.waiting.is_empty() && !lane.next.is_empty() {
                 lane.waiting = std::mem::take(&mut lane.next);
                 lane.barrier = self.state.clock.dots().clone();
+                lane.began_at = now;
+                lane.passed_at = None;
             }
         }
         Ok(swept)
@@ -170,7 +178,25 @@ impl WindowSweeper<'_> {
         &mut self.state.rows.windows
     }
 
-    fn has_passed_barrier(&mut self, awaited: Awaited) -> bool {
+    /// Drops waiting windows that another owner has swept, as it does if only one link is cut.
+    fn forget_removed(
+        &mut self,
+        awaited: Awaited,
+        swept: &mut Swept,
+        stage: &Stage<'_>,
+    ) -> Result<(), SourceError> {
+        while !swept.has_more()
+            && let Some(first) = self.queue().lane(awaited).waiting.first_entry()
+            && !matches!(first.get(), Step::WriteRow(_))
+            && stage.row(first.key())?.versions().is_empty()
+        {
+            first.remove();
+            swept.spend(1);
+        }
+        Ok(())
+    }
+
+    fn has_passed_barrier(&mut self, awaited: Awaited, now: Time) -> bool {
         mutant!(SweptUnheard => return true);
         let State {
             rows,
@@ -181,8 +207,12 @@ impl WindowSweeper<'_> {
         let absence = rows.windows.absence.as_ref();
         let absence = absence.filter(|_| awaited == Awaited::PresentOwners);
         let absent = absence.map(|absence| absence.owners.clone());
-        let barrier = &rows.windows.lane(awaited).barrier;
-        owners.have_passed(barrier, clock, &absent.unwrap_or_default())
+        let confirmed_at = absence.map_or(Time::NEVER, |absence| absence.confirmed_at);
+        let lane = rows.windows.lane(awaited);
+        // A full owner that has found space since its last answer may have fetched an open window.
+        // Once the others have passed the barrier, they only give it the closed one.
+        owners.have_passed(&lane.barrier, clock, &absent.unwrap_or_default())
+            && *lane.passed_at.get_or_insert(now) <= confirmed_at
     }
 
     /// Closes a window whose turn has come, and lets it wait for a barrier.

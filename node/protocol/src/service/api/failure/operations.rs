@@ -26,6 +26,8 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
     match error {
         OperationError::NotOwner => of_refusal(Refusal::NotOwner, work),
         OperationError::Overloaded => of_refusal(Refusal::Overloaded, work),
+        // Clients of every release answer this kind by asking the next owner at once.
+        OperationError::Lagging => refused(FailureKind::ShuttingDown, LAGGING),
         OperationError::Unavailable {
             reachable,
             required,
@@ -412,3 +414,6 @@ fn still_copying() -> Failure {
         )
     }
 }
+
+const LAGGING: &str = "the node does not keep up with the other owners; nothing was done: retry at \
+                       another owner, and see `starling status`";

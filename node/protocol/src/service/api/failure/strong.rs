@@ -31,7 +31,7 @@ pub(super) fn of_strong(
             "a strong key needs a majority of its owners, and too few can be reached or vote",
         ),
         StrongError::NotReady => unavailable(
-            "the node does not vote on this strong key until it has heard the other owners",
+            "the node cannot decide this strong key until it has caught up with the other owners",
         ),
         StrongError::TooLate(window_ms) => return of_rejected(Rejected::TooLate { window_ms }),
         StrongError::OperationReused => return of_rejected(Rejected::OperationReused),

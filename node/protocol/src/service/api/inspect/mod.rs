@@ -237,6 +237,7 @@ fn absent(node: NodeId, name: String, error: OperationError) -> ReplicaState {
         | OperationError::SessionBehind
         | OperationError::SessionLost
         | OperationError::Unknown
+        | OperationError::Lagging
         | OperationError::Unfinished
         | OperationError::Strong(_)
         | OperationError::BelowQuorum { .. } => failure::of_operation(error, Work::Read).message,

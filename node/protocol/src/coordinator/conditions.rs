@@ -1,0 +1,51 @@
+//! What the coordinator is told about the state of its peers and of its own node.
+
+use ring::NodeId;
+
+use super::{Coordinator, PeerHealth};
+
+impl Coordinator {
+    /// Records whether this node's calls reach a peer. The calls in flight still end with a reply
+    /// of their own.
+    pub fn handle_reachable(&mut self, peer: NodeId, reachable: bool) {
+        if !reachable && self.is_reachable(peer) {
+            self.interrupt_polls();
+        }
+        self.peers.set_connected(peer, reachable);
+    }
+
+    /// Records what the members report of a peer. Before the first report its health is
+    /// [`PeerHealth::Good`].
+    pub fn handle_health(&mut self, peer: NodeId, health: PeerHealth) {
+        if health == PeerHealth::Down && self.is_reachable(peer) {
+            self.interrupt_polls();
+        }
+        self.peers.set_health(peer, health);
+    }
+
+    /// Lets all clients send their polls again, because what was checked before may no longer hold:
+    /// their rights, their bucket, its owners, or that this node hears of all changes.
+    pub fn interrupt_polls(&mut self) {
+        self.polls.interrupt(&mut self.outbox);
+    }
+
+    /// Sets the share of the writes that this node must refuse because its store lags, in
+    /// thousandths: 1,000 for all of them.
+    pub fn set_pressure(&mut self, thousandths: u16) {
+        self.admission.set_pressure(thousandths);
+    }
+
+    /// Records whether the peers agree that this node lags. Clients are then sent to other owners.
+    pub(crate) fn set_lags(&mut self, lags: bool) {
+        if lags && !self.peers.lags_here {
+            self.interrupt_polls();
+        }
+        self.peers.lags_here = lags;
+    }
+
+    /// Returns whether the peers agree that this node lags.
+    #[must_use]
+    pub fn lags(&self) -> bool {
+        self.peers.lags_here
+    }
+}
