@@ -6,6 +6,9 @@
 //! - A bucket is created with any majority of the nodes, and serves at once. Creating one that
 //!   exists needs no other node.
 //!
+//! Beside one sick node, requests succeed at some owner, watches show them, and the other owners
+//! remove expired keys or name the node that keeps them from doing so.
+//!
 //! After healing, every strong key answers, and every watcher, backup and restore comes to its end.
 
 use super::Observation;

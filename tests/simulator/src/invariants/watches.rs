@@ -1,6 +1,6 @@
 //! What a watcher is shown never steps back, and whenever it has caught up, its copy equals what
 //! reads show. With the default r it is not reset, unless something was lost, cut or deleted,
-//! or a disk had no room to begin a journal. It catches up with every write that a read must see.
+//! or no owner had room to begin a journal. It catches up with every write that a read must see.
 
 use super::Observation;
 use super::quorum_reads::must_see;
@@ -55,7 +55,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 fn has_reason_for_reset(ledger: &Ledger) -> bool {
     let has = |feature| ledger.plan.has(feature);
     let is_short = has(Feature::ShortJournals) || has(Feature::ShortLogs);
-    is_short || ledger.had_full_disk || ledger.has_loss || !ledger.dropped.is_empty()
+    is_short || ledger.were_all_owners_full || ledger.has_loss || !ledger.dropped.is_empty()
 }
 
 /// Returns whether a read shows this for a key that does not exist.

@@ -1,6 +1,7 @@
 //! Disks that run out of space, and get it back.
 
 use super::features::Feature;
+use super::node::SimNode;
 use super::queue::SECOND;
 use super::simulation::{SimEvent, Simulation};
 use crate::invariants::Observation;
@@ -17,8 +18,22 @@ impl Simulation {
     /// Something else takes the space of a node's disk for a while.
     pub(crate) fn fill_disk(&mut self, node: usize) {
         self.nodes[node].free_bytes = self.random.u64(RESERVE / 16..RESERVE / 2 + RESERVE / 8);
-        self.ledger.had_full_disk = true;
-        let duration = self.up_to(8 * SECOND);
+        let longest = if self.chance(0.25) {
+            60 * SECOND
+        } else {
+            8 * SECOND
+        };
+        let duration = self.up_to(longest);
+        let now = self.queue.now();
+        self.nodes[node].full_until = (now + duration).max(self.nodes[node].full_until);
+        // Peers learn of new space with their next comparison.
+        let was_full = |node: &&SimNode| {
+            node.full_until > 0 && node.full_until + 2 * self.plan.call_timeout + SECOND > now
+        };
+        let full =
+            self.nodes.iter().filter(was_full).count() + usize::from(self.removing.is_some());
+        self.ledger.were_all_owners_full |=
+            self.plan.counts().into_iter().any(|n| full >= n.into());
         self.queue.after(duration, SimEvent::SpaceIsFreed { node });
     }
 
@@ -26,7 +41,7 @@ impl Simulation {
     pub(crate) fn measure_disk(&mut self, node: usize) {
         let here = &mut self.nodes[node];
         if let Some(process) = &mut here.process
-            && self.plan.has(Feature::FullDisks)
+            && (self.plan.has(Feature::FullDisks) || self.plan.has(Feature::SickNode))
         {
             let room = process.gauge.handle_free(here.free_bytes);
             process.replica.set_space(here.free_bytes, room);

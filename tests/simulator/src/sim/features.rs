@@ -137,10 +137,12 @@ features! {
     WrongClocks 15,
     /// A few calls of the storage engine fail.
     StoreFaults 35 "a store failed",
-    /// A disk has less than its reserve free for some seconds, or nearly nothing.
+    /// A disk has less than its reserve free for up to a minute, or nearly nothing.
     FullDisks 25 "a write was refused for a full disk",
     /// The last faults stay for a while, and requests must succeed in spite of them.
     LastingFaults 35 "a request succeeded beside a lasting fault",
+    /// In the end, one node stays sick for longer than every timeout, and clients must not suffer.
+    SickNode 25 "a request succeeded beside a sick node",
     /// A bit of a stored row is flipped.
     FlippedBits 25 "a row was damaged",
 }

@@ -40,6 +40,7 @@
 //! | `ledger`, `record` | the record of everything that happened |
 //! | `observations`, `deadlines`, `trims` | what the invariants are checked with |
 //! | `standstill`, `probes` | requests and verdicts beside faults that last |
+//! | `sickness` | requests, watches and sweeps beside a node that stays sick |
 //! | `convergence` | heals all faults and waits until nothing changes |
 //! | `coverage`, `trace`, `summaries` | which paths a run took, its hash, and its log |
 //! | `seed_runner` | runs with many seeds, as the tests and the environment ask for them |
@@ -84,6 +85,7 @@ pub(crate) mod restores;
 mod seed_runner;
 mod server;
 pub(crate) mod sessions;
+mod sickness;
 mod simulation;
 mod size_limits;
 pub(crate) mod snapshots;

@@ -10,7 +10,7 @@ use super::simulation::{SimEvent, Simulation};
 use crdt::Clock;
 use protocol::quorum::majority;
 use protocol::replica::Past;
-use protocol::vnode::{Vnode, forget_votes, mark_all_catching_up};
+use protocol::vnode::{Vnode, forget_votes, mark_all_catching_up, mark_all_restored};
 use store::{Engine, Fault, MemoryEngine};
 use wire::Durability;
 
@@ -275,6 +275,10 @@ impl Simulation {
             }
             Some(Err(_)) => return,
         };
+        if has_lost_data {
+            let marks = mark_all_restored(&engine).expect("a new disk has no faults");
+            engine.write(&marks).expect("a new disk has no faults");
+        }
         if self.plan.has_votes() {
             engine
                 .write(&forget_votes(&engine).expect("a new disk has no faults"))

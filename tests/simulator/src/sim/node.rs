@@ -46,6 +46,8 @@ pub(crate) struct SimNode {
     pub(crate) stalled_until: Instant,
     /// The free space of its disk.
     pub(crate) free_bytes: u64,
+    /// When the disk has space again; 0 if it was never full.
+    pub(crate) full_until: Instant,
     /// It does not start before all faults are healed.
     pub(crate) is_held_down: bool,
     /// The last known state of the clock, which a real node stores on its disk.
@@ -130,6 +132,7 @@ impl SimNode {
             paused_until: 0,
             stalled_until: 0,
             free_bytes: AMPLE,
+            full_until: 0,
             is_held_down: false,
             past: Past::default(),
             copies: Vec::new(),

@@ -49,7 +49,13 @@ pub(crate) enum Wish {
 }
 
 impl Probe {
-    fn new(node: usize, wish: Wish, bucket: &'static str, n: ReplicaCount, key: Key) -> Self {
+    pub(super) fn new(
+        node: usize,
+        wish: Wish,
+        bucket: &'static str,
+        n: ReplicaCount,
+        key: Key,
+    ) -> Self {
         Self {
             node,
             wish,
@@ -69,7 +75,7 @@ impl Probe {
         Self::new(node, Wish::Create, bucket, n, Key::new("", ""))
     }
 
-    fn request(&self, sequence: u64, timeout: Instant) -> Request {
+    pub(super) fn request(&self, sequence: u64, timeout: Instant) -> Request {
         let bucket = self.bucket.to_owned();
         let timeout_ms = milliseconds(timeout);
         let operation = OperationId {

@@ -9,7 +9,7 @@ use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
 use crate::client::{NoCache, TestClient};
-use crate::invariants::Observation;
+use crate::invariants::{Observation, Violation};
 use protocol::access::{Requester, Verdict};
 use protocol::coordinator::OperationResult;
 use protocol::server::{ClientRequest, Handled};
@@ -29,6 +29,8 @@ pub(crate) enum Caller {
     Backup(Option<Asked>),
     Restore,
     Probe(usize),
+    /// The simulator itself, which handles events until the response has arrived.
+    Blocking,
     Filler {
         puts: bool,
     },
@@ -96,6 +98,21 @@ impl Simulation {
         }));
     }
 
+    /// Sends a request, and runs the cluster until the response arrives or `patience` has passed.
+    pub(crate) fn ask(
+        &mut self,
+        node: usize,
+        request: &Request,
+        patience: Instant,
+    ) -> Result<Option<Response>, Violation> {
+        let ticket = self.next;
+        self.request(Caller::Blocking, node, request, patience);
+        while self.waiting.contains_key(&ticket) {
+            self.run_until(self.queue.now() + 10 * MS)?;
+        }
+        Ok(self.response.take())
+    }
+
     /// Lets a caller take its next step after a pause.
     pub(crate) fn wake_after(&mut self, caller: Caller, pause: Instant) {
         self.queue.after(pause, SimEvent::CallerWakes(caller));
@@ -112,7 +129,7 @@ impl Simulation {
             Caller::Backup(_) => self.wake_backup(),
             Caller::Restore => self.wake_restore(),
             Caller::Filler { .. } => self.wake_filler(),
-            Caller::Probe(_) => {}
+            Caller::Probe(_) | Caller::Blocking => {}
         }
     }
 
@@ -305,6 +322,7 @@ impl Simulation {
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
             Caller::Probe(index) => self.end_probe(index, response),
             Caller::Filler { .. } => {}
+            Caller::Blocking => self.response = reply.map(|reply| reply.response),
             Caller::Restore => self.end_restore_request(reply.map(|reply| reply.response)),
         }
     }

@@ -23,6 +23,7 @@ use super::queue::{Instant, MS, Queue, SECOND};
 use super::regions::zone_of;
 use super::requests::{Caller, Reply, Sent};
 use super::restores::Restores;
+use super::sickness::Sickness;
 use super::strong_clients::StrongClients;
 use super::trace::Trace;
 use super::turns::Turns;
@@ -35,7 +36,7 @@ use protocol::coordinator::CoordinatorConfig;
 use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
 use ring::{ClusterId, NodeId};
-use wire::AcceptedHarm;
+use wire::{AcceptedHarm, Response};
 
 /// A simulated cluster and its clients.
 #[derive(Debug)]
@@ -62,6 +63,8 @@ pub(crate) struct Simulation {
     pub(crate) backups: Backups,
     pub(crate) restores: Restores,
     pub(crate) probes: Vec<Probe>,
+    /// The last response to [`Caller::Blocking`].
+    pub(crate) response: Option<Response>,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
     /// When each node was last told whether it reaches a peer.
@@ -143,6 +146,8 @@ pub(crate) enum SimEvent {
     LossesAreChecked,
     /// The nemesis looks for a disk whose loss leaves a gap.
     WipeIsDue { tries: u32 },
+    /// A node stays sick.
+    SicknessRecurs { sickness: Sickness, node: usize },
     /// A full disk has space again.
     SpaceIsFreed { node: usize },
     /// A node's disk is copied.
@@ -205,6 +210,7 @@ impl Simulation {
             nodes: ids.map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             probes: Vec::new(),
+            response: None,
             cuts: BTreeMap::new(),
             noticed: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -305,6 +311,9 @@ impl Simulation {
     fn run_phases(&mut self) -> Result<(), Violation> {
         self.run_until(self.plan.fault_phase)?;
         self.end_all_operations();
+        self.nodes
+            .iter_mut()
+            .for_each(|node| node.free_bytes = AMPLE);
         if self.plan.has(Feature::LastingFaults) {
             self.stand_still()?;
         }
@@ -317,6 +326,9 @@ impl Simulation {
         self.finish_turns()?;
         self.finish_watchers()?;
         self.finish_backups()?;
+        if self.plan.has(Feature::SickNode) {
+            self.serve_beside_sick_node()?;
+        }
         self.ledger.take_violation()
     }
 
@@ -393,7 +405,11 @@ impl Simulation {
             SimEvent::FaultStrikes { fault, node } => self.strike(fault, node),
             SimEvent::LossesAreChecked => self.check_losses(),
             SimEvent::WipeIsDue { tries } => self.wipe_last_copy(tries),
-            SimEvent::SpaceIsFreed { node } => self.nodes[node].free_bytes = AMPLE,
+            SimEvent::SpaceIsFreed { node } if self.has_faults() => {
+                self.nodes[node].free_bytes = AMPLE
+            }
+            SimEvent::SpaceIsFreed { .. } => {}
+            SimEvent::SicknessRecurs { sickness, node } => self.make_sick(sickness, node),
             SimEvent::DiskIsCopied { node } => self.copy_disk(node),
         }
     }

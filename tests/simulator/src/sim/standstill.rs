@@ -141,7 +141,10 @@ impl Simulation {
                 .filter(|&&owner| self.counts_for(probe, owner));
             counting.count() >= majority(owners.len().max(vnode.n.into()))
         });
-        is_owner && self.counts_for(probe, node) && has_quorums
+        let lags = self
+            .stack(node)
+            .is_some_and(|stack| stack.server.coordinator().lags());
+        !lags && is_owner && self.counts_for(probe, node) && has_quorums
     }
 
     /// Returns whether an owner takes part in a probe.

@@ -349,7 +349,7 @@ impl Simulation {
 }
 
 /// Returns what a failure means for a watch.
-fn classify(failure: &Failure) -> PollFailure {
+pub(super) fn classify(failure: &Failure) -> PollFailure {
     match failure.kind {
         FailureKind::QuorumNotReached => PollFailure::Unconfirmed,
         _ if failure.code == Some(FailureCode::DENIED) => PollFailure::Final,

@@ -61,8 +61,8 @@ pub(crate) struct Ledger {
     pub(crate) has_unknown_loss: bool,
     /// Whether an event may be lost for good, because a crash took a batch or a disk was replaced.
     pub(crate) has_loss: bool,
-    /// Some disk has had less than its reserve free.
-    pub(crate) had_full_disk: bool,
+    /// As many disks as a key has owners were full at the same time.
+    pub(crate) were_all_owners_full: bool,
     /// Whether a node has lost its `cluster.state`, or was removed.
     pub(crate) has_lost_state: bool,
     /// Whether an event log was cut at its cap.
@@ -283,7 +283,7 @@ impl Ledger {
             operations: Vec::new(),
             has_unknown_loss: false,
             has_loss: false,
-            had_full_disk: false,
+            were_all_owners_full: false,
             has_lost_state: false,
             has_cuts: false,
             moves: BTreeMap::new(),

@@ -117,8 +117,7 @@ impl Simulation {
         }
     }
 
-    /// One disk may be lost at a time. Its successor waits 5 seconds for the other
-    /// owners, and then counts for reads without them.
+    /// One disk may be lost at a time.
     fn may_have_lost_writes(&self) -> bool {
         let now = self.queue.now();
         let has_new_disk = |node: &&SimNode| {
@@ -130,16 +129,12 @@ impl Simulation {
                 && (now < node.disk_since + 7 * SECOND || vnodes.any(Vnode::is_catching_up))
         };
         let mut new = self.nodes.iter().filter(has_new_disk);
-        let Some(first) = new.next() else {
+        if new.next().is_none() {
             return false;
-        };
-        let is_waiting = first.process.iter().any(|process| {
-            process.replica.vnodes().any(Vnode::is_catching_up)
-                && now > first.started_at + 4 * SECOND
-        });
+        }
         // A node may have been removed with the only other copy.
         let has_removed = (0..self.nodes.len()).any(|node| self.is_removed(node));
-        is_waiting || has_removed || new.next().is_some()
+        has_removed || new.next().is_some()
     }
 
     /// Sends the next attempt of the caller whose turn it is.
