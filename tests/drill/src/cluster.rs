@@ -66,12 +66,34 @@ impl Cluster {
     }
 
     pub fn start(&mut self, node: u8) -> anyhow::Result<()> {
+        self.start_with(node, None)
+    }
+
+    /// Restarts a node with a reserve that exceeds the free space, so that it refuses to grow.
+    pub async fn restart_with_full_disk(&mut self, node: u8) -> anyhow::Result<()> {
+        let df = Command::new("df")
+            .arg("-Pk")
+            .arg(&self.directory)
+            .output()
+            .await?;
+        let table = String::from_utf8(df.stdout)?;
+        let free = table
+            .lines()
+            .nth(1)
+            .and_then(|row| row.split_whitespace().nth(3));
+        let free_kib: u64 = free.context("df shows no free space")?.parse()?;
+        self.stop(node, "TERM").await?;
+        self.start_with(node, Some(format!("{}KiB", 2 * free_kib)))
+    }
+
+    fn start_with(&mut self, node: u8, reserve: Option<String>) -> anyhow::Result<()> {
         let data = self.directory.join(format!("n{node}"));
         let log = File::options()
             .create(true)
             .append(true)
             .open(data.with_extension("log"))?;
         let mut command = self.command(&format!("server -c n{node}.toml"));
+        command.envs(reserve.map(|reserve| ("STARLING_STORAGE_RESERVE", reserve)));
         let child = command.stdout(log.try_clone()?).stderr(log).spawn()?;
         self.recorder
             .watch(child.id().context("the node has ended")?, data.join("db"));

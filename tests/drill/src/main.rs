@@ -102,6 +102,14 @@ async fn phases(cluster: &mut Cluster, data: &Data, recorder: &Recorder) -> anyh
         cluster.wait_until_healthy().await?;
     }
 
+    recorder.begin("full disk");
+    cluster.restart_with_full_disk(2).await?;
+    data.write(0..data.groups() / 16).await?;
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    cluster.stop(2, "TERM").await?;
+    cluster.start(2)?;
+    cluster.wait_until_healthy().await?;
+
     recorder.begin("delete half");
     data.remove_half().await?;
 
