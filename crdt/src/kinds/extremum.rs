@@ -14,7 +14,7 @@
 //! | raise a, raise b | the greater |
 //! | raise a, remove | a: a removal removes only what its coordinator had seen |
 //! | lower a, lower b | the smaller |
-//! | raise a that changes nothing, remove | nothing: that raise was not written |
+//! | raise a that changes nothing, remove | nothing, unless the caller stores a as a sibling |
 //!
 //! ```text
 //!   body   u8 format = 1 | zigzag varint value

@@ -182,7 +182,8 @@ impl Share {
     /// A counter with only such shares does not exist.
     #[must_use]
     pub fn is_void(&self) -> bool {
-        self.is_reset() || (!self.cancelled.is_empty() && self.value() == 0)
+        // Later increments that add up to 0 still make the counter exist.
+        self.is_reset() || (self.cancelled.contains_key(&self.added.upto) && self.value() == 0)
     }
 
     /// Returns whether the share has no total and at most cancellations.

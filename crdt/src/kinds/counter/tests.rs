@@ -245,3 +245,14 @@ fn a_counter_is_the_sum_of_its_joined_rows() {
     let spoiled = Row::write(dot(3, 1), spoiled, Context::default());
     assert!(value([&spoiled]).is_err());
 }
+
+#[test]
+fn a_share_that_counts_up_and_down_after_a_cancelled_duplicate_is_not_void() {
+    let mut share = Share::default();
+    share.add(1, 1);
+    share.cancel(1, 1);
+    assert!(share.is_void());
+    share.add(2, 2);
+    share.add(3, -2);
+    assert!(!share.is_void());
+}
