@@ -75,6 +75,7 @@ impl CatchUp {
 
     /// Stops waiting for an unreachable owner in this region, if that is safe with `n` copies.
     pub(crate) fn skip(&mut self, owner: NodeId, n: usize) {
+        mutant!(RecoveredFromSome => return self.finish_with(owner));
         // Beside this vnode, n / 2 owners hold each majority write. One of them must be heard.
         if self.awaits(owner) && (!self.has_lost_data || self.skipped + 1 < n / 2) {
             self.skipped += 1;

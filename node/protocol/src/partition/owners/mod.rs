@@ -437,6 +437,12 @@ impl Owners {
         near.filter(knows).take(needed).count() == needed
     }
 
+    /// Is an event of this vnode known to be at a majority of its region?
+    pub(crate) fn is_at_majority(&self, dot: Dot) -> bool {
+        let near = self.peers.values().filter(|view| !view.is_distant);
+        2 * near.clone().filter(|view| view.clock.contains(dot)).count() >= near.count()
+    }
+
     /// Is every owner known to hold all versions of a row durably?
     pub(crate) fn hold_durably(&self, row: &Row) -> bool {
         let mut shown = row.versions().keys();

@@ -9,6 +9,7 @@
 //! | entries of adds to bounded counters | an add and its retry would both make rights |
 //! | one entry of each unsettled row | its context would stay for ever |
 //! | records of the retries that this vnode answered | another attempt would count as well |
+//! | records of own writes that missed their majority | their retries elsewhere would too |
 //!
 //! The entry of a clear may go: its row stays until every owner holds it (`clears/purge`).
 
@@ -179,10 +180,19 @@ impl LogCutter<'_> {
         Ok(true)
     }
 
-    /// Keeps the record of an entry that is cut, if it is that of a retry.
+    /// Keeps the record of an entry that is cut, if its operation may have another attempt.
     fn keep_record(&mut self, entry: &LogEntry) {
         mutant!(CapDropsRetryRecord => return);
-        if entry.flags.is_retry {
+        let Event { dot, operation, .. } = entry.event;
+        // The first writes after a cut of the network fail, and are retried on the other side.
+        // Later ones have asked for w = 1, and must leave room for retries.
+        let may_have_failed = || {
+            operation.is_some()
+                && dot.actor.node == self.state.actor.node
+                && !self.state.owners.is_at_majority(dot)
+                && self.cuts.retries.len() < MOST_RETRIES / 2
+        };
+        if entry.flags.is_retry || may_have_failed() {
             self.cuts.retries.insert(entry.event.dot);
         }
     }
