@@ -64,6 +64,8 @@ pub(crate) enum Writes {
     Overwrite,
     /// It removes the key, and says whether there was one.
     Delete,
+    /// It removes a range of a sorted set or a list.
+    Trim,
     Change,
     /// It writes depending on the value, or returns that.
     Conditional,

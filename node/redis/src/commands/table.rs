@@ -1,7 +1,7 @@
 //! The closed list of commands.
 
 use super::Reads::{Everything, Fields, Members, Nothing, Pairs, ScoredMembers, Scores, Type};
-use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite};
+use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite, Trim};
 use super::expiry::{TimeUnit, expire, persist, ttl};
 use super::ranges::Order::{Ascending, Descending};
 use super::ranges::{self, By, range};
@@ -178,19 +178,13 @@ pub(super) const GROUPS: [(&str, &[Command]); 10] = [
             key("ZREVRANGEBYLEX", -4, (Everything, Never), |entry, words| {
                 range(entry, words, Some((By::Lex, Descending)))
             }),
-            key(
-                "ZREMRANGEBYRANK",
-                4,
-                (Everything, Change),
-                |entry, words| ranges::remove(entry, words, By::Rank),
-            ),
-            key(
-                "ZREMRANGEBYSCORE",
-                4,
-                (Everything, Change),
-                |entry, words| ranges::remove(entry, words, By::Score),
-            ),
-            key("ZREMRANGEBYLEX", 4, (Everything, Change), |entry, words| {
+            key("ZREMRANGEBYRANK", 4, (Everything, Trim), |entry, words| {
+                ranges::remove(entry, words, By::Rank)
+            }),
+            key("ZREMRANGEBYSCORE", 4, (Everything, Trim), |entry, words| {
+                ranges::remove(entry, words, By::Score)
+            }),
+            key("ZREMRANGEBYLEX", 4, (Everything, Trim), |entry, words| {
                 ranges::remove(entry, words, By::Lex)
             }),
             key("ZSCAN", -3, (Everything, Never), scans::zscan),
@@ -201,7 +195,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 10] = [
         &[
             key("LPUSH", -3, (Everything, Change), lists::lpush),
             key("RPUSH", -3, (Everything, Change), lists::rpush),
-            key("LTRIM", 4, (Everything, Change), lists::ltrim),
+            key("LTRIM", 4, (Everything, Trim), lists::ltrim),
             key("LREM", 4, (Everything, Change), lists::lrem),
             key("LRANGE", 4, (Everything, Never), lists::lrange),
             key("LINDEX", 3, (Everything, Never), lists::lindex),

@@ -8,15 +8,21 @@
 //! | name what they read | an excerpt | if that is unchanged |
 //! | others | the whole key | if that is unchanged |
 //!
-//! Where a row of this table does not do, a lower one takes over. Increments never depend on the
-//! number itself: fronts and regions that share a hot counter would starve each other.
+//! If the cluster refuses one method, the commit falls back to the next row. Increments never
+//! depend on the number itself: fronts and regions that share a hot counter would starve each
+//! other. For the same reason, a lone DEL or trim depends only on what decides its reply.
+//!
+//! Concurrent writes can make a key too large for one read. Such a key is read in pages, and can
+//! only shrink.
 
+mod removal;
 mod size;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
 
+use self::removal::Removal;
 use crate::commands::{Call, MAY_BE_APPLIED, Reads, Writes};
 use crate::entry::{
     Entry, Fields, pick_of_member, pick_of_score, picks_of_field, picks_of_increments,
@@ -41,6 +47,8 @@ pub(crate) struct Commit<'a> {
     /// What follows a [`Step::Delete`].
     after_delete: Option<Write>,
     has_deleted: bool,
+    /// The edits of a lone trim, entry by entry.
+    trimmed: Vec<Edit>,
 }
 
 /// What the store has to do next.
@@ -48,6 +56,7 @@ pub(crate) struct Commit<'a> {
 pub(crate) enum Step {
     ReadWhole,
     ReadExcerpt(Vec<Pick>),
+    ReadPages,
     /// Runs the calls on this copy.
     Run(Entry),
     Write(Write),
@@ -103,6 +112,10 @@ enum Basis {
     /// These parts of it, and their fingerprint.
     Excerpt(Vec<Pick>, u64),
     Whole(u64),
+    /// The whole key, which has no fingerprint because it was read in pages.
+    Pages,
+    /// The calls have run, and the entries that they remove are checked one by one.
+    Removal(Removal),
 }
 
 impl<'a> Commit<'a> {
@@ -123,6 +136,7 @@ impl<'a> Commit<'a> {
             replies: Vec::new(),
             after_delete: None,
             has_deleted: false,
+            trimmed: Vec::new(),
         };
         let step = if commit.has_only(Writes::Overwrite) {
             (commit.basis, commit.fields) = (Basis::Nothing, Fields::unread());
@@ -137,12 +151,19 @@ impl<'a> Commit<'a> {
 
     /// `None` stands for an excerpt that could not tell what else the key holds.
     pub(crate) fn handle_read(&mut self, stored: Option<Stored>, missing: Entry) -> Step {
-        let (Some(stored), Basis::Excerpt(_, fingerprint) | Basis::Whole(fingerprint)) =
-            (stored, &mut self.basis)
-        else {
+        let Some(stored) = stored else {
             return self.read_whole();
         };
-        *fingerprint = stored.fingerprint;
+        match &mut self.basis {
+            Basis::Excerpt(_, fingerprint) | Basis::Whole(fingerprint) => {
+                *fingerprint = stored.fingerprint;
+            }
+            Basis::Removal(removal) => {
+                let next = removal.handle_read(&self.fields, stored);
+                return self.continue_removal(next);
+            }
+            Basis::Nothing | Basis::Assumption | Basis::Pages => {}
+        }
         self.fields = Fields::of(stored.state);
         let missing = missing.with_version(stored.fingerprint);
         let entry = self.fields.show(missing, stored.ttl_ms);
@@ -163,6 +184,9 @@ impl<'a> Commit<'a> {
             ..Write::default()
         };
         let edits = &write.edits;
+        if self.is_lone(Writes::Trim) {
+            self.trimmed = self.fields.removals(entry);
+        }
         // Only a write with a fingerprint may have more edits.
         write.returns_state = self.has_only(Writes::Increment)
             && edits.len() <= MAX_EDITS
@@ -181,8 +205,17 @@ impl<'a> Commit<'a> {
                 write.requirements = requirements_of_increments(edits);
                 write.requirements.extend(growth.requirement());
             }
-            // A condition must cover all that its write removes.
-            Basis::Excerpt(..) if entry.is_deleted() || edits.iter().any(removes_all_of_a_type) => {
+            Basis::Pages | Basis::Removal(_) => {
+                self.replies = replies;
+                return self
+                    .begin_removal()
+                    .unwrap_or_else(|| Step::Refuse(Reply::limit(OVERGROWN)));
+            }
+            // A condition must cover all that its write removes. DEL removes whatever there is.
+            Basis::Excerpt(..)
+                if !self.is_lone(Writes::Delete)
+                    && (entry.is_deleted() || edits.iter().any(removes_all_of_a_type)) =>
+            {
                 return self.read_whole();
             }
             Basis::Excerpt(..) if write.returns_state => {
@@ -209,6 +242,11 @@ impl<'a> Commit<'a> {
         after: Option<Stored>,
         missing: Entry,
     ) -> Step {
+        if let Basis::Removal(removal) = &mut self.basis {
+            self.has_deleted = true;
+            let next = removal.handle_written(write.edits.len());
+            return self.continue_removal(next);
+        }
         let replies = std::mem::take(&mut self.replies);
         Step::Finish(match (after, &self.basis) {
             // The calls run again, on the key as it was right before their increments.
@@ -236,6 +274,14 @@ impl<'a> Commit<'a> {
     pub(crate) fn handle_refusal(&mut self, step: Step, refusal: Refusal) -> Option<Step> {
         use Refusal::{Conflict, Full, Malformed, TooLarge, TooManyRows, Unsupported};
         self.has_excerpts &= refusal != Unsupported;
+        if let Basis::Removal(removal) = &mut self.basis {
+            return removal.handle_conflict().filter(|_| refusal == Conflict);
+        }
+        if matches!(refusal, Conflict | TooManyRows | TooLarge)
+            && let Some(first) = self.begin_removal()
+        {
+            return Some(first);
+        }
         match (step, &self.basis, refusal) {
             (Step::Write(write), _, Full) => {
                 // A full bucket must still let its keys expire.
@@ -248,9 +294,7 @@ impl<'a> Commit<'a> {
                 Some(self.read_whole())
             }
             // Concurrent writes of several regions can make a key too large to be read.
-            (Step::ReadWhole, _, TooLarge)
-                if self.calls.len() == 1 && self.has_only(Writes::Delete) =>
-            {
+            (Step::ReadWhole, _, TooLarge) if self.is_lone(Writes::Delete) => {
                 self.replies = vec![Reply::Integer(1)];
                 Some(Step::Delete)
             }
@@ -260,6 +304,10 @@ impl<'a> Commit<'a> {
             }
             // A delete in steps has no condition.
             _ if self.calls.iter().any(Call::is_watch) => None,
+            (Step::ReadWhole, _, TooLarge) => {
+                self.basis = Basis::Pages;
+                Some(Step::ReadPages)
+            }
             (Step::Write(write), _, TooManyRows) if write.edits.iter().any(deletes_key) => {
                 Some(Step::Delete)
             }
@@ -282,7 +330,8 @@ impl<'a> Commit<'a> {
     }
 
     fn read(&mut self) -> Step {
-        if !self.has_excerpts || self.calls.iter().any(|it| it.reads == Reads::Everything) {
+        let reads_all = self.calls.iter().any(|it| it.reads == Reads::Everything);
+        if !self.has_excerpts || (reads_all && !self.is_lone(Writes::Delete)) {
             return self.read_whole();
         }
         let mut picks = picks_of_type();
@@ -307,6 +356,30 @@ impl<'a> Commit<'a> {
         Step::ReadWhole
     }
 
+    /// Begins to remove what a lone trim has removed from its copy.
+    fn begin_removal(&mut self) -> Option<Step> {
+        let removal = Removal::new(std::mem::take(&mut self.trimmed));
+        let first = removal.read().filter(|_| self.has_excerpts)?;
+        self.basis = Basis::Removal(removal);
+        Some(first)
+    }
+
+    fn continue_removal(&mut self, next: Option<Step>) -> Step {
+        next.unwrap_or_else(|| {
+            // Another front may have removed entries of a later part first.
+            if let (Basis::Removal(removal), [count @ Reply::Integer(_)]) =
+                (&self.basis, &mut self.replies[..])
+            {
+                *count = Reply::count(removal.done);
+            }
+            Step::Finish(std::mem::take(&mut self.replies))
+        })
+    }
+
+    fn is_lone(&self, writes: Writes) -> bool {
+        self.calls.len() == 1 && self.has_only(writes)
+    }
+
     fn has_only(&self, writes: Writes) -> bool {
         self.calls.iter().all(|call| call.writes == writes)
     }
@@ -315,13 +388,15 @@ impl<'a> Commit<'a> {
 /// Returns how many of the waiting jobs of a key are committed together. Increments need no
 /// condition unless they are committed with reads. So those two are kept apart, unless a write
 /// needs the condition anyway. A watch stays alone, because a copy keeps its version when calls
-/// change it.
+/// change it. So does a DEL or a trim, for its weaker condition.
 #[expect(
     single_use_lifetimes,
     reason = "an anonymous lifetime is not allowed here"
 )]
 pub(crate) fn batch_length<'a>(jobs: impl Iterator<Item = &'a [Call]> + Clone) -> usize {
-    let jobs = jobs.take_while(|calls| !calls.iter().any(Call::is_watch));
+    let is_lone_removal = |calls: &[Call]| matches!(calls, [call] if matches!(call.writes, Writes::Trim | Writes::Delete));
+    let jobs =
+        jobs.take_while(|calls| !calls.iter().any(Call::is_watch) && !is_lone_removal(calls));
     let is_plain = |call: &Call| matches!(call.writes, Writes::Never | Writes::Increment);
     if !jobs.clone().flatten().all(is_plain) {
         return jobs.count();
@@ -343,3 +418,6 @@ fn removes_all_of_a_type(edit: &Edit) -> bool {
 fn is_small(reply: &Reply) -> bool {
     matches!(reply, Reply::Integer(sum) if sum.unsigned_abs() < 1 << 60)
 }
+
+const OVERGROWN: &str = "concurrent writes have made the key too large for this command; nothing \
+    was written: remove entries with HDEL, SREM, ZREM or a trim, outside of MULTI";

@@ -238,3 +238,44 @@ fn a_watched_increment_is_written_only_if_its_key_is_unchanged() {
     assert_eq!(batch_length([&calls[..], &others].into_iter()), 1);
     assert_eq!(batch_length([&others[..], &others, &calls].into_iter()), 2);
 }
+
+fn list(positions: std::ops::Range<u128>) -> Stored {
+    let item = |position: u128| Field {
+        name: position.to_be_bytes().to_vec().into(),
+        ..field("", Kind::Register, State::Register(Some(vec![1].into())))
+    };
+    let items = field("l", Kind::Map, State::Map(positions.map(item).collect()));
+    stored(vec![field("o", Kind::Map, State::Map(vec![items]))])
+}
+
+#[test]
+fn a_trim_beside_other_writes_depends_only_on_the_items_that_it_removes() {
+    let calls = calls("LTRIM k 5 9");
+    for (found, is_written) in [(0..2, true), (1..2, false)] {
+        let (mut commit, _) = begin(&calls, true);
+        let whole = read(&mut commit, list(0..2));
+        let next = commit.handle_refusal(whole, Refusal::Conflict);
+        assert!(matches!(next, Some(Step::ReadExcerpt(picks)) if picks.len() == 2));
+        match read(&mut commit, list(found)) {
+            // A delete of the key would take concurrent pushes along.
+            Step::Write(write) => assert!(is_written && write.edits.len() == 2),
+            other => assert!(!is_written && other == Step::StartOver),
+        }
+    }
+}
+
+#[test]
+fn a_key_that_has_outgrown_a_read_is_counted_and_trimmed_but_does_not_grow() {
+    let after_pages = |line| {
+        let calls = calls(line);
+        let (mut commit, step) = begin(&calls, true);
+        assert_eq!(
+            commit.handle_refusal(step, Refusal::TooLarge),
+            Some(Step::ReadPages)
+        );
+        read(&mut commit, list(0..3))
+    };
+    assert_eq!(after_pages("LLEN k"), Step::Finish(vec![Reply::Integer(3)]));
+    assert!(matches!(after_pages("LTRIM k 0 0"), Step::ReadExcerpt(_)));
+    assert!(matches!(after_pages("RPUSH k a"), Step::Refuse(_)));
+}

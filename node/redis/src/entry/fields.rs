@@ -12,7 +12,7 @@
 //! A number is its base plus its counter, so increments of all regions add up. The condition of a
 //! write does not notice a change of the time to live, but it notices `t`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
@@ -183,6 +183,29 @@ impl Fields {
         edits
     }
 
+    /// Returns one edit for each member of a sorted set or item of a list that `entry` has lost.
+    pub(crate) fn removals(&self, entry: &Entry) -> Vec<Edit> {
+        let mut edits = Vec::new();
+        if let Ok(members) = entry.sorted_set() {
+            self.ordered.change_sorted_set(members, &mut edits);
+        }
+        if let Ok(items) = entry.list() {
+            self.ordered.change_list(items, &mut edits);
+        }
+        edits
+    }
+
+    /// Returns the paths of its items, and of its members that have the same score in `other`.
+    pub(crate) fn ordered_paths_as_in(mut self, other: &Self) -> BTreeSet<Vec<ByteBuf>> {
+        self.ordered
+            .sorted_set
+            .retain(|member, scored| other.ordered.sorted_set.get(member) == Some(scored));
+        self.removals(&Entry::default())
+            .into_iter()
+            .map(|edit| edit.path)
+            .collect()
+    }
+
     /// Returns how many fields of its hash have been incremented.
     pub(crate) fn counters(&self) -> usize {
         self.hash
@@ -203,17 +226,12 @@ impl Fields {
     pub(crate) fn undo(&mut self, increments: &[Edit]) {
         for edit in increments {
             let cell = match &edit.path[..] {
-                [_, name] => self.hash.get_mut(&name[..]),
-                _ => Some(&mut self.string),
+                [_, name] => self.hash.entry(owned(name.clone())).or_default(),
+                _ => &mut self.string,
             };
-            if let (
-                Some(StoredCell {
-                    counter: Some(counter),
-                    ..
-                }),
-                Mutation::Increment(amount),
-            ) = (cell, &edit.mutation)
-            {
+            if let Mutation::Increment(amount) = &edit.mutation {
+                // Nodes of earlier releases can leave out a counter that has returned to 0.
+                let counter = cell.counter.get_or_insert(0);
                 *counter = counter.wrapping_sub(*amount);
             }
         }
@@ -362,10 +380,10 @@ fn owned(buffer: ByteBuf) -> Bytes {
     buffer.into_vec().into()
 }
 
-pub(super) const STRING: &[u8] = b"s";
-pub(super) const COUNTER: &[u8] = b"n";
-pub(super) const HASH: &[u8] = b"h";
-pub(super) const HASH_COUNTERS: &[u8] = b"c";
+pub(crate) const STRING: &[u8] = b"s";
+pub(crate) const COUNTER: &[u8] = b"n";
+pub(crate) const HASH: &[u8] = b"h";
+pub(crate) const HASH_COUNTERS: &[u8] = b"c";
 pub(crate) const MEMBERS: &[u8] = b"e";
 pub(super) const TOUCHED: &[u8] = b"t";
 /// Beyond these, a counter could overflow although its sum with the base does not.

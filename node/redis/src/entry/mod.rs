@@ -16,7 +16,7 @@ pub(crate) use excerpt::{
     pick_of_member, pick_of_score, picks_of_field, picks_of_increments, picks_of_type,
     requirements_of_increments,
 };
-pub(crate) use fields::{Fields, MEMBERS};
+pub(crate) use fields::{COUNTER, Fields, HASH, HASH_COUNTERS, MEMBERS, STRING};
 pub(crate) use ordered::{Item, LIST, List, MAX_MEMBER, ORDERED, SORTED_SET, Scored, SortedSet};
 pub use record::{Pair, Record};
 use starling::wire::MAX_TTL_MS;

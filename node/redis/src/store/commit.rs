@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::buckets::Database;
 use super::failure::{Failure, refusal_of};
-use super::{Job, Store};
+use super::{Job, Store, pages};
 use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
@@ -120,6 +120,10 @@ impl Batch<'_> {
                     let found = bucket.state(key, Kind::Map).monotonic().await;
                     found.map(|found| commit.handle_read(Some(stored(found)), self.missing()))
                 }
+                Step::ReadPages => {
+                    let found = Box::pin(pages::read(bucket, key)).await?;
+                    Ok(commit.handle_read(Some(found), self.missing()))
+                }
                 Step::ReadExcerpt(ref picks) => {
                     let found = bucket.excerpt(key, picks.clone()).monotonic().await;
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))
@@ -148,7 +152,7 @@ impl Batch<'_> {
                     let other = refusal.and_then(|why| commit.handle_refusal(step, why));
                     other.ok_or_else(|| match commit.has_deleted() {
                         true => Failure::Abandoned(Reply::Error(format!(
-                            "{MAY_BE_APPLIED} the old value is gone: {error}"
+                            "{MAY_BE_APPLIED} the key has lost entries: {error}"
                         ))),
                         false => Failure::Cluster(error),
                     })?
@@ -239,7 +243,7 @@ impl Batch<'_> {
     }
 }
 
-fn stored(found: Found<State>) -> Stored {
+pub(super) fn stored(found: Found<State>) -> Stored {
     Stored {
         fingerprint: found.context().fingerprint().unwrap_or_default(),
         ttl_ms: found.ttl().map(milliseconds),

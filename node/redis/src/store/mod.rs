@@ -8,6 +8,7 @@ mod buckets;
 mod commit;
 mod failure;
 mod move_state;
+mod pages;
 mod scan;
 mod sizes;
 mod snapshot;
