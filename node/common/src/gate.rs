@@ -64,6 +64,8 @@ pub enum Feature {
     Excerpts,
     /// Several pages of a full sync in one reply.
     PageRuns,
+    /// Reads that leave out expired rows and reset counters.
+    AbridgedReads,
 }
 
 impl Gate {
@@ -104,7 +106,7 @@ impl Gate {
             | Feature::SiblingsInCursors
             | Feature::LastingExpiry
             | Feature::Excerpts => 5,
-            Feature::PageRuns => 6,
+            Feature::PageRuns | Feature::AbridgedReads => 6,
         };
         self.format >= since
     }

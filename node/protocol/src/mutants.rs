@@ -67,8 +67,10 @@ pub enum Mutant {
     RetryLeavesNoRecord,
     /// An attempt that comes late overwrites what its coordinator has.
     LateAttemptOverwrites,
-    /// A stale owner discards an offer without hearing the others.
-    OfferDiscardedUnheard,
+    /// A removal resets counters whatever its context has seen of them.
+    UnseenIncrementsReset,
+    /// Two different changes under one operation id count as duplicates of each other.
+    TwinsCancel,
     /// A read shows what only one owner has, without a doubt.
     DoubtfulVersionShown,
     /// A context that covers one alias of a version leaves the others.

@@ -498,6 +498,8 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
+    /// A removal cannot tell how much of a counter its context has seen.
+    CounterChanged,
     /// The key is larger than the write allows.
     KeyTooLarge,
     /// This vnode lacks events of other owners that the write depends on.

@@ -168,6 +168,7 @@ impl Hearing {
             bodies_up_to: None,
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         };
         out.read(now, self.ticket, owner, clock, self.operation.deadline);
     }

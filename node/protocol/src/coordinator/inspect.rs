@@ -35,6 +35,7 @@ impl Inspect {
                 bodies_up_to: None,
                 archive: None,
                 with_windows: false,
+                shown_at_ms: None,
             };
             out.read(now, ticket, owner, read, operation.deadline);
         }

@@ -10,6 +10,7 @@
 //! coordinator's region, `local` counts as `each` there, since reads by that layout ask the other
 //! regions.
 
+mod abridged;
 mod admission;
 mod answer;
 mod begin_write;
@@ -46,7 +47,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use crate::base::messages::{PeerReply, RowsRead, StrongError, StrongFailure};
+use crate::base::messages::{PeerReply, Refusal, RowsRead, StrongError, StrongFailure};
 use crate::mutants::mutant;
 use crate::node::batch::Output;
 use admission::Admission;
@@ -506,8 +507,15 @@ impl Coordinator {
         }
         operation.advance_read(now, ticket, self.config.repair_after, &mut self.outbox);
         if let Some(result) = operation.poll_result() {
-            self.in_flight.remove(&ticket);
+            let ended = self.in_flight.remove(&ticket);
             self.set_timeout(ticket, None);
+            if let OperationResult::Read(Err(OperationError::Refused(Refusal::TooLarge))) = result
+                && let Some(InFlight::Read(read)) = ended
+                && let Some(abridged) = read.into_abridged(now.wall_ms)
+            {
+                self.outbox.ignore_replies(ticket);
+                return self.handle_operation(now, ticket, ClientOperation::Read(abridged));
+            }
             self.admission.handle_end(now.time, &result);
             self.outbox.finish(ticket, result);
         } else {

@@ -130,6 +130,10 @@ pub struct ReadOperation {
     pub is_costly: bool,
     /// The keys of the bucket expire as a whole.
     pub with_windows: bool,
+    /// All owners can leave out hidden rows, if the key is too large with them.
+    pub may_abridge: bool,
+    /// The owners leave out the rows that are hidden at this time.
+    pub shown_at_ms: Option<u64>,
     /// The key that read repair pulls where replicas differ. `None` leaves that to anti-entropy.
     pub repair: Option<KeyPrefix>,
     /// The events of the vnode that the session has seen. The answer must include them.
@@ -153,6 +157,8 @@ impl ReadOperation {
             local: false,
             is_costly: false,
             with_windows: false,
+            may_abridge: false,
+            shown_at_ms: None,
             repair: None,
             session: None,
             monotonic: None,
@@ -182,6 +188,7 @@ impl ReadOperation {
             bodies_up_to,
             archive: None,
             with_windows: self.with_windows,
+            shown_at_ms: self.shown_at_ms,
         }
     }
 }

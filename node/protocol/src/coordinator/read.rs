@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::time::Duration;
 
+use super::abridged;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{ReadRows, RowsRead};
 use crate::coordinator::answer::answer;
@@ -162,6 +163,15 @@ impl Read {
         }
     }
 
+    /// Returns the same read without hidden rows, unless that was tried or is not possible.
+    pub(super) fn into_abridged(self, now_ms: u64) -> Option<ReadOperation> {
+        self.operation.may_abridge.then_some(ReadOperation {
+            may_abridge: false,
+            shown_at_ms: Some(now_ms),
+            ..self.operation
+        })
+    }
+
     /// Stops waiting for the owners of layouts that are older than this one.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         self.live.forget_before(layout);
@@ -183,6 +193,15 @@ impl Read {
             return;
         }
         self.add_reply(from, rows);
+        if let Some(now_ms) = self.operation.shown_at_ms {
+            for owner in abridged::outdated(&self.replies, now_ms) {
+                self.replies.remove(&owner);
+                // A session may have relied on the clock of that reply.
+                self.timed_out |= self.session.is_some();
+                self.replies.retain(|_, _| !self.timed_out);
+                self.ask_next();
+            }
+        }
         let r = Quorum::Read(self.operation.r);
         self.counted = self.live.count(r, |node| self.has_counted(node));
         if self.counted < self.operation.r {

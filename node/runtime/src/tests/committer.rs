@@ -263,6 +263,7 @@ fn vnodes_restart_when_another_shard_has_reopened_the_store() {
         bodies_up_to: None,
         archive: None,
         with_windows: false,
+        shown_at_ms: None,
     };
     let shown = |store: &SharedStore| {
         let read = views.read(&read, &Limits::default(), &*store.borrow());

@@ -130,6 +130,7 @@ impl Case {
             bodies_up_to: None,
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         };
         let until = Time::NEVER;
         let input = Input::Read {

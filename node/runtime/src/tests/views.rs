@@ -48,6 +48,7 @@ fn pairs_of_row_and_clock_are_never_torn() {
         bodies_up_to: None,
         archive: None,
         with_windows: false,
+        shown_at_ms: None,
     };
     let stopped = Arc::clone(&stop);
     let reader = thread::spawn(move || read_until(&stopped, &read, &views, &engine));
@@ -92,6 +93,7 @@ fn a_monotonic_read_does_without_the_committer_only_if_the_log_has_what_it_shows
         bodies_up_to: None,
         archive: None,
         with_windows: false,
+        shown_at_ms: None,
     };
     let write = |sequence, durability| {
         let action = Action::Put(Bytes::from_static(b"value"));
@@ -228,6 +230,7 @@ fn a_listing_that_meets_a_write_is_neither_repeated_nor_left_to_the_committer() 
         bodies_up_to: None,
         archive: None,
         with_windows: false,
+        shown_at_ms: None,
     };
     let scans = AtomicUsize::new(0);
     let store = Disturbed { views, scans };

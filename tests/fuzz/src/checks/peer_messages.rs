@@ -370,6 +370,7 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 7] {
             bodies_up_to: Some(9),
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         })
     })
 }

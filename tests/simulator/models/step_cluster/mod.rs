@@ -11,6 +11,7 @@ mod excerpts;
 mod finished;
 mod folds;
 mod gaps;
+mod hidden_rows;
 mod hints;
 mod housekeeping;
 mod laggards;

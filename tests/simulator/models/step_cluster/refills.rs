@@ -1,6 +1,7 @@
 //! Refills that take many steps: what happens to counters meanwhile, pauses, and progress.
 
 use fastrand::Rng;
+use protocol::coordinator::OperationError;
 
 use super::ring_changes::begin_to_leave;
 use crdt::Clock;
@@ -43,9 +44,13 @@ impl Counters {
                 age_ms,
                 ..command.clone()
             };
-            self.cluster
-                .coordinate(coordinator, attempt, 2, 0, false)
-                .is_ok()
+            let mut written = self
+                .cluster
+                .coordinate(coordinator, attempt.clone(), 2, 0, false);
+            if written == Err(OperationError::Lagging) {
+                written = self.cluster.coordinate(NodeId(1), attempt, 2, 0, false);
+            }
+            written.is_ok()
         });
         assert!(is_acknowledged, "{command:?}");
         self.expected[index] = value;

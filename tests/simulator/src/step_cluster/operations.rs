@@ -112,6 +112,7 @@ impl StepCluster {
             bodies_up_to: None,
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         };
         let ticket = 0;
         let until = Time::NEVER;

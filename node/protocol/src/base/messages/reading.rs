@@ -141,13 +141,20 @@ pub struct ReadRows {
     /// Add the rows of the key's windows ([`crate::windows`]). Only sent behind the gate.
     #[serde(default)]
     pub with_windows: bool,
+    /// Leave out the rows that show nothing at this time. Only sent from format 6 on.
+    #[serde(default)]
+    pub shown_at_ms: Option<u64>,
 }
 
 /// Leaves out the last fields while they are empty, because earlier releases do not accept them.
 impl Serialize for ReadRows {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_archive = self.with_windows || self.archive.is_some();
-        let length = 5 + usize::from(has_archive) + usize::from(self.with_windows);
+        let has_windows = self.with_windows || self.shown_at_ms.is_some();
+        let has_archive = has_windows || self.archive.is_some();
+        let length = 5
+            + usize::from(has_archive)
+            + usize::from(has_windows)
+            + usize::from(self.shown_at_ms.is_some());
         let mut fields = serializer.serialize_tuple(length)?;
         fields.serialize_element(&self.vnode)?;
         fields.serialize_element(&self.selection)?;
@@ -157,8 +164,11 @@ impl Serialize for ReadRows {
         if has_archive {
             fields.serialize_element(&self.archive)?;
         }
-        if self.with_windows {
+        if has_windows {
             fields.serialize_element(&self.with_windows)?;
+        }
+        if self.shown_at_ms.is_some() {
+            fields.serialize_element(&self.shown_at_ms)?;
         }
         fields.end()
     }

@@ -167,6 +167,7 @@ mod tests {
             bodies_up_to: None,
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         }));
         assert!(!read.is_overdue(at(49)) && read.is_overdue(at(50)));
         assert!(read.refused().is_some());

@@ -78,7 +78,13 @@ impl Replication<'_> {
                     let mut written = vnode.write(hlc, command, limits, &conditions, stage)?;
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
-                        written.rows = vnode.read_back(command, written.repeated, limits, stage);
+                        written.rows = vnode.read_back(
+                            command,
+                            written.repeated,
+                            hlc.milliseconds(),
+                            limits,
+                            stage,
+                        );
                         written.at_ms = hlc.milliseconds();
                         written.end = vnode.reported_end(command, written.at_ms, stage)?;
                         // The record keeps the counters of a map that is gone, and no other field.

@@ -207,6 +207,7 @@ fn clock_of(vnode: VnodeId) -> ReadRows {
         bodies_up_to: None,
         archive: None,
         with_windows: false,
+        shown_at_ms: None,
     }
 }
 

@@ -11,6 +11,7 @@
 //!   duplicates      operations that two coordinators applied, each unaware of the other
 //!     increments    count once: the others are cancelled
 //!     aliases       are one version under several dots: what removes one removes all
+//!   twins           different changes under one id
 //!   siblings        what a retry must not overwrite
 //!   window          how long an operation may be retried
 //! ```
@@ -27,6 +28,7 @@ mod record;
 mod records;
 mod reports;
 mod siblings;
+mod twins;
 mod window;
 
 pub(crate) use aliases::{RowChange, has_aliases};

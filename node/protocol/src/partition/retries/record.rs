@@ -176,6 +176,15 @@ impl Record {
         self.covers.get(&dot)
     }
 
+    /// Returns the dots of its increments of plain counters, in all applications.
+    pub(crate) fn dots_in_shares(&self) -> impl Iterator<Item = Dot> {
+        let of_shares = self
+            .increments
+            .iter()
+            .filter(|increment| increment.row.leaf() == Leaf::Share);
+        of_shares.flat_map(|increment| self.applied.at_offset(increment.place))
+    }
+
     /// Returns the share that has the application of an increment with this dot.
     pub(crate) fn share_of(&self, increment: &Increment, dot: Dot) -> RowKey {
         let window = self.items.get(&dot).copied().and_then(WindowId::new);

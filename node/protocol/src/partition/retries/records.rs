@@ -279,6 +279,11 @@ impl Records {
         for events in events.chunk_by(|a, b| id_of(a) == id_of(b)) {
             if let Some(id) = events.first().and_then(id_of) {
                 let known = self.get(id, stage)?;
+                let own = known
+                    .as_ref()
+                    .map(|known| known.without_twins(self.vnode, events, stage))
+                    .transpose()?;
+                let events = own.as_deref().unwrap_or(events);
                 duplicates.extend(self.enter_in(known, id, events, stage));
             }
         }
@@ -333,7 +338,7 @@ impl Records {
             };
             let joined = match self.get(id, stage)? {
                 // In a full sync, most records have come before with a row.
-                Some(ours) if ours == theirs => continue,
+                Some(ours) if ours == theirs || ours.is_twin_of(theirs.digest) => continue,
                 Some(mut ours) => {
                     ours.join(theirs);
                     ours

@@ -7,10 +7,14 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use super::rows::Rows;
 use crate::base::command::{Requirement, Target};
+use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
-use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::base::storage::{SourceError, Stage};
+use crate::base::windows::Windows;
 use crdt::Row;
+use crdt::kinds::Leaf;
 
 #[derive(Debug, Default)]
 pub(super) struct KeySizes(BTreeMap<KeyPrefix, Size>);
@@ -27,21 +31,22 @@ impl KeySizes {
         if !self.0.is_empty()
             && let Some(size) = self.0.get_mut(&key.prefix())
         {
-            let versions = row.versions().values();
-            let bytes: usize = versions.map(|one| one.body.len() + VERSION_BYTES).sum();
-            size.add(key.as_bytes().len() + bytes);
+            size.add(bytes_of(key, row));
         }
     }
+}
 
-    /// Is the key of a target as small as that requires?
-    pub(super) fn allow(
+impl Rows {
+    /// Is the key of a target as small as the target requires?
+    pub(super) fn has_required_size(
         &mut self,
         target: &Target,
+        now_ms: u64,
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
         for requirement in &target.requirements {
             if let Requirement::AtMost { rows, bytes } = *requirement
-                && !self.fits(&target.prefix, Size { rows, bytes }, stage)?
+                && !self.fits(&target.prefix, Size { rows, bytes }, now_ms, stage)?
             {
                 return Ok(false);
             }
@@ -53,34 +58,58 @@ impl KeySizes {
         &mut self,
         key: &KeyPrefix,
         most: Size,
+        now_ms: u64,
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
-        if self.0.get(key).is_some_and(|bound| bound.is_within(most)) {
+        if self
+            .sizes
+            .0
+            .get(key)
+            .is_some_and(|bound| bound.is_within(most))
+        {
             return Ok(true);
         }
-        self.0.remove(key);
-        let mut size = Size::default();
-        stage.scan(
-            Table::Data,
-            key.as_bytes(),
-            &key.end(),
-            &mut |row, stored| {
-                size.add(row.len() + stored.len());
-                match size.is_within(most) && size.is_within(MOST_COUNTED) {
+        self.sizes.0.remove(key);
+        let mut shown = Size::default();
+        let mut read = Size::default();
+        let mut last_counter = Vec::new();
+        self.visit_shown(
+            key,
+            &Windows::read(stage, key)?,
+            now_ms,
+            stage,
+            |key, row| {
+                read.add(bytes_of(key, row));
+                // All shares of a counter are one entry.
+                if shows_something(key, row) && key.head() != last_counter {
+                    shown.add(bytes_of(key, row));
+                    if key.leaf() == Leaf::Share {
+                        key.head().clone_into(&mut last_counter);
+                    }
+                }
+                match shown.is_within(most) && read.is_within(MOST_COUNTED) {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
                 }
             },
         )?;
-        let fits = size.is_within(most) && size.is_within(MOST_COUNTED);
-        if fits && !size.is_within(QUICKLY_COUNTED) {
-            if self.0.len() >= MOST_KEYS {
-                self.0.pop_first();
+        let fits = shown.is_within(most) && read.is_within(MOST_COUNTED);
+        if fits && !read.is_within(QUICKLY_COUNTED) {
+            if self.sizes.0.len() >= MOST_KEYS {
+                self.sizes.0.pop_first();
             }
-            self.0.insert(key.clone(), size);
+            self.sizes.0.insert(key.clone(), shown);
         }
         Ok(fits)
     }
+}
+
+fn bytes_of(key: &RowKey, row: &Row) -> usize {
+    let versions = row.versions().values();
+    key.as_bytes().len()
+        + versions
+            .map(|one| one.body.len() + VERSION_BYTES)
+            .sum::<usize>()
 }
 
 impl Size {
@@ -94,8 +123,8 @@ impl Size {
     }
 }
 
-/// More than a stored version takes beside its body.
-const VERSION_BYTES: usize = 128;
+/// About what a stored version takes beside its body.
+const VERSION_BYTES: usize = 80;
 const QUICKLY_COUNTED: Size = Size {
     rows: 64,
     bytes: 64 << 10,

@@ -7,7 +7,7 @@ use crate::base::keys::RowKey;
 use crate::base::messages::{Change, KeyedRow, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
 use crate::partition::retries::{Record, RowChange};
-use crate::partition::vnode::plan::{Body, Plan, Planned, Planner};
+use crate::partition::vnode::plan::{Body, Plan, Planned, Planner, Seen};
 use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::{Conditions, Limits, State, Vnode};
 use crdt::dots::DotSet;
@@ -55,10 +55,11 @@ impl Vnode {
         &self,
         command: &Command,
         is_repeated: bool,
+        now_ms: u64,
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Option<Box<RowsRead>> {
-        let read = ReadRows {
+        let mut read = ReadRows {
             vnode: self.state.id,
             selection: *command.read_back.clone()?,
             // A session has seen everything in it.
@@ -67,8 +68,14 @@ impl Vnode {
             bodies_up_to: None,
             archive: None,
             with_windows: command.has_windows(),
+            shown_at_ms: None,
         };
-        let mut read = self.read(&read, limits, stage).ok()?.ok()?;
+        let mut found = self.read(&read, limits, stage).ok()?;
+        if found.is_err() {
+            read.shown_at_ms = Some(now_ms);
+            found = self.read(&read, limits, stage).ok()?;
+        }
+        let mut read = found.ok()?;
         if is_repeated
             && let Some(record) = self.state.records.get(command.operation, stage).ok()?
         {
@@ -189,7 +196,11 @@ impl Writer<'_> {
             }));
         }
         for target in &command.targets {
-            if !self.state.rows.sizes.allow(target, stage)? {
+            if !self
+                .state
+                .rows
+                .has_required_size(target, hlc.milliseconds(), stage)?
+            {
                 return Ok(Err(Rejected::KeyTooLarge));
             }
         }
@@ -282,11 +293,14 @@ impl Writer<'_> {
         }
         let mut all = DotSet::default();
         dots.iter().for_each(|&dot| all.insert(dot));
+        // An increment may have been added to a total that the client has not seen.
+        let record = self.state.records.get(command.operation, stage)?;
+        let seen = all.difference(&record.iter().flat_map(Record::dots_in_shares).collect());
         // Which dot belongs to which key is no longer known when its log entry is trimmed. A dot
         // covers only the event that it names, so one too many does no harm.
         let context_of = |given: &Context| {
             let mut context = given.clone();
-            context.join(&Context::of(all.clone()));
+            context.join(&Context::of(seen.clone()));
             context
         };
         let targets = command.targets.iter();
@@ -338,7 +352,11 @@ impl Writer<'_> {
                 }),
             };
             if let Some(context) = contexts.get_mut(plan.target) {
-                context.insert(event.dot);
+                // The dot of an increment stands for the whole total, also for that of other clients.
+                let hides_others = matches!(&plan.body, Body::Added(share, _) if Seen::of(&event.row, &plan.before, share, context) != Seen::All);
+                if !hides_others {
+                    context.insert(event.dot);
+                }
                 context.join(&Context::of(plan.beside));
             }
             let ttl_ms = command.remaining_ttl_ms();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use common::gate::Feature;
 use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
@@ -76,6 +77,8 @@ impl ClientApi {
         let r = quorum(&location, read)?;
         let operation = ReadOperation {
             local: read.local,
+            may_abridge: read.part == Part::Whole
+                && location.cluster.gate.has(Feature::AbridgedReads),
             with_windows: location.bucket.has_key_expiry(),
             scope: Some(read.scope),
             is_costly: matches!(read.part, Part::Count(_)),

@@ -287,13 +287,6 @@ pub(super) fn edits(
     for (index, edit) in item.edits.into_iter().enumerate() {
         location.check_kind(&edit.path, edit.kind)?;
         let path = path(&edit.path)?;
-        let is_reset = edit.kind == Kind::Counter && edit.mutation == Mutation::Delete;
-        if is_reset && !item.context.is_empty() {
-            return Err(failure::bad_request(
-                &"a reset removes the increments that the owners have, and takes no context; \
-                    nothing was written: reset it without a context",
-            ));
-        }
         let action = action(edit, operation, index, &location.bucket.name)?;
         edits.push(FieldEdit { path, action });
     }

@@ -211,6 +211,7 @@ fn reads() -> Vec<PeerRequest> {
             bodies_up_to: Some(4_096),
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         })
     };
     selections.map(read).to_vec()

@@ -169,6 +169,7 @@ impl Task {
                 bodies_up_to: None,
                 archive: None,
                 with_windows: false,
+                shown_at_ms: None,
             }),
         }
     }

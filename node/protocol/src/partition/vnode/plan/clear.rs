@@ -13,6 +13,7 @@
 
 use std::collections::BTreeSet;
 
+use super::Seen;
 use crate::base::command::{Action, Heard, Rejected, Target};
 use crate::base::event::{Effect, Event};
 use crate::base::keys::{Bounds, RowKey};
@@ -24,6 +25,7 @@ use crate::partition::vnode::plan::{Body, Checked, Planner};
 use crate::partition::vnode::write::share_of;
 use crdt::dots::DotSet;
 use crdt::kinds::cleared::{self, ClearScope};
+use crdt::kinds::counter::Share;
 use crdt::kinds::map::{self, Path};
 use crdt::kinds::{Edit, Leaf};
 use crdt::{Context, Row};
@@ -85,7 +87,8 @@ impl Planner<'_> {
         }
         if let Some((heard, earlier)) = self.heard.zip(self.earlier)
             && target.is_blind()
-            && !target.only_if_current
+// The fingerprint of an excerpt does not notice later writes to other rows.
+&& (!target.only_if_current || target.fingerprint.as_ref().is_some_and(|read| read.excerpt.is_some()))
         {
             // A clear does not look at the versions that it covers.
             if !earlier.covers(&heard.by_any) {
@@ -228,7 +231,17 @@ impl Planner<'_> {
 
     /// Plans the removal of one row of a whole.
     fn erase(&mut self, target: &Target, key: RowKey, mut row: Row) -> Result<(), SourceError> {
-        let is_reset = key.leaf() == Leaf::Share && share_of(&key, &row)?.is_reset();
+        let share = (key.leaf() == Leaf::Share)
+            .then(|| share_of(&key, &row))
+            .transpose()?;
+        let seen = share
+            .as_ref()
+            .map_or(Seen::All, |share| seen_by(target, &key, &row, share));
+        if seen != Seen::All {
+            self.has_changed_counter |= seen == Seen::Unknown;
+            return Ok(());
+        }
+        let is_reset = share.is_some_and(|share| share.is_reset());
         if !is_reset && self.is_full(&key) {
             self.is_step = true;
             return Ok(());
@@ -307,5 +320,14 @@ impl Planner<'_> {
             }
         }
         Ok(Ok(()))
+    }
+}
+
+/// Returns how much of a share a removal is meant for. A condition has compared the key already.
+fn seen_by(target: &Target, key: &RowKey, row: &Row, share: &Share) -> Seen {
+    mutant!(UnseenIncrementsReset => return Seen::All);
+    match target.is_blind() || target.only_if_current {
+        true => Seen::All,
+        false => Seen::of(key, row, share, &target.context),
     }
 }

@@ -12,7 +12,9 @@ mod clear;
 mod conditions;
 mod disagreement;
 mod late_attempts;
+mod offers;
 mod results;
+mod seen_shares;
 mod size;
 mod unknown_time;
 mod windows;
@@ -43,6 +45,8 @@ use crdt::{Context, Dot, Hlc, Row, Version};
 use disagreement::Disagreement;
 use windows::KeyWindows;
 use wire::Siblings;
+
+pub(super) use seen_shares::Seen;
 
 /// The change of one row.
 pub(crate) struct Plan {
@@ -109,6 +113,8 @@ pub(crate) struct Planner<'a> {
     may_take_steps: bool,
     /// The plans are only a part of it.
     is_step: bool,
+    /// A removal has met a share of which its context may cover only a part.
+    has_changed_counter: bool,
 }
 
 /// The changes of a command.
@@ -187,6 +193,7 @@ impl<'a> Planner<'a> {
             rewritten_bytes: 0,
             may_take_steps: false,
             is_step: false,
+            has_changed_counter: false,
         }
     }
 
@@ -233,6 +240,9 @@ impl<'a> Planner<'a> {
                 if let Err(rejected) = self.edit(target, edit)?.and_then(|()| self.check_size()) {
                     return Ok(Err(rejected));
                 }
+            }
+            if self.has_changed_counter {
+                return Ok(Err(Rejected::CounterChanged));
             }
             if command.keeps_results {
                 self.add_results(target)?;
@@ -293,8 +303,25 @@ impl<'a> Planner<'a> {
                     .keys()
                     .filter(|&&dot| !ended.contains(dot));
                 let staying = staying.filter(|&&dot| dot != PENDING && !context.contains(dot));
-                if staying.count() >= limit {
-                    return Ok(Err(Rejected::TooManySiblings { limit }));
+                if staying.clone().count() >= limit {
+                    // Expired siblings wait for the sweep, and must not take the room of new ones.
+                    let is_certain = self
+                        .conditions
+                        .certainty
+                        .suffices(u8::from(self.vnode.id.n) > 1);
+                    let has_expired = |dot: &Dot| {
+                        is_certain
+                            && current
+                                .versions()
+                                .get(dot)
+                                .is_some_and(|it| it.is_expired(self.now_ms))
+                    };
+                    let (expired, shown): (Vec<Dot>, Vec<Dot>) =
+                        staying.copied().partition(has_expired);
+                    if shown.len() >= limit {
+                        return Ok(Err(Rejected::TooManySiblings { limit }));
+                    }
+                    expired.into_iter().for_each(|dot| context.insert(dot));
                 }
             }
             Siblings::Latest => {
@@ -336,10 +363,7 @@ impl<'a> Planner<'a> {
         Ok(Ok(()))
     }
 
-    /// Plans an update of a row as the rules of its kind say. An offer that changes nothing is not
-    /// written if every owner holds the row durably. Otherwise it is written once more, so that the
-    /// owners can acknowledge it. A retry writes it too: its first try may have done so, and needs
-    /// an alias.
+    /// Plans an update of a row as the rules of its kind say.
     fn update(
         &mut self,
         target: &Target,
@@ -359,11 +383,13 @@ impl<'a> Planner<'a> {
             }
         }
         let made = match apply(&compared, update) {
-            // What makes the offer needless may have been deleted.
-            Ok(None) if self.must_hear_before_discarding() => return Ok(Err(Rejected::Unheard)),
-            Ok(None) if self.retry.is_some() || !self.vnode.owners.hold_durably(&row) => {
-                apply(&planned(&row), update)
+            // The same command has made a better offer.
+            Ok(None) if matches!(apply(&planned(&row), update), Ok(None)) => Ok(None),
+            // The version that this offer would renew may have been deleted.
+            Ok(None) if self.is_unheard && offers::is_full(&compared) => {
+                return Ok(Err(Rejected::Unheard));
             }
+            Ok(None) => offers::outdone_offer(key.leaf(), &compared, update).map(Some),
             made => made,
         };
         let Edit { body, context } = match made {
@@ -376,10 +402,24 @@ impl<'a> Planner<'a> {
         };
         let mut siblings = RetrySiblings::default();
         let mut context = self.widened(target, action, &row, context);
+        // Where a removal wins, it is a version, and the opposite update removes that version.
+        let lifts_veto =
+            key.leaf().rules().vetoes && matches!(update, Update::Add | Update::Switch(true));
+        if lifts_veto && !target.is_blind() {
+            let is_alike = |(_, version): &(&Dot, &Version)| Some(&version.body) == body.as_ref();
+            context = Context::of(
+                row.versions()
+                    .iter()
+                    .filter(is_alike)
+                    .map(|(&dot, _)| dot)
+                    .collect(),
+            );
+            context.join(&target.context);
+        }
         if body.is_some() {
             siblings = self.retry_siblings(target, key, &row);
             context = Context::of(context.dots().difference(&siblings.all));
-        } else if *update == Update::Remove && !target.is_blind() {
+        } else if !target.is_blind() {
             context = target.context.clone();
         } else {
             context.join(&target.context);
@@ -388,11 +428,6 @@ impl<'a> Planner<'a> {
         self.push(key.clone(), row, body, context);
         self.leave_beside(key, &siblings);
         Ok(Ok(()))
-    }
-
-    fn must_hear_before_discarding(&self) -> bool {
-        mutant!(OfferDiscardedUnheard => return false);
-        self.is_unheard
     }
 
     /// Returns what an action covers in a row, where it would cover `shown` if all owners agreed.

@@ -1,5 +1,6 @@
 //! Reading rows together with the clock that belongs to them.
 
+mod abridged;
 mod excerpt;
 mod keys;
 mod map_fields;
@@ -137,7 +138,18 @@ pub fn select(
     clears: &Clears,
     limits: &Limits,
 ) -> Result<Result<Selected, Refusal>, SourceError> {
-    let mut selected = select_rows(source, read, clears, limits)?;
+    let mut selected = match read
+        .shown_at_ms
+        .and_then(|now_ms| Some((read.selection.key()?, now_ms)))
+    {
+        Some((key, now_ms)) => select_rows(
+            &abridged::Abridged::new(source, &key, now_ms)?,
+            read,
+            clears,
+            limits,
+        )?,
+        None => select_rows(source, read, clears, limits)?,
+    };
     // A range over several keys has the windows of all that it does not cut.
     if let (Ok(Selected { rows, .. }), true) = (&mut selected, read.with_windows)
         && let Some(key) = read.selection.key()

@@ -64,6 +64,7 @@ fn shown(owner: &Owner) -> i128 {
         bodies_up_to: None,
         archive: None,
         with_windows: false,
+        shown_at_ms: None,
     };
     let read = owner
         .vnode

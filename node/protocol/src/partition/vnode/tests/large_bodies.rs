@@ -38,6 +38,7 @@ fn bodies_over_the_requested_size_are_left_out_and_their_dots_are_named() {
             bodies_up_to,
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         };
         let answer = selected.answer(&read, Clock::default(), false);
         let versions = answer.rows[0].row.versions().values();
@@ -99,6 +100,7 @@ fn an_outline_gives_the_same_answer_unread_if_all_bodies_are_left_out() {
             bodies_up_to,
             archive: None,
             with_windows: false,
+            shown_at_ms: None,
         };
         let answer = |source: &dyn Source| {
             let answer = owner.vnode.read(&read, &owner.limits, &Stage::new(source));

@@ -231,6 +231,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             "the key has changes that the context does not cover, or something that was read is \
              gone; nothing was written: read it, and decide again",
         ),
+        Rejected::CounterChanged => refused(FailureKind::NotCurrent, COUNTER_CHANGED),
         Rejected::ExpiredSinceFirstTry => expired_since_first_try(),
         Rejected::OwnersDiffer | Rejected::Unheard => {
             refused(FailureKind::Unavailable, OWNERS_DIFFER)
@@ -417,3 +418,6 @@ fn still_copying() -> Failure {
 
 const LAGGING: &str = "the node does not keep up with the other owners; nothing was done: retry at \
                        another owner, and see `starling status`";
+
+const COUNTER_CHANGED: &str = "a counter has changed since the read that gave the context, and \
+    cannot be removed in part; nothing was written: read the key again, and pass the new context";

@@ -178,10 +178,8 @@ fn a_token_of_the_whole_set_removes_any_element() {
 }
 
 #[test]
-fn a_counter_is_not_reset_over_a_context() {
+fn a_counter_is_reset_over_a_context() {
     let token = token_of(&api(), read("counts", Kind::Counter));
-    let request = |mutation| over(&token, write("counts", mutation));
-    let failure = refused(&api(), &Request::Write(request(Mutation::Delete)));
-    assert_eq!(failure.kind, FailureKind::BadRequest);
-    accepted(&api(), &Request::Write(request(Mutation::Increment(1))));
+    let reset = over(&token, write("counts", Mutation::Delete));
+    accepted(&api(), &Request::Write(reset));
 }

@@ -1,0 +1,48 @@
+//! Offers to a maximum, a minimum or a sketch that do not change its value.
+//!
+//! Such an offer is written all the same. A concurrent removal may take away the versions that
+//! outdo the offer, and must leave the offer itself.
+//!
+//! ```text
+//!   offer 9, 3, 5    {9} -> {9, 3} -> {9, 5}       a removal that has seen only 9 leaves 5
+//! ```
+
+use bytes::Bytes;
+use crdt::kinds::rules::{Update, UpdateError};
+use crdt::kinds::{Edit, Leaf, extremum, hll};
+use crdt::{Context, Dot, Row};
+
+/// Returns the edit for an offer that `row` outdoes.
+pub(super) fn outdone_offer(leaf: Leaf, row: &Row, update: &Update) -> Result<Edit, UpdateError> {
+    let &Update::Offer(offer) = update else {
+        return Ok(Edit::put(row, hll::Block::of(row)?.encode()));
+    };
+    // With this sign, the greater rank wins in both kinds.
+    let rank = |number: i64| i128::from(number) * if leaf == Leaf::Max { 1 } else { -1 };
+    let mut context = Context::default();
+    let mut better: Vec<(i128, Dot, &Bytes)> = Vec::new();
+    for (&dot, version) in row.versions() {
+        match extremum::max(&row.only(dot))?
+            .map(rank)
+            .filter(|&held| held > rank(offer))
+        {
+            Some(held) => better.push((held, dot, &version.body)),
+            None => context.insert(dot),
+        }
+    }
+    let mut body = extremum::raise(&Row::default(), offer)?.and_then(|edit| edit.body);
+    if let Some(&(_, dot, closest)) = better.iter().min().filter(|_| is_full(row)) {
+        // The offer renews the next better one, so a removal can only remove less.
+        context.insert(dot);
+        body = Some(closest.clone());
+    }
+    Ok(Edit { body, context })
+}
+
+/// Does an outdone offer have to take the value of another version?
+pub(super) fn is_full(row: &Row) -> bool {
+    row.versions().len() >= MOST_OFFERS
+}
+
+/// Of n random offers, about ln n are better than all later ones.
+const MOST_OFFERS: usize = 16;
