@@ -6,6 +6,7 @@ mod backups;
 mod fronts;
 mod import;
 mod key_expiry;
+mod merges;
 mod regions;
 mod strong_keys;
 mod watches;

@@ -76,6 +76,8 @@ searches! {
     Node(SpentBeyondRights) stock 1 [BoundedCounters],
     Node(ExpiredShown) expiry 128 [Expiry],
     Node(VersionOutlivesWindow) windows 52 [KeyExpiry -ClockJumps -WrongClocks],
+    Node(UnseenIncrementsReset) merges 0 [],
+    Node(TwinsCancel) merges 0 [Isolation],
     Node(RetryLeavesNoRecord) one_copy 61 [Pauses],
     Node(OffersHaveNoAliases) one_copy 21 [Cuts],
     Node(ResetSparesDuplicate) one_copy 174 [Cuts],

@@ -9,6 +9,7 @@
 //! - [`environment`]: settings from environment variables, such as durations and seeds.
 
 mod client;
+pub mod concurrent;
 pub mod environment;
 pub mod exactly_once;
 pub mod history;

@@ -22,6 +22,7 @@
 //! | `leases` | no two clients rely on a lease at once | the end of the faults |
 //! | `marks` | the marks for length estimates and clears match the stored rows | the end |
 //! | `monotonic_reads` | a monotonic read returns no older state than an earlier one | every read |
+//! | `merges` | concurrent writes merge as the manual says | quiet reads, the end |
 //! | `naming` | a dot names one row and one operation, for ever | every commit |
 //! | `one_copy` | a key that is used in turns behaves as one copy would | every answer |
 //! | `outcomes` | a write reported as *not applied* is not applied | the end |
@@ -64,6 +65,7 @@ mod formings;
 mod hints;
 mod leases;
 mod marks;
+mod merges;
 pub(crate) mod monotonic_reads;
 mod naming;
 mod one_copy;
@@ -88,6 +90,7 @@ mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::concurrent::History;
 use crate::one_copy::{OneCopy, Turn};
 use crate::sim::backups::Backup;
 use crate::sim::expiring_clients::ExpiringOperation;
@@ -109,7 +112,7 @@ use protocol::storage::Source;
 use protocol::vnode::Vnode;
 use ring::change::Mark;
 use ring::{BucketId, ReplicaCount, VnodeId};
-use wire::{Content, Failure, Key, NodeStatus, Quota, State};
+use wire::{Content, Failure, Key, Kind, NodeStatus, Quota, State};
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
@@ -154,6 +157,13 @@ pub(crate) enum Observation<'a> {
     Heard(&'a SimOperation, &'a State),
     /// A read of a key that expires as a whole has shown these additions.
     ExpiringRead(&'a ExpiringOperation, &'a BTreeSet<u32>),
+    /// A read has seen all writes to a key that several callers share.
+    Merged {
+        key: &'a Key,
+        kind: Kind,
+        history: &'a History,
+        state: &'a State,
+    },
     /// A request has succeeded for a key that is used in turns.
     TurnTaken {
         key: &'a str,
@@ -383,6 +393,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     retries,
     outcomes,
     one_copy,
+    merges,
     counters,
     agreed_state,
     buckets,

@@ -31,6 +31,7 @@
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
 //! | `expiring_clients`, `size_limits` | keys that expire as a whole; a bucket with a limit |
 //! | `turns` | keys that are used in turns, and faults that are aimed at their attempts |
+//! | `rivals` | keys that several callers write at once |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
 //! | `nemesis`, `damage`, `disk_space` | fault injection; damaged and lost rows; full disks |
@@ -82,6 +83,7 @@ pub(crate) mod replicas;
 mod requests;
 mod restarts;
 pub(crate) mod restores;
+mod rivals;
 mod seed_runner;
 mod server;
 pub(crate) mod sessions;

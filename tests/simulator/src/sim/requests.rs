@@ -23,6 +23,7 @@ pub(crate) enum Caller {
     Strong(usize),
     Expiring(usize),
     Turn(usize),
+    Rival(usize),
     Lease(usize),
     Watcher(usize),
     /// Without a request of its feed, it reads a strong key.
@@ -124,6 +125,7 @@ impl Simulation {
             Caller::Strong(client) => self.wake_strong_client(client),
             Caller::Expiring(client) => self.wake_expiring_client(client),
             Caller::Turn(key) => self.wake_turn(key),
+            Caller::Rival(rival) => self.wake_rival(rival),
             Caller::Lease(client) => self.wake_contender(client),
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
             Caller::Backup(_) => self.wake_backup(),
@@ -322,6 +324,9 @@ impl Simulation {
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
             Caller::Probe(index) => self.end_probe(index, response),
             Caller::Filler { .. } => {}
+            Caller::Rival(rival) => {
+                self.end_rival_attempt(rival, reply.map(|reply| reply.response))
+            }
             Caller::Blocking => self.response = reply.map(|reply| reply.response),
             Caller::Restore => self.end_restore_request(reply.map(|reply| reply.response)),
         }

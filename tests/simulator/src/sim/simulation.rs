@@ -23,6 +23,7 @@ use super::queue::{Instant, MS, Queue, SECOND};
 use super::regions::zone_of;
 use super::requests::{Caller, Reply, Sent};
 use super::restores::Restores;
+use super::rivals::Rivals;
 use super::sickness::Sickness;
 use super::strong_clients::StrongClients;
 use super::trace::Trace;
@@ -58,6 +59,7 @@ pub(crate) struct Simulation {
     pub(crate) strong: StrongClients,
     pub(crate) expiring: ExpiringClients,
     pub(crate) turns: Turns,
+    pub(crate) rivals: Rivals,
     pub(crate) contenders: Vec<Contender>,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) backups: Backups,
@@ -203,6 +205,7 @@ impl Simulation {
             strong: StrongClients::default(),
             expiring: ExpiringClients::default(),
             turns: Turns::default(),
+            rivals: Rivals::default(),
             contenders: Vec::new(),
             watchers: Vec::new(),
             backups: Backups::default(),
@@ -245,6 +248,7 @@ impl Simulation {
         self.start_strong_clients();
         self.start_expiring_clients();
         self.start_turns();
+        self.start_rivals();
         self.start_contenders();
         self.wake_filler();
         self.queue.at(SECOND, SimEvent::ProgramStarts);
@@ -324,6 +328,7 @@ impl Simulation {
         self.read_strong_keys()?;
         self.phase = RunPhase::Converged;
         self.finish_turns()?;
+        self.finish_rivals()?;
         self.finish_watchers()?;
         self.finish_backups()?;
         if self.plan.has(Feature::SickNode) {

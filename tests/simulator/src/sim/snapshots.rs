@@ -132,6 +132,7 @@ impl Simulation {
                     bodies_up_to: None,
                     archive: None,
                     with_windows: false,
+                    shown_at_ms: None,
                 };
                 let read = vnode.read(&read, &limits, &Stage::new(&here.engine));
                 return Some(read.ok()?.ok()?.rows.into_iter());

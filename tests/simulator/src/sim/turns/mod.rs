@@ -23,8 +23,8 @@ use crate::invariants::{Observation, Violation};
 use crate::one_copy::{OneCopy, Turn};
 use protocol::keys::KeyPrefix;
 use protocol::vnode::Vnode;
-pub(crate) use requests::TurnBucket;
 use requests::Wish;
+pub(crate) use requests::{TurnBucket, kinds};
 use wire::{
     Durability, Edit, Expiry, FailureKind, Key, OperationId, Outcome, ReadRequest, Request,
     Response, Scope, State, WriteItem, WriteRequest,
@@ -300,9 +300,7 @@ impl Simulation {
         if self.ledger.has_unknown_loss || has_too_few_copies {
             return;
         }
-        // Short logs leave no space for ids, so a short retry window loses the record for good.
-        let may_have_record = !self.plan.has(Feature::ShortRetryWindow);
-        if self.has_truncated_attempt(index) && !(self.turns.is_finishing && may_have_record) {
+        if self.has_truncated_attempt(index) && !self.turns.is_finishing {
             if current.wish.is_read() {
                 return;
             }

@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 
+use crate::concurrent::tiny_change;
 use crate::sim::features::{Feature, random_for};
 use crate::sim::plan::Plan;
 use protocol::cluster::BucketProperties;
@@ -10,8 +11,8 @@ use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Part, Pick, Siblings};
 /// A bucket whose keys are used in turns.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TurnBucket {
-    pub(super) kind: Kind,
-    pub(super) expires: bool,
+    pub(crate) kind: Kind,
+    pub(crate) expires: bool,
     /// Whether its callers may use what depends on wall clocks.
     has_right_clocks: bool,
 }
@@ -119,7 +120,7 @@ impl TurnBucket {
             _ if self.kind == Kind::Map => self.draw_fields(number, random),
             _ => vec![Edit::of_key(
                 self.kind,
-                self.draw_change(self.kind, number, random),
+                draw_change(self.kind, number, random),
             )],
         };
         if self.has_expiring_values() && edits[0].mutation != Mutation::Delete {
@@ -142,31 +143,15 @@ impl TurnBucket {
             kind,
             mutation: match random.u32(..8) {
                 0 if kind != Kind::GrowSet => Mutation::Delete,
-                _ => self.draw_change(kind, number, random),
+                _ => draw_change(kind, number, random),
             },
         };
         kinds.into_iter().map(edit).collect()
     }
-
-    fn draw_change(self, kind: Kind, number: u64, random: &mut Rng) -> Mutation {
-        let unique = number.to_string().into_bytes().into();
-        let one_of_few = vec![vec![b'a' + random.u8(..3)].into()];
-        match kind {
-            Kind::Value | Kind::Register => Mutation::Put(unique),
-            Kind::Counter => Mutation::Increment(random.i64(1..=9)),
-            Kind::Set | Kind::RemoveSet if random.u32(..5) < 2 => Mutation::Remove(one_of_few),
-            Kind::Set | Kind::RemoveSet | Kind::GrowSet | Kind::Sketch => Mutation::Add(one_of_few),
-            Kind::Max | Kind::Min => Mutation::Offer(random.i64(..).rem_euclid(20)),
-            Kind::Flag | Kind::DisableFlag => Mutation::Switch(random.bool()),
-            Kind::List => Mutation::insert(vec![unique]),
-            Kind::BoundedCounter => Mutation::Increment([-3, -1, 2, 9][random.usize(..4)]),
-            Kind::Map => unreachable!("{self:?} has no such field"),
-        }
-    }
 }
 
 /// Returns the kinds of keys and fields. The latest value is chosen by clocks.
-fn kinds(has_right_clocks: bool, expires: bool) -> Vec<Kind> {
+pub(crate) fn kinds(has_right_clocks: bool, expires: bool) -> Vec<Kind> {
     let is_possible = |kind: &Kind| match kind {
         Kind::Map | Kind::BoundedCounter => false,
         Kind::Value | Kind::Register => has_right_clocks,
@@ -178,4 +163,14 @@ fn kinds(has_right_clocks: bool, expires: bool) -> Vec<Kind> {
         .map(|(kind, _)| kind)
         .filter(is_possible)
         .collect()
+}
+
+/// Tiny values make states collide, and unique ones show which write has come back.
+fn draw_change(kind: Kind, number: u64, random: &mut Rng) -> Mutation {
+    let unique = number.to_string().into_bytes().into();
+    match kind {
+        Kind::Value | Kind::Register if random.bool() => Mutation::Put(unique),
+        Kind::List => Mutation::insert(vec![unique]),
+        _ => tiny_change(kind, random),
+    }
 }

@@ -1,0 +1,253 @@
+//! A model of one key that several callers use at once. It follows the tables of
+//! `docs/data-types.md`, and knows nothing of replicas, dots or rows.
+//!
+//! A write counts until a removal has seen it. A read has certainly seen the writes that a majority
+//! had acknowledged before, and certainly not those that began later. It may have seen any other.
+//! So each write counts for sure, perhaps, or not at all, and that gives the allowed states.
+
+mod draw;
+mod merge;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wire::{Edit, Kind, Mutation, State};
+
+pub use draw::Shape;
+pub(crate) use draw::tiny_change;
+
+/// The writes that callers have sent to one key.
+#[derive(Debug, Clone, Default)]
+pub struct History {
+    /// In any order, and without those that were certainly not applied.
+    pub calls: Vec<Call>,
+}
+
+/// One write. All times are on one clock, and [`NEVER`] stands for an unknown or missing time.
+#[derive(Debug, Clone)]
+pub struct Call {
+    /// Its changes.
+    pub edits: Vec<Edit>,
+    /// The read whose context it has passed.
+    pub context: Option<View>,
+    /// What its owners have seen when they applied it.
+    pub own_view: View,
+    /// When it was first sent.
+    pub began: u64,
+    /// From when on every majority has it.
+    pub settled: u64,
+    /// Whether its caller was told that it is applied.
+    pub has_succeeded: bool,
+}
+
+/// What a request has seen of other writes.
+#[derive(Debug, Clone, Copy)]
+pub struct View {
+    /// It has seen the writes that were settled before this time.
+    pub all_before: u64,
+    /// It has not seen the writes that began after this time.
+    pub none_after: u64,
+}
+
+/// A time after all others.
+pub const NEVER: u64 = u64::MAX;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Answer {
+    No,
+    Perhaps,
+    Yes,
+}
+
+/// A field, by its path and its kind.
+type Place = (Vec<Vec<u8>>, Kind);
+
+impl Call {
+    /// Returns a write at a time at which no other request is in progress.
+    #[must_use]
+    pub fn at(time: u64, edits: Vec<Edit>, context: Option<View>) -> Self {
+        Self {
+            edits,
+            context,
+            own_view: View::at(time),
+            began: time,
+            settled: time,
+            has_succeeded: true,
+        }
+    }
+
+    fn is_applied(&self) -> Answer {
+        if self.has_succeeded {
+            Answer::Yes
+        } else {
+            Answer::Perhaps
+        }
+    }
+}
+
+impl View {
+    /// Returns the view of a request at a time at which no other request is in progress.
+    #[must_use]
+    pub fn at(time: u64) -> Self {
+        Self {
+            all_before: time,
+            none_after: time,
+        }
+    }
+
+    fn includes(self, call: &Call) -> Answer {
+        if call.settled < self.all_before {
+            Answer::Yes
+        } else if call.began <= self.none_after {
+            Answer::Perhaps
+        } else {
+            Answer::No
+        }
+    }
+}
+
+impl History {
+    /// Checks a state that has all of these writes merged.
+    ///
+    /// # Errors
+    /// If the manual does not allow the state.
+    pub fn check(&self, kind: Kind, state: &State) -> Result<(), String> {
+        let mut shown = BTreeMap::new();
+        flatten((Vec::new(), kind), state, &mut shown);
+        let edits = self.calls.iter().flat_map(|call| &call.edits);
+        let places: BTreeSet<Place> = edits.map(place_of).chain(shown.keys().cloned()).collect();
+        for place in places.iter().filter(|(_, kind)| *kind != Kind::Map) {
+            let writes = self.writes_to(place);
+            let state = shown.get(place).copied();
+            if !merge::allows(place.1, &writes, state) {
+                return Err(format!(
+                    "{place:?} shows {state:?} after {writes:?}; calls: {:?}",
+                    self.calls
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the writes to a field that may still count.
+    fn writes_to(&self, place: &Place) -> Vec<merge::Write<'_>> {
+        let mut writes = Vec::new();
+        for call in &self.calls {
+            for edit in call.edits.iter().filter(|edit| place_of(edit) == *place) {
+                let others = || {
+                    self.calls
+                        .iter()
+                        .filter(|other| !std::ptr::eq(*other, call))
+                };
+                let most = |judge: Judge| {
+                    let of_call = |other: &Call| {
+                        other
+                            .edits
+                            .iter()
+                            .map(|it| judge((other, it), (call, edit)).min(other.is_applied()))
+                            .max()
+                    };
+                    others().filter_map(of_call).max().unwrap_or(Answer::No)
+                };
+                let removed = most(removes);
+                if removed < Answer::Yes {
+                    writes.push(merge::Write {
+                        mutation: &edit.mutation,
+                        is_sure: call.has_succeeded && removed == Answer::No,
+                        is_outdone: most(outdoes) == Answer::Yes,
+                    });
+                }
+            }
+        }
+        writes
+    }
+}
+
+type Change<'a> = (&'a Call, &'a Edit);
+type Judge = fn(Change<'_>, Change<'_>) -> Answer;
+
+/// Does the first change remove the second?
+fn removes((call, edit): Change<'_>, (earlier, target): Change<'_>) -> Answer {
+    let seen = call.context.unwrap_or(call.own_view).includes(earlier);
+    let removal_wins = matches!(edit.kind, Kind::RemoveSet | Kind::DisableFlag);
+    // A winning removal needs no context, and replaces whatever its owner holds.
+    let replaced = seen
+        .max(call.own_view.includes(earlier))
+        .min(Answer::Perhaps);
+    match (&edit.mutation, &target.mutation) {
+        (Mutation::Delete, _) if edit.kind == Kind::Map && target.path.starts_with(&edit.path) => {
+            seen
+        }
+        _ if place_of(edit) != place_of(target) => Answer::No,
+        (Mutation::Delete, _) => seen,
+        (Mutation::Put(_), _) if edit.kind == Kind::Value && call.context.is_some() => seen,
+        (Mutation::Remove(a), Mutation::Add(b)) | (Mutation::Add(a), Mutation::Remove(b))
+            if a != b =>
+        {
+            Answer::No
+        }
+        (Mutation::Remove(_), Mutation::Add(_))
+        | (Mutation::Switch(false), Mutation::Switch(true)) => {
+            if removal_wins {
+                replaced
+            } else {
+                seen
+            }
+        }
+        (Mutation::Add(_), Mutation::Remove(_))
+        | (Mutation::Switch(true), Mutation::Switch(false)) => seen,
+        _ => Answer::No,
+    }
+}
+
+/// Does the first change assign to the register of the second, and later?
+fn outdoes((call, edit): Change<'_>, (earlier, target): Change<'_>) -> Answer {
+    match edit.kind == Kind::Register
+        && edit.mutation != Mutation::Delete
+        && place_of(edit) == place_of(target)
+    {
+        true => call.own_view.includes(earlier),
+        false => Answer::No,
+    }
+}
+
+fn place_of(edit: &Edit) -> Place {
+    (
+        edit.path.iter().map(|name| name.to_vec()).collect(),
+        edit.kind,
+    )
+}
+
+fn flatten<'a>(place: Place, state: &'a State, shown: &mut BTreeMap<Place, &'a State>) {
+    let State::Map(fields) = state else {
+        shown.insert(place, state);
+        return;
+    };
+    for field in fields {
+        let path = [&place.0[..], &[field.name.to_vec()]].concat();
+        flatten((path, field.kind), &field.state, shown);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::{Edit, Kind, Mutation, State};
+
+    use super::{Call, History, View};
+
+    #[test]
+    fn a_checkout_leaves_exactly_what_was_added_after_its_read() {
+        let call = |time, mutation, context| {
+            Call::at(time, vec![Edit::of_key(Kind::Counter, mutation)], context)
+        };
+        let history = History {
+            calls: vec![
+                call(1, Mutation::Increment(2), None),
+                call(3, Mutation::Increment(1), None),
+                call(4, Mutation::Delete, Some(View::at(2))),
+            ],
+        };
+        let allowed =
+            (0..=3).filter(|&count| history.check(Kind::Counter, &State::Counter(count)).is_ok());
+        assert!(allowed.eq([1]));
+    }
+}

@@ -1,0 +1,287 @@
+//! Callers that share keys and do not take turns. The invariant `merges` judges what they get.
+//!
+//! They keep the contexts of their reads and use them late, and some of their requests need only
+//! one owner, so that both sides of a network partition write. A key is left after a few writes,
+//! while the model still allows only a few states. The keys lie in the buckets of `turns`.
+
+use wire::{
+    Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest, Request,
+    Response, Scope, State,
+};
+
+use super::buckets::vnode_of;
+use super::probes;
+use super::queue::{Instant, MS, SECOND};
+use super::regions::region_of;
+use super::requests::{Caller, milliseconds};
+use super::simulation::Simulation;
+use super::turns::{TurnBucket, kinds};
+use crate::concurrent::{Call, History, NEVER, Shape, View};
+use crate::invariants::{Observation, Violation};
+
+#[derive(Debug, Default)]
+pub(crate) struct Rivals {
+    /// The last key is in use.
+    keys: Vec<SharedKey>,
+    current: [Option<Current>; RIVALS],
+}
+
+#[derive(Debug)]
+struct SharedKey {
+    bucket: String,
+    key: Key,
+    kind: Kind,
+    shape: Shape,
+    since: Instant,
+    history: History,
+    contexts: Vec<(Vec<u8>, View)>,
+    /// The last write, if its id may be used again for another change.
+    twin: Option<(OperationId, Vec<Edit>)>,
+}
+
+#[derive(Debug)]
+struct Current {
+    key: usize,
+    request: Request,
+    /// The index of a write in the history.
+    call: usize,
+    began: Instant,
+    /// The request needs a majority of the first region. Otherwise any one owner is enough.
+    has_majority: bool,
+    is_twin: bool,
+    /// The attempts that may have been applied, without the present one.
+    unanswered: u32,
+}
+
+impl SharedKey {
+    fn read(&self, r: Option<u8>) -> Request {
+        Request::Read(ReadRequest {
+            bucket: self.bucket.clone(),
+            key: self.key.clone(),
+            path: Vec::new(),
+            kind: self.kind,
+            part: Part::Whole,
+            r,
+            local: false,
+            timeout_ms: milliseconds(PATIENCE),
+            pr: None,
+            monotonic: false,
+            scope: Scope::Local,
+        })
+    }
+}
+
+impl Simulation {
+    pub(crate) fn start_rivals(&mut self) {
+        (0..RIVALS).for_each(|rival| self.wake_after(Caller::Rival(rival), SECOND));
+    }
+
+    pub(crate) fn wake_rival(&mut self, rival: usize) {
+        if !self.has_faults() {
+            return;
+        }
+        let current = self.rivals.current[rival].take();
+        let mut current = current.unwrap_or_else(|| self.draw_rival_request(rival));
+        if let Request::Write(write) = &mut current.request
+            && current.unanswered > 0
+        {
+            write.age_ms = (self.queue.now() - current.began).div_ceil(MS);
+        }
+        let shared = &self.rivals.keys[current.key];
+        let mut owners = self.readable_owners(vnode_of(&shared.bucket, self.plan.n, &shared.key));
+        owners.retain(|&owner| !current.has_majority || region_of(&self.plan, owner) == 0);
+        let node = self.random.choice(owners).unwrap_or(0);
+        self.request(Caller::Rival(rival), node, &current.request, PATIENCE);
+        self.rivals.current[rival] = Some(current);
+    }
+
+    fn draw_rival_request(&mut self, rival: usize) -> Current {
+        if self
+            .rivals
+            .keys
+            .last()
+            .is_none_or(|last| last.history.calls.len() >= WRITES_PER_KEY)
+        {
+            self.add_shared_key();
+        }
+        let began = self.queue.now();
+        let mut operation = OperationId {
+            client: (8, rival as u64),
+            sequence: self.next_number(),
+        };
+        let mut is_twin = false;
+        let mut has_majority = self.chance(0.7);
+        let key = self.rivals.keys.len() - 1;
+        let (shared, random) = (&mut self.rivals.keys[key], &mut self.random);
+        let call = shared.history.calls.len();
+        let request = if random.u32(..3) == 0 {
+            shared.read((!has_majority).then_some(1))
+        } else {
+            let edits = shared.shape.draw(random);
+            if let Some((id, _)) = shared
+                .twin
+                .take()
+                .filter(|(_, other)| are_twins(other, &edits))
+            {
+                operation = id;
+                is_twin = true;
+                has_majority = false;
+            }
+            let context = random
+                .choice(&shared.contexts)
+                .filter(|_| random.u32(..4) > 0);
+            let mut write = probes::write(
+                shared.bucket.clone(),
+                &shared.key,
+                Mutation::Delete,
+                operation,
+                milliseconds(PATIENCE),
+            );
+            write.items[0].edits.clone_from(&edits);
+            write.items[0].context = context
+                .map(|(token, _)| token.clone())
+                .unwrap_or_default()
+                .into();
+            write.w = (!has_majority).then_some(1);
+            write.durability = Some(Durability::Synced);
+            shared.history.calls.push(Call {
+                edits,
+                context: context.map(|(_, view)| *view),
+                own_view: view(began, NEVER, has_majority),
+                began,
+                settled: NEVER,
+                has_succeeded: false,
+            });
+            Request::Write(write)
+        };
+        Current {
+            key,
+            request,
+            call,
+            began,
+            has_majority,
+            is_twin,
+            unanswered: 0,
+        }
+    }
+
+    fn add_shared_key(&mut self) {
+        // The bucket of values keeps only the latest one, so siblings are tested as fields.
+        let buckets = TurnBucket::all(&self.plan).into_iter().enumerate();
+        let buckets: Vec<_> = buckets
+            .filter(|(_, bucket)| !bucket.expires && bucket.kind != Kind::Value)
+            .collect();
+        let (index, bucket) = buckets[self.random.usize(..=buckets.len()).saturating_sub(1)];
+        let field_kinds = kinds(!self.plan.has_wrong_clocks(), bucket.expires);
+        self.rivals.keys.push(SharedKey {
+            bucket: TurnBucket::name(index),
+            key: Key::new(format!("r{}", self.rivals.keys.len()), ""),
+            kind: bucket.kind,
+            shape: Shape::of(bucket.kind, &field_kinds, &mut self.random),
+            since: self.queue.now(),
+            history: History::default(),
+            contexts: Vec::new(),
+            twin: None,
+        });
+    }
+
+    pub(crate) fn end_rival_attempt(&mut self, rival: usize, response: Option<Response>) {
+        let Some(mut current) = self.rivals.current[rival].take() else {
+            return;
+        };
+        let now = self.queue.now();
+        let shared = &mut self.rivals.keys[current.key];
+        match (&current.request, response) {
+            (Request::Write(write), Some(Response::Written(_))) => {
+                let call = &mut shared.history.calls[current.call];
+                call.has_succeeded = true;
+                // Clocks order the values of a register only to the millisecond.
+                call.settled = if current.has_majority {
+                    now + 2 * MS
+                } else {
+                    NEVER
+                };
+                if current.unanswered == 0 {
+                    call.own_view.none_after = now;
+                }
+                if !current.is_twin && !current.has_majority {
+                    shared.twin = Some((write.operation, call.edits.clone()));
+                }
+            }
+            (Request::Write(_), Some(Response::Failed(failure)))
+                if failure.outcome == Outcome::NotApplied && current.unanswered == 0 =>
+            {
+                shared.history.calls[current.call] = Call::at(0, Vec::new(), None);
+            }
+            (Request::Write(_), _) => {
+                current.unanswered += 1;
+                self.rivals.current[rival] =
+                    Some(current).filter(|it| it.has_majority && it.unanswered < 3);
+            }
+            (_, Some(Response::Read(read))) => {
+                let view = view(current.began, now, current.has_majority);
+                shared.contexts.push((read.context.into_vec(), view));
+                let is_over =
+                    |call: &Call| call.settled.max(call.own_view.none_after) < view.all_before;
+                if shared.history.calls.iter().all(is_over) {
+                    self.check_merge(current.key, &read.state);
+                }
+            }
+            _ => {}
+        }
+        let pause = 50 * MS + self.up_to(SECOND);
+        self.wake_after(Caller::Rival(rival), pause);
+    }
+
+    /// Reads each key of the converged cluster.
+    pub(crate) fn finish_rivals(&mut self) -> Result<(), Violation> {
+        for index in 0..self.rivals.keys.len() {
+            let shared = &self.rivals.keys[index];
+            let request = shared.read(None);
+            let owners = self.readable_owners(vnode_of(&shared.bucket, self.plan.n, &shared.key));
+            if let Some(&owner) = owners.first()
+                && let Some(Response::Read(read)) = self.ask(owner, &request, PATIENCE)?
+            {
+                self.check_merge(index, &read.state);
+            }
+        }
+        self.ledger.take_violation()
+    }
+
+    fn check_merge(&mut self, index: usize, state: &State) {
+        let SharedKey {
+            key,
+            kind,
+            history,
+            since,
+            ..
+        } = &self.rivals.keys[index];
+        // A write with w = 1 does not survive the loss of its disk.
+        if self.removing.is_none() && self.nodes.iter().all(|node| node.disk_since < *since) {
+            self.coverage.count("concurrent writes were checked");
+            self.ledger.check(&Observation::Merged {
+                key,
+                kind: *kind,
+                history,
+                state,
+            });
+        }
+    }
+}
+
+fn view(began: Instant, ended: Instant, has_majority: bool) -> View {
+    View {
+        all_before: if has_majority { began } else { 0 },
+        none_after: ended,
+    }
+}
+
+/// Do two writes differ, and count both if they have one id? Of two values, only one would.
+fn are_twins(one: &[Edit], other: &[Edit]) -> bool {
+    let adds = |edit: &Edit| matches!(edit.mutation, Mutation::Increment(_) | Mutation::Add(_));
+    one != other && one.iter().chain(other).all(adds)
+}
+
+const RIVALS: usize = 3;
+const WRITES_PER_KEY: usize = 10;
+const PATIENCE: Instant = SECOND;
