@@ -26,6 +26,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     assert_eq!((items.len(), items.counter("milk")), (1, 3));
+
+    let ordered = loop {
+        let read = cart.read().await?;
+        match cart.clear().context(read.context()).await {
+            Ok(_) => break read.into_value(),
+            Err(error)
+                if error.kind() == ErrorKind::NotCurrent
+                    && error.outcome() == Outcome::NotApplied => {}
+            Err(error) => return Err(error.into()),
+        }
+    };
+
+    assert_eq!(ordered, items);
     client.close().await;
     Ok(())
 }
