@@ -1,6 +1,8 @@
-//! Fits the storage settings between their minimums and the memory that the process may use.
+//! Fits the settings to the machine: its memory, its cores and its disk.
 
-use super::{Size, StorageSection};
+use std::path::Path;
+
+use super::{LimitsSection, Size, StorageSection};
 use protocol::disk_space::RoomGauge;
 
 impl StorageSection {
@@ -17,8 +19,37 @@ impl StorageSection {
         if self.cache == Size::AUTO {
             fitted.cache = part(8);
         }
-        if self.write_buffer == Self::default().write_buffer {
-            fitted.write_buffer = self.write_buffer.min(part(64));
+        if self.write_buffer == Size::AUTO {
+            fitted.write_buffer = Size::mebibytes(8).min(part(64));
+        }
+        fitted
+    }
+
+    /// Returns the settings without any that is automatic, for a node with this data directory.
+    #[must_use]
+    pub fn for_machine(&self, data_dir: &Path) -> Self {
+        let free = data_dir
+            .ancestors()
+            .find_map(|path| store::free_bytes(path).ok());
+        // This respects the quota of a container.
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        self.scaled(cores as u64, store::memory_limit(), free.unwrap_or(0))
+    }
+
+    fn scaled(&self, cores: u64, memory: Option<u64>, free: u64) -> Self {
+        let size = |mebibytes: u64| Size::mebibytes(u32::try_from(mebibytes).unwrap_or(u32::MAX));
+        let mut fitted = self.within(memory);
+        if self.reserve == Size::AUTO {
+            // The reserve decides how many compactions run at a time, and how large their files are.
+            fitted.reserve = size(((free >> 20) / 50).clamp(256, 256 * (cores.clamp(2, 33) - 1)));
+        }
+        if self.write_buffer == Size::AUTO {
+            // The logs take eight buffers, and have to fit into a quarter of the reserve.
+            let fitting =
+                (memory.unwrap_or(ASSUMED_MEMORY) / 512).min(fitted.reserve.bytes() as u64 / 32);
+            fitted.write_buffer = fitted
+                .write_buffer
+                .max(size((fitting >> 20).min(4 * cores).min(128)));
         }
         fitted
     }
@@ -37,6 +68,20 @@ impl StorageSection {
             format!("storage.{key} = \"{size}\" is below its minimum; the node uses {least}")
         };
         too_small.map(warning).collect()
+    }
+}
+
+impl LimitsSection {
+    /// Returns how many clients may be connected: by default one for each 512 KiB of memory.
+    #[must_use]
+    pub fn client_connections(&self) -> u32 {
+        let fitting = store::memory_limit().unwrap_or(ASSUMED_MEMORY) >> 19;
+        match self.connections {
+            0 => u32::try_from(fitting)
+                .unwrap_or(u32::MAX)
+                .clamp(1_024, 100_000),
+            chosen => chosen,
+        }
     }
 }
 
@@ -63,7 +108,7 @@ mod tests {
         assert_eq!(default.within(None).cache, Size::mebibytes(128));
         let large = default.within(Some(512 << 30));
         assert_eq!(large.cache, Size::mebibytes(64 << 10));
-        assert_eq!(large.write_buffer, default.write_buffer);
+        assert_eq!(large.write_buffer, Size::mebibytes(8));
         let small = default.within(Some(256 << 20));
         assert_eq!(small.cache, Size::mebibytes(32));
         assert_eq!(small.write_buffer, Size::mebibytes(4));
@@ -74,5 +119,23 @@ mod tests {
         for memory in [256 << 20, 512 << 30] {
             assert_eq!(chosen.within(Some(memory)).cache, chosen.cache);
         }
+    }
+
+    #[test]
+    fn the_reserve_and_the_buffers_follow_the_machine_unless_they_are_set() {
+        let sizes = |storage: &StorageSection, cores, free_gib: u64| {
+            let fitted = storage.scaled(cores, Some(128 << 30), free_gib << 30);
+            [fitted.reserve, fitted.write_buffer].map(|size| size.bytes() >> 20)
+        };
+        let default = StorageSection::default();
+        assert_eq!(sizes(&default, 2, 1_000), [256, 8]);
+        assert_eq!(sizes(&default, 32, 1_000), [7_936, 128]);
+        assert_eq!(sizes(&default, 32, 1), [256, 8]);
+        let chosen = StorageSection {
+            reserve: Size::mebibytes(256),
+            write_buffer: Size::mebibytes(8),
+            ..default
+        };
+        assert_eq!(sizes(&chosen, 32, 1_000), [256, 8]);
     }
 }

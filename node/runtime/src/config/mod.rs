@@ -147,8 +147,10 @@ pub struct StorageSection {
     #[serde(deserialize_with = "units::size_or_auto")]
     pub cache: Size,
     /// Size of the memtables, from which new rows are written to files.
+    #[serde(deserialize_with = "units::size_or_auto")]
     pub write_buffer: Size,
     /// Disk space to keep free.
+    #[serde(deserialize_with = "units::size_or_auto")]
     pub reserve: Size,
 }
 
@@ -167,8 +169,8 @@ pub enum EngineKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsSection {
-    /// Connections at a time. Further ones are refused.
-    pub connections: NonZeroU32,
+    /// Connections of clients at a time; 0 to follow the memory. Nodes and admins do not count.
+    pub connections: u32,
     /// Client requests in flight at a time. Further ones are refused as `Overloaded`.
     pub requests: NonZeroU32,
     /// Concurrent values of a key. A write that would add more is refused.
@@ -324,8 +326,8 @@ impl Default for StorageSection {
         Self {
             engine: EngineKind::default(),
             cache: Size::AUTO,
-            write_buffer: Size::mebibytes(8),
-            reserve: Size::mebibytes(256),
+            write_buffer: Size::AUTO,
+            reserve: Size::AUTO,
         }
     }
 }
@@ -334,7 +336,7 @@ impl Default for LimitsSection {
     fn default() -> Self {
         let count = |count: u32| NonZeroU32::MIN.saturating_add(count - 1);
         Self {
-            connections: count(4_096),
+            connections: 0,
             requests: count(16_384),
             siblings: count(64),
             rows_per_operation: RowCount::DEFAULT,

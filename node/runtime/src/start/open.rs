@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use super::certificates::Certified;
 use super::error::StartError;
 use crate::commit::SharedStore;
-use crate::config::{Config, EngineKind};
+use crate::config::{Config, EngineKind, StorageSection};
 use crate::{cluster_file, commit};
 use protocol::cluster::Hello;
 use protocol::control::StoredState;
@@ -39,6 +39,8 @@ pub(super) struct Opened {
     pub(super) past: Past,
     /// The random seed for the nonces of actors, and for jitter.
     pub(super) seed: u64,
+    /// The bytes of the disk that stay free.
+    pub(super) reserve: u64,
 }
 
 impl Opened {
@@ -54,9 +56,10 @@ impl Opened {
         };
         let opened = DataDirectory::open(&config.node.data_dir, owner);
         let (directory, last) = opened.map_err(StartError::Directory)?;
+        let storage = config.storage.for_machine(directory.path());
         let store = match config.storage.engine {
             EngineKind::Memory => SharedStore::fixed(memory),
-            EngineKind::Rocksdb => open_rocksdb(&config, &directory, last)?,
+            EngineKind::Rocksdb => open_rocksdb(&storage, &directory, last)?,
         };
         let engine = store.borrow();
         // The recovery of the vnodes treats everything in the store as durable.
@@ -85,6 +88,7 @@ impl Opened {
         drop(engine);
         Ok(Self {
             config,
+            reserve: storage.reserve.bytes() as u64,
             here,
             endpoint,
             directory,
@@ -125,14 +129,14 @@ fn has_rows(engine: &dyn Engine) -> Result<bool, StartError> {
 
 #[cfg(feature = "rocksdb")]
 fn open_rocksdb(
-    config: &Config,
+    storage: &StorageSection,
     directory: &DataDirectory,
     last: LastShutdown,
 ) -> Result<SharedStore, StartError> {
-    use store::{LogRecovery, RocksConfig, RocksEngine, memory_limit};
+    use store::{LogRecovery, RocksConfig, RocksEngine};
 
     let database = directory.database();
-    let storage = config.storage.within(memory_limit());
+
     let rocks = RocksConfig {
         cache_bytes: storage.cache.bytes(),
         write_buffer_bytes: storage.write_buffer.bytes(),
@@ -144,6 +148,7 @@ fn open_rocksdb(
     tracing::info!(
         cache = %storage.cache,
         write_buffer = %storage.write_buffer,
+        reserve = %storage.reserve,
         cores = rocks.cores,
         flushes = rocks.flushes(),
         compactions = rocks.compactions(),
@@ -165,7 +170,11 @@ fn open_rocksdb(
 }
 
 #[cfg(not(feature = "rocksdb"))]
-fn open_rocksdb(_: &Config, _: &DataDirectory, _: LastShutdown) -> Result<SharedStore, StartError> {
+fn open_rocksdb(
+    _: &StorageSection,
+    _: &DataDirectory,
+    _: LastShutdown,
+) -> Result<SharedStore, StartError> {
     Err(StartError::NoSuchEngine { engine: "rocksdb" })
 }
 

@@ -27,7 +27,9 @@ use rocksdb::{
 
 use self::database::Database;
 use self::errors::Failure;
+use self::file_sizes::{FileSizes, Measured};
 use self::in_memory::InMemory;
+use self::options::KEY_PREFIX;
 pub use self::options::{LogRecovery, RocksConfig};
 use self::reclaim::{Garbage, Reclaimer, UnfinishedBlobs};
 use self::row_cache::RowCache;
@@ -43,6 +45,7 @@ use wire::Durability;
 mod background_priority;
 mod database;
 mod errors;
+mod file_sizes;
 mod in_memory;
 mod options;
 mod reclaim;
@@ -63,6 +66,7 @@ pub struct RocksEngine {
     garbage: Arc<Garbage>,
     reclaimer: Reclaimer,
     row_counter: RowCounter,
+    file_sizes: FileSizes,
     /// How many flushes and compactions had failed at the last look.
     background_errors: AtomicU64,
 }
@@ -101,6 +105,7 @@ impl RocksEngine {
         let reclaimer = Reclaimer::start(&database, &garbage).map_err(no_thread)?;
         let row_counter = RowCounter::start(&database).map_err(no_thread)?;
         Ok(Self {
+            file_sizes: FileSizes::new(&database.path),
             database,
             rows: RowCache::new(config.row_cache_bytes()),
             garbage,
@@ -124,10 +129,13 @@ impl RocksEngine {
         if range.to <= range.from {
             return Ok(());
         }
+        let prefix = range.from.get(..KEY_PREFIX);
+        let is_of_one_key = prefix.is_some_and(|prefix| range.to.starts_with(prefix));
+        options.set_total_order_seek(range.reverse || !is_of_one_key);
         options.set_iterate_lower_bound(range.from);
         options.set_iterate_upper_bound(range.to);
         let iterator = self.database.db.raw_iterator_cf_opt(family, options);
-        visit_all(iterator, range.reverse, visit)
+        visit_all(iterator, range, visit)
     }
 
     /// Waits until no flush or compaction is left, and their input files are deleted.
@@ -220,6 +228,7 @@ impl Engine for RocksEngine {
             .handle_write(&self.database, batch, &mut writes);
         self.database.write(writes)?;
         self.rows.handle_write(batch);
+        self.garbage.handle_written(&self.database, batch);
         Ok(())
     }
 
@@ -234,6 +243,7 @@ impl Engine for RocksEngine {
     fn maintain(&self, room: Room) -> Result<(), StoreError> {
         self.reclaimer.tick(room);
         self.row_counter.tick();
+        self.file_sizes.tick();
         let errors = self.database.db.property_int_value(BACKGROUND_ERRORS);
         let errors = errors.ok().flatten().unwrap_or(0);
         if self.background_errors.swap(errors, Ordering::Relaxed) == errors {
@@ -259,7 +269,11 @@ impl Engine for RocksEngine {
                 .flatten();
             text.map_or(0, |text| count_stalls(&text))
         });
-        let (disk_bytes, log_bytes) = bytes_of_files(&self.database.path);
+        let Measured {
+            disk_bytes,
+            log_bytes,
+            ..
+        } = self.file_sizes.get();
         EngineStatistics {
             disk_bytes,
             log_bytes,
@@ -309,13 +323,13 @@ fn count_stalls(text: &str) -> u64 {
 
 fn visit_all(
     mut iterator: DBRawIterator<'_>,
-    reverse: bool,
+    KeyRange { from, reverse, .. }: KeyRange<'_>,
     visit: &mut Visit<'_>,
 ) -> Result<(), rocksdb::Error> {
     if reverse {
         iterator.seek_to_last();
     } else {
-        iterator.seek_to_first();
+        iterator.seek(from);
     }
     while let Some((key, value)) = iterator.item() {
         if visit(key, value).is_break() {
@@ -368,20 +382,6 @@ fn unreadable(database: &Path, error: &io::Error) -> StoreError {
         path: database.to_path_buf(),
         detail: error.to_string(),
     }
-}
-
-/// The size of all files, and that of the logs. A file that disappears meanwhile counts as 0.
-fn bytes_of_files(database: &Path) -> (u64, u64) {
-    let mut all = 0;
-    let mut logs = 0;
-    for entry in fs::read_dir(database).into_iter().flatten().flatten() {
-        let length = entry.metadata().map_or(0, |metadata| metadata.len());
-        all += length;
-        if entry.file_name().as_encoded_bytes().ends_with(b".log") {
-            logs += length;
-        }
-    }
-    (all, logs)
 }
 
 const CURRENT: &str = "CURRENT";

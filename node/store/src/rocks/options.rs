@@ -7,8 +7,9 @@
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Error,
-    LogLevel, LruCacheOptions, Options,
+    LogLevel, LruCacheOptions, Options, SliceTransform,
 };
+use rustix::process::{Resource, getrlimit};
 
 use crate::backlog::{NONE_FROM_BYTES, NONE_FROM_FILES};
 use protocol::disk_space::RoomGauge;
@@ -179,6 +180,8 @@ impl RocksConfig {
             options.set_enable_blob_files(true);
             options.set_min_blob_size(size(LARGE_ROW));
             options.set_blob_compression_type(DBCompressionType::Lz4);
+            // The scan of one key then skips the files whose filters do not have that key.
+            options.set_prefix_extractor(SliceTransform::create_fixed_prefix(KEY_PREFIX));
         }
         Ok(options)
     }
@@ -187,7 +190,7 @@ impl RocksConfig {
     /// and only a compaction can free a full disk.
     fn set_file_sizes(self, options: &mut Options) {
         let half = self.reserve_bytes.max(RoomGauge::LEAST) / 2 / size(self.compactions());
-        let file = (half / 4).min(32 << 20);
+        let file = (half / 4).min(64 << 20);
         options.set_target_file_size_base(file);
         options.set_blob_file_size(file);
         options.set_max_compaction_bytes(half.min(25 * file));
@@ -212,7 +215,7 @@ impl RocksConfig {
 
     fn set_limits(self, options: &mut Options) {
         options.set_db_write_buffer_size(self.write_buffer().saturating_mul(4));
-        options.set_max_open_files(OPEN_FILES);
+        options.set_max_open_files(open_files());
         options.set_max_file_opening_threads(2);
         // The threads of one compaction share its files, so they need no more of the reserve.
         let threads = self.background_cores() / self.compactions();
@@ -242,6 +245,14 @@ const fn by_name(table: Table) -> &'static str {
         Table::Records => "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.5",
         Table::Hints => "",
     }
+}
+
+/// Returns half of the files that the process may open. The others are left for sockets.
+fn open_files() -> i32 {
+    let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    i32::try_from(allowed / 2)
+        .unwrap_or(i32::MAX)
+        .clamp(512, 1 << 20)
 }
 
 /// The blocks, indexes and filters of one table.
@@ -297,8 +308,8 @@ pub(super) fn size(bytes: usize) -> u64 {
 const FILE_FORMAT: i32 = 7;
 /// Write buffers of one table, the one that is being filled included.
 const WRITE_BUFFERS: i32 = 8;
-/// Together with the sockets of a node, well below the usual limit of 1,024 per process.
-const OPEN_FILES: i32 = 512;
+/// The n, the token and the bucket, with which all rows of a partition key begin.
+pub(super) const KEY_PREFIX: usize = 17;
 /// With so many files in level 0, RocksDB slows writers down.
 const SLOWED_DOWN_FILES: i32 = 20;
 /// With so many it stops writers.

@@ -87,6 +87,7 @@ pub(super) struct Count {
 pub(super) fn count(database: &Database, most_bytes: usize) -> Option<Count> {
     let mut options = ReadOptions::default();
     options.fill_cache(false);
+    options.set_total_order_seek(true);
     let family = database.family(Table::Data).ok()?;
     let mut rows = database.db.raw_iterator_cf_opt(family, options);
     let mut count = Count { rows: 0, bytes: 0 };

@@ -81,7 +81,8 @@ fn space(config: &Config) -> Option<Finding> {
         .data_dir
         .ancestors()
         .find(|ancestor| ancestor.exists())?;
-    let wanted = 2 * config.storage.reserve.bytes() as u64;
+    let reserve = config.storage.for_machine(directory).reserve;
+    let wanted = 2 * reserve.bytes() as u64;
     let free = store::free_bytes(directory)
         .ok()
         .filter(|&free| free < wanted)?;
@@ -89,7 +90,7 @@ fn space(config: &Config) -> Option<Finding> {
         format!(
             "{} MiB are free, and writes stop at storage.reserve, {}",
             free >> 20,
-            config.storage.reserve
+            reserve
         ),
         format!(
             "df -h {}, and free up space there or enlarge the disk",

@@ -9,6 +9,7 @@
 //! ```
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rocksdb::Range;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -30,6 +31,8 @@ pub(in crate::rocks) struct Garbage {
     /// A hash table that forgets on collision. A slot has the hash of a key in its upper half, and
     /// the length of the entry in its lower half.
     lengths: Box<[AtomicU64]>,
+    /// The ranges of rows that have left the node, each with an estimate of its own.
+    ranges: Mutex<Vec<(Keys, u64)>>,
 }
 
 impl Garbage {
@@ -44,6 +47,7 @@ impl Garbage {
         Self {
             counted: counted.map(AtomicU64::new),
             stored: AtomicU64::new(u64::MAX),
+            ranges: Mutex::default(),
             lengths: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
         }
     }
@@ -64,7 +68,7 @@ impl Garbage {
     ) {
         for table in Table::ALL {
             let changes = batch.changes_of(table);
-            let ranges = batch.removed_from(table);
+            let ranges = batch.removed_from(table).filter(|_| table != Table::Data);
             let changes = changes.map(|(key, value)| self.replaced(table, key, value));
             let bytes = changes.chain(ranges.map(|keys| removed(database, table, keys)));
             self.counted[table.index()].fetch_add(bytes.sum(), Ordering::Relaxed);
@@ -81,6 +85,20 @@ impl Garbage {
         counted.map(|bytes| bytes.load(Ordering::Relaxed))
     }
 
+    /// Counts the ranges of rows that a batch has removed, once the batch is written.
+    pub(in crate::rocks) fn handle_written(&self, database: &Database, batch: &WriteBatch) {
+        for keys in batch.removed_from(Table::Data) {
+            self.ranges()
+                .push((keys.clone(), removed(database, Table::Data, keys)));
+            self.stored.store(u64::MAX, Ordering::Relaxed);
+        }
+    }
+
+    /// The ranges that wait for a compaction of their own. There are at most as many as vnodes.
+    pub(super) fn ranges(&self) -> MutexGuard<'_, Vec<(Keys, u64)>> {
+        self.ranges.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// A compaction has removed what was counted before it.
     pub(super) fn handle_freed(
         &self,
@@ -95,7 +113,10 @@ impl Garbage {
     }
 
     fn store(&self, writes: &mut rocksdb::WriteBatch) {
-        writes.put(KEY, self.counted().map(u64::to_be_bytes).as_flattened());
+        // A restart forgets the ranges, and leaves them to a compaction of the whole table.
+        let mut counted = self.counted();
+        counted[Table::Data.index()] += self.ranges().iter().map(|(_, bytes)| bytes).sum::<u64>();
+        writes.put(KEY, counted.map(u64::to_be_bytes).as_flattened());
     }
 
     /// Returns the garbage that a change of one key leaves.

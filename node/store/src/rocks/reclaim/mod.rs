@@ -36,7 +36,7 @@ use self::policy::{Schedule, Sizes, Urgency};
 use super::database::Database;
 use crate::{StoreError, free_bytes};
 use protocol::disk_space::Room;
-use protocol::storage::Table;
+use protocol::storage::{Keys, Table};
 
 /// The handle of the thread. Dropping it ends the background work of the database.
 #[derive(Debug)]
@@ -133,12 +133,13 @@ impl Worker {
         if turn.frees_logs {
             self.database.flush()?;
         }
+        self.compact_removed_ranges()?;
         for table in Table::ALL {
             // Read before the flush: later garbage is in no file yet.
             let counted = self.garbage.counted()[table.index()];
             if turn.urgency[table.index()].compacts(counted, sizes(&self.database, table)) {
                 self.database.flush()?;
-                self.compact(table)?;
+                self.compact(table, None)?;
                 self.schedule.handle_freed(table, counted);
                 self.garbage.handle_freed(&self.database, table, counted)?;
             }
@@ -146,8 +147,22 @@ impl Worker {
         self.collect_blobs(turn.urgency[Table::Data.index()])
     }
 
-    /// Rewrites all files of a table. Of a large row, that copies only the key.
-    fn compact(&self, table: Table) -> Result<(), StoreError> {
+    /// Rewrites only the files of the vnodes that have left the node.
+    fn compact_removed_ranges(&self) -> Result<(), StoreError> {
+        let ranges = self.garbage.ranges().clone();
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        self.database.flush()?;
+        for (keys, _) in &ranges {
+            self.compact(Table::Data, Some(keys))?;
+        }
+        self.garbage.ranges().drain(..ranges.len());
+        self.garbage.handle_freed(&self.database, Table::Data, 0)
+    }
+
+    /// Rewrites the files of a table, or of a range. Of a large row, that copies only the key.
+    fn compact(&self, table: Table, keys: Option<&Keys>) -> Result<(), StoreError> {
         let Database { db, path, .. } = &*self.database;
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
@@ -155,7 +170,8 @@ impl Worker {
         let errors = || db.property_int_value(BACKGROUND_ERRORS).ok();
         let family = self.database.family(table)?;
         let before = errors();
-        db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
+        let (from, to) = keys.map(|keys| (&keys.start, &keys.end)).unzip();
+        db.compact_range_cf_opt(family, from, to, &options);
         // The call has no result, and also ends early when the database is being closed.
         if errors() == before && !self.is_stopping.load(Ordering::SeqCst) {
             return Ok(());
@@ -188,7 +204,7 @@ impl Worker {
             oldest = first;
             result = self
                 .set_blob_collection(Some(share))
-                .and_then(|()| self.compact(Table::Data));
+                .and_then(|()| self.compact(Table::Data, None));
         }
         if oldest.is_some() {
             result = self.set_blob_collection(None).and(result);

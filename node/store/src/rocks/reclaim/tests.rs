@@ -52,7 +52,7 @@ fn fill(engine: &RocksEngine, table: Table, length: u32) -> Range<u32> {
     // As in a store that has been running for a while.
     engine.database.flush().unwrap();
     let worker = Worker::new(&engine.database, &engine.garbage);
-    worker.compact(table).unwrap();
+    worker.compact(table, None).unwrap();
     assert!(engine.statistics().disk_bytes >= FILLED.into());
     0..FILLED / length
 }
@@ -145,6 +145,23 @@ fn rows_that_a_pass_removes_free_their_space() {
     let scanned = engine.scan_range(Table::Data, KeyRange::ALL, &mut remove);
     assert_eq!((scanned, engine.write(&batch)), (Ok(()), Ok(())));
     assert_eq!(settle(&engine, Room::Ample), 0);
+}
+
+#[test]
+fn a_removed_range_leaves_the_files_of_other_rows_alone() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    fill(&engine, Table::Data, LENGTHS[1]);
+    let last_file = || {
+        let files = engine.database.db.live_files().unwrap().into_iter();
+        files.max_by_key(|file| file.end_key.clone()).unwrap().name
+    };
+    let before = last_file();
+    let mut batch = WriteBatch::default();
+    batch.delete_range(Table::Data, vec![0]..vec![0x40]);
+    engine.write(&batch).unwrap();
+    assert_eq!(settle(&engine, Room::Ample), 12);
+    assert_eq!(last_file(), before);
 }
 
 #[test]
