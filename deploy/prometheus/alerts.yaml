@@ -135,6 +135,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not keep up with the other nodes."
           runbook_url: docs/troubleshoot.md#a-node-is-sick
+      - alert: StarlingTooManyClients
+        expr: starling_client_connections > 0.9 * starling_client_connection_limit
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit of client connections."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
       - alert: StarlingSweepBlocked
         expr: starling_sweep_blocked == 1
         for: 5m

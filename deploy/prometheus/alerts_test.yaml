@@ -169,7 +169,17 @@ tests:
     input_series:
       - {series: 'starling_problem{instance="b", code="lagging"}', values: 1x20}
       - {series: 'starling_sweep_blocked{instance="a", owner="n2"}', values: 1x20}
+      - {series: 'starling_client_connections{instance="a"}', values: 95x20}
+      - {series: 'starling_client_connection_limit{instance="a"}', values: 100x20}
     alert_rule_test:
+      - {alertname: StarlingTooManyClients, eval_time: 2m}
+      - alertname: StarlingTooManyClients
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a is near its limit of client connections.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
       - {alertname: StarlingNodeLags, eval_time: 2m}
       - {alertname: StarlingSweepBlocked, eval_time: 2m}
       - alertname: StarlingNodeLags

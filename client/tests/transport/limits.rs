@@ -9,11 +9,12 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use crate::transport::garbage::Raw;
 use crate::transport::support::{
-    Authority, LONG, assert_still_serves, client, connect, echo, eventually, loopback, patiently,
-    quick, refusal, serve, server_config,
+    Authority, CLUSTER, LONG, assert_still_serves, client, client_config, connect, echo,
+    eventually, loopback, patiently, quick, refusal, serve, server_config,
 };
 use starling::transport::{
-    AcceptConfig, Alpn, ClientAuth, Endpoint, EndpointConfig, Incoming, Limits, TransportError,
+    AcceptConfig, Alpn, ClientAuth, Endpoint, EndpointConfig, Incoming, Limits, Role,
+    TransportError,
 };
 
 #[tokio::test]
@@ -241,7 +242,7 @@ async fn replies_above_the_limit_of_the_queue_are_errors_for_their_callers() {
 }
 
 #[tokio::test]
-async fn connections_above_the_limit_are_refused() {
+async fn clients_above_the_limit_are_refused_but_nodes_and_admins_are_not() {
     let authority = Authority::new();
     let mut config = server_config(&authority, quick());
     config.accept = Some(AcceptConfig {
@@ -255,6 +256,16 @@ async fn connections_above_the_limit_are_refused() {
     let error = refusal(&endpoint, address, Alpn::Client).await;
     assert!(matches!(error, TransportError::Refused { .. }), "{error}");
     assert!(!first.is_closed());
+    let admin = authority.identity(CLUSTER, Role::Admin("root".to_owned()));
+    for (identity, alpn) in [(admin, Alpn::Client), (authority.other_node(), Alpn::Peer)] {
+        let config = client_config(Some(identity), authority.roots(), quick());
+        let endpoint = Endpoint::bind(loopback(), config).expect("a free port");
+        let connection = endpoint
+            .connect(address, alpn, None)
+            .await
+            .expect("a reserved place");
+        assert!(!connection.is_closed());
+    }
 }
 
 #[tokio::test]

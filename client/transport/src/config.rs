@@ -32,8 +32,8 @@ pub struct AcceptConfig {
     /// peers must first prove their address (a QUIC retry). Above the limit they are refused, and
     /// try again.
     pub max_handshakes: usize,
-    /// The maximum number of connections, in both directions, default 4,096. Above the limit new
-    /// peers are refused.
+    /// The maximum number of connected clients. Further ones are refused. Nodes and admins do not
+    /// count.
     pub max_connections: usize,
 }
 

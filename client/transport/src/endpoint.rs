@@ -112,6 +112,9 @@ impl Endpoint {
                 ours,
                 trust: outgoing.trust.clone(),
                 clients: clients.clone(),
+                places: Arc::new(Semaphore::new(
+                    accept.max_connections.min(Semaphore::MAX_PERMITS),
+                )),
                 limits,
             };
             tokio::spawn(accept_all(
@@ -381,8 +384,10 @@ async fn accept_all(
 ) {
     let permits = Arc::new(Semaphore::new(config.max_handshakes));
     while let Some(incoming) = quinn.accept().await {
-        let permit = Arc::clone(&permits).try_acquire_owned();
-        let (Ok(permit), true) = (permit, quinn.open_connections() < config.max_connections) else {
+        // Callers wait their turn in quinn's bounded queue, so clients cannot crowd out a peer.
+        let permit = Arc::clone(&permits).acquire_owned().await;
+        let most = config.max_connections.saturating_add(SPARE_CONNECTIONS);
+        let (Ok(permit), true) = (permit, quinn.open_connections() < most) else {
             incoming.refuse();
             continue;
         };
@@ -420,7 +425,14 @@ async fn admit(accept_side: &AcceptSide, incoming: quinn::Incoming, place: Place
             tracing::debug!(%address, %error, "a peer disconnected during the handshake");
         }
         // The observer of revocations reports it, at a rate that it can limit.
-        Ok(Err(TransportError::Revoked { .. })) => {}
+        // The node does the same for its limit on clients.
+        Ok(Err(
+            TransportError::Revoked { .. }
+            | TransportError::Refused {
+                code: CloseCode::OVERLOADED,
+                ..
+            },
+        )) => {}
         Ok(Err(error)) => tracing::info!(%address, %error, "a connection was refused"),
         Err(_) => tracing::info!(%address, ?after, "a handshake timed out"),
     }
@@ -429,3 +441,6 @@ async fn admit(accept_side: &AcceptSide, incoming: quinn::Incoming, place: Place
 /// How long closing waits for the last packets to be sent. Without this limit, a connection to a
 /// node that is down would delay it for seconds.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The connections of nodes and admins, and refused ones that are still closing.
+const SPARE_CONNECTIONS: usize = 16_384;

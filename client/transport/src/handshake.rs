@@ -23,6 +23,8 @@ use std::sync::Arc;
 
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
 use rustls_pki_types::CertificateDer;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use wire::Role;
 
 use super::config::{ClientAuth, Limits};
 use super::connection::Connection;
@@ -62,6 +64,8 @@ pub(super) struct AcceptSide {
     pub(super) ours: Principal,
     pub(super) trust: Trust,
     pub(super) clients: ClientExpiries,
+    /// One permit for each client that may connect. Nodes and admins need none.
+    pub(super) places: Arc<Semaphore>,
     pub(super) limits: Limits,
 }
 
@@ -218,17 +222,47 @@ impl AcceptSide {
             .await
             .map_err(handshake_error)?;
         let (alpn, peer) = close_if_refused(&quinn, self.check_peer(&quinn))?;
+        let place = self.take_place(&quinn, peer.as_ref())?;
         let trusted = peer.as_ref().map(|peer| self.admit(&quinn, alpn, peer));
         let trusted = close_if_refused(&quinn, trusted.transpose())?;
         let streams = match (exchange_streams(&quinn).await, quinn.close_reason()) {
             (Err(_stream_error), Some(reason)) => return Err(handshake_error(reason)),
             (streams, _) => close_if_refused(&quinn, streams)?,
         };
+        if let Some(place) = place {
+            let quinn = quinn.clone();
+            tokio::spawn(async move {
+                quinn.closed().await;
+                drop(place);
+            });
+        }
         let (link, requests) = Link::start(quinn, streams, self.limits);
         if let Some(trusted) = trusted {
             tokio::spawn(trusted.keep_verifying(Arc::clone(&link)));
         }
         Ok(Connection::new(link, requests, alpn, peer))
+    }
+
+    fn take_place(
+        &self,
+        quinn: &quinn::Connection,
+        peer: Option<&Principal>,
+    ) -> Result<Option<OwnedSemaphorePermit>, TransportError> {
+        if peer.is_some_and(|peer| !matches!(peer.role, Role::Client(_))) {
+            return Ok(None);
+        }
+        let place = Arc::clone(&self.places).try_acquire_owned();
+        place.map(Some).map_err(|_none_left| {
+            let (code, reason) = (
+                CloseCode::OVERLOADED,
+                "the node has reached limits.connections",
+            );
+            quinn.close(code.0.into(), reason.as_bytes());
+            TransportError::Refused {
+                code,
+                reason: reason.to_owned(),
+            }
+        })
     }
 
     fn admit(

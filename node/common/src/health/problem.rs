@@ -56,6 +56,8 @@ pub enum Problem {
     Lagging,
     /// Expired keys stay on the disk because these running owners do not keep up.
     SweepWaits(Vec<String>),
+    /// As many clients are connected as this limit allows.
+    TooManyClients(u64),
     /// This number of vnodes is damaged and not used.
     Damaged(u64),
     /// This number of vnodes does not vote on strong keys yet.
@@ -104,6 +106,7 @@ impl Problem {
             Self::Damaged(_) => codes::DAMAGED,
             Self::AwaitsOwners(_) => "awaits_owners",
             Self::Lagging => "lagging",
+            Self::TooManyClients(_) => "too_many_clients",
             Self::SweepWaits(_) => codes::SWEEP_WAITS,
             Self::RecoversVotes(_) | Self::LacksVoters(_) => codes::RECOVERS_VOTES,
             Self::LongEventLog { .. } => codes::LONG_EVENT_LOG,
@@ -145,6 +148,9 @@ impl Problem {
                 "expired keys stay on this disk, because {} lags and could still extend them",
                 some_of(owners)
             ),
+            Self::TooManyClients(limit) => {
+                format!("{limit} clients are connected, and further ones are refused")
+            }
             Self::Guest => "this node has no share of the data yet".to_owned(),
             Self::Left => "this node has handed over its data".to_owned(),
             Self::Removed => "this node was removed permanently; its data is still on its disk, \
@@ -230,6 +236,7 @@ impl Problem {
             }
             Self::Lagging => "check its disk, its CPU and its network; it recovers by itself",
             Self::SweepWaits(_) => "wait if that node is being refilled; otherwise fix or stop it",
+            Self::TooManyClients(_) => "raise limits.connections, or let programs share clients",
             Self::FetchesMissedWrites(_) => "wait before you stop another node",
             Self::CatchingUp { .. } => {
                 "wait; if the number does not fall, check that it can reach the other owners"
@@ -272,6 +279,7 @@ impl Problem {
             | Self::Damaged(_)
             | Self::AwaitsOwners(_)
             | Self::Lagging
+            | Self::TooManyClients(_)
             | Self::SweepWaits(_)
             | Self::RecoversVotes(_)
             | Self::LacksVoters(_)
