@@ -15,6 +15,9 @@ pub struct Forming {
     /// Whether all nodes accept [`WriteRequest::finished`](crate::WriteRequest::finished).
     #[serde(default)]
     pub accepts_finished: bool,
+    /// A hash that changes whenever the map of some client does. `None` from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub map_digest: Option<u64>,
 }
 
 /// A node that has a certificate of this cluster, and belongs to another forming.

@@ -24,7 +24,9 @@ mod partition;
 pub mod server;
 mod service;
 
-pub use base::{archives, disk_space, event, keys, marks, messages, proposals, storage, windows};
+pub use base::{
+    archives, bucket_index, disk_space, event, keys, marks, messages, proposals, storage, windows,
+};
 pub use common::{health, quorum, time};
 pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
 pub use partition::{journal, retries, vnode};

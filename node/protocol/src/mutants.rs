@@ -71,6 +71,8 @@ pub enum Mutant {
     UnseenIncrementsReset,
     /// Two different changes under one operation id count as duplicates of each other.
     TwinsCancel,
+    /// Writes do not keep the index of small buckets.
+    RowNotIndexed,
     /// A read shows what only one owner has, without a doubt.
     DoubtfulVersionShown,
     /// A context that covers one alias of a version leaves the others.

@@ -290,8 +290,8 @@ fn nodes() -> Vec<Row> {
         ),
         (
             "connections of a node",
-            count(config.limits.connections.get() as usize),
-            "Refused. `limits.connections`",
+            "2,048 for each GiB of memory".to_owned(),
+            "Refused, except for nodes and admins. `limits.connections`",
         ),
     ]
 }
@@ -320,7 +320,7 @@ fn disks() -> Vec<Row> {
         ),
         (
             "disk space that stays free",
-            bytes(config.storage.reserve.bytes()),
+            "256 MiB, or more on a large machine".to_owned(),
             "`DiskFull` for writes; reads and deletes still work. `storage.reserve`",
         ),
     ]

@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`keys`], [`marks`] | keys in the store; entries that index some rows |
+//! | [`bucket_index`] | the tokens of each bucket that is a small part of its vnode |
 //! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
 //! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
 //! | [`log_entry`] | an event as the event log stores it |
@@ -11,6 +12,7 @@
 //! | [`proposals`] | what the rows of strong keys hold: claims, proposals, queues of leases |
 
 pub mod archives;
+pub mod bucket_index;
 pub(crate) mod certainty;
 pub(crate) mod command;
 pub mod disk_space;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use rustc_hash::FxHashMap;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::clients::WaitingClient;
 use super::report::Purpose;
@@ -270,9 +271,20 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn finish_task(&mut self, now: Time, ticket: u64, mut response: Response) {
         let plane = self.control_plane.as_mut();
         if let Some(waiter) = plane.and_then(|plane| plane.clients.remove(&ticket)) {
+            if let Response::Forming(forming) = &mut response {
+                self.map_digest = self.map_digest.or_else(|| self.hash_map());
+                forming.map_digest = self.map_digest;
+            }
             self.api.conceal(waiter.client.requester(), &mut response);
             self.respond(now, waiter, RequestKind::Cluster, response);
         }
+    }
+
+    /// The access rules count too, because they hide buckets from the map of a client.
+    fn hash_map(&self) -> Option<u64> {
+        let state = self.control()?.state()?;
+        let shown = (self.api.topology().ok()?, &state.access, state.gate);
+        Some(xxh3_64(&rmp_serde::to_vec(&shown).ok()?))
     }
 
     /// Changes what the readiness depends on, and shows the result.

@@ -88,6 +88,8 @@ pub struct Server<C, P> {
     requests: FxHashMap<u64, P>,
     peers: Peers,
     verdicts: verdicts::Verdicts,
+    /// The hash of the map and the access rules, unless those may have changed since.
+    map_digest: Option<u64>,
     /// The ring that this node uses, and its number.
     ring: Option<(u64, Ring)>,
     /// The buckets that are dropped in the agreed state. The replicas learn of them later.
@@ -136,6 +138,7 @@ impl<C: Client, P> Server<C, P> {
             requests: FxHashMap::default(),
             peers: Peers::default(),
             verdicts: verdicts::Verdicts::default(),
+            map_digest: None,
             ring: None,
             dropped: DroppedBuckets::default(),
             served: None,
@@ -184,6 +187,7 @@ impl<C: Client, P> Server<C, P> {
     /// Applies what the control machine has decided. The first shard does that by itself.
     pub fn handle_update(&mut self, update: &Update) {
         update.apply(&mut self.coordinator, &mut self.api);
+        self.map_digest = None;
         match update {
             Update::Admitted { peer, instance } => self.peers.admit(*peer, *instance),
             Update::Confirmed(peer, is_confirmed) => self.confirm(*peer, *is_confirmed),

@@ -94,6 +94,10 @@ pub struct Statistics {
     /// How long ago, in milliseconds, the vnode that was compared longest ago was found equal to
     /// all its other owners. If it never was, the time since the start.
     pub unagreed_ms: u64,
+    /// How long ago each other pass over the store was last complete.
+    pub pass_ages: BTreeMap<&'static str, Duration>,
+    /// The limit on the connections of clients, if it is reached.
+    pub connections_at_limit: Option<u64>,
     /// When the statistics were collected.
     pub shown_at: Time,
     /// Why the last failed batch failed.
@@ -202,6 +206,7 @@ impl Statistics {
             room: replica.room(),
             scrub: replica.scrub_counts(),
             shown_at: now,
+            pass_ages: replica.pass_ages(now),
             unagreed_ms: u64::try_from(unagreed.unwrap_or(0)).unwrap_or(u64::MAX),
             ..Self::default()
         }
@@ -274,6 +279,10 @@ impl Statistics {
             let known = self.region_lags.entry(region.clone()).or_default();
             *known = lag.max(*known);
         }
+        for (job, &age) in &other.pass_ages {
+            let known = self.pass_ages.entry(job).or_default();
+            *known = age.max(*known);
+        }
         self.stamps_ahead += other.stamps_ahead;
         self.room = self.room.max(other.room);
         self.scrub = ScrubCounts {
@@ -290,7 +299,7 @@ impl Statistics {
         }
     }
 
-    /// Logs the damage that was found or repaired since `earlier`.
+    /// Logs the damage that was found or repaired, and the limits that were reached, since `earlier`.
     pub fn log_changes(&self, earlier: &Self) {
         for (id, message) in &self.quarantined {
             if earlier.quarantined.get(id) != Some(message) {
@@ -311,6 +320,13 @@ impl Statistics {
                 limit_bytes = self.log.limit,
                 "the event log has reached its limit and is cut: the owner that lacks these \
                  writes has to copy whole vnodes; see `starling status`"
+            );
+        }
+        if let (Some(limit), None) = (self.connections_at_limit, earlier.connections_at_limit) {
+            tracing::warn!(
+                limit,
+                "new clients are refused, but nodes and admins still get in: raise `limits.connections`, \
+                 or share one client in each process"
             );
         }
         let restored = self.scrub.restored.saturating_sub(earlier.scrub.restored);

@@ -82,6 +82,8 @@ pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), Sta
     let (inbox, events) = mpsc::unbounded_channel();
     let (closing, closed) = watch::channel(Closing::No);
     let metrics = Arc::new(Metrics::new());
+    let limit = opened.config.limits.client_connections();
+    metrics.client_connection_limit.set(limit.into());
     let (gossip, messages) = gossip_inbox(Arc::clone(&metrics));
     let accepting = Accepting {
         endpoint,
@@ -309,7 +311,7 @@ impl Common {
             let parts = CommitterParts {
                 replica,
                 store: opened.store.clone(),
-                disk: disk(config, &opened.directory),
+                disk: disk(config, &opened.directory, opened.reserve),
                 readers: pool,
                 views: Arc::clone(&views),
                 clock: clock.clone(),
@@ -438,10 +440,10 @@ fn coordinator_config(config: &Config, shard: Shard) -> CoordinatorConfig {
 }
 
 /// Returns the disk under the store; `None` if the store is in memory.
-fn disk(config: &Config, opened: &DataDirectory) -> Option<DiskParts> {
+fn disk(config: &Config, opened: &DataDirectory, reserve: u64) -> Option<DiskParts> {
     let directory = config.node.data_dir.clone();
     let probe: Probe = Box::new(move || free_bytes(&directory));
-    let reserve = u64::try_from(config.storage.reserve.bytes()).unwrap_or(u64::MAX);
+
     (config.storage.engine == EngineKind::Rocksdb).then(|| DiskParts {
         probe,
         reserve,

@@ -54,7 +54,7 @@ impl Certified {
                 error: Box::new(error),
             })
         })?;
-        let connections = config.limits.connections.get();
+        let connections = config.limits.client_connections();
         let accept = AcceptConfig {
             client_auth: match tls.client_auth {
                 config::ClientAuth::Required => ClientAuth::Required,

@@ -22,6 +22,7 @@ mod regions;
 mod removals;
 mod restocks;
 mod ring_changes;
+mod small_buckets;
 mod wall_clocks;
 mod watches;
 mod windows;

@@ -493,6 +493,7 @@ impl Simulation {
             limits.actors_per_archive = 2;
         }
         limits.retry_window = self.retry_window();
+        limits.rows_of_large_bucket = 8;
         if !has(Feature::Scrubs) {
             config.scrub_rows = 0;
         }

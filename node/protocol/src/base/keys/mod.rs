@@ -14,6 +14,8 @@
 //!            "syncing" | n u8 | partition u32        "settling" | n u8 | partition u32
 //!            "summary" | n u8 | partition u32        "twice" | key of a record
 //!            "voter" | n u8 | partition u32          "vacant" | row key of a strong key (`marks`)
+//!            "indexed" | n u8 | partition u32        "bucket" | ...     (`bucket_index`)
+//!            "passes" | shard u64
 //!            "journal" | n u8 | partition u32 | bucket u64
 //!            "log" | n u8 | partition u32 | bucket u64 | actor 16 B | counter u64
 //! ```

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::table_changes::Staged;
+use super::write_batch::ChangeOfTable;
 use super::{
     Budget, KeyRange, Keys, Outline, Source, SourceError, Table, Visit, WriteBatch, decode_row,
     encode_row, is_in,
@@ -66,6 +67,11 @@ impl<'a> Stage<'a> {
     #[must_use]
     pub fn into_changes(self) -> WriteBatch {
         self.changes
+    }
+
+    /// The rows that the batch has changed so far, with `None` for those that it deletes.
+    pub(crate) fn changed_rows(&self) -> impl Iterator<Item = ChangeOfTable<'_>> {
+        self.changes.changes_of(Table::Data)
     }
 
     /// Adds the changes of a batch that was made over this one.

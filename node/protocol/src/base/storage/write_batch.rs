@@ -28,7 +28,7 @@ pub fn is_in(keys: &Keys, key: &[u8]) -> bool {
 type Change<'a> = (Table, &'a [u8], Option<&'a [u8]>);
 
 /// The same without the table.
-type ChangeOfTable<'a> = (&'a [u8], Option<&'a [u8]>);
+pub(super) type ChangeOfTable<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl WriteBatch {
     /// Whether the batch changes nothing.

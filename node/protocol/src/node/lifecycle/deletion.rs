@@ -24,6 +24,7 @@ impl Vnodes {
         known.retain(|id| !self.topology.is_owner(*id));
         for id in known {
             self.slots.remove(id);
+            self.indexes.forget(id);
             delete_all(id, self.topology.bits(), &mut batch.stage);
             batch.touched.push(id);
         }

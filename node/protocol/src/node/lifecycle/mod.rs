@@ -16,6 +16,7 @@
 
 mod backoff;
 mod deletion;
+mod indexes;
 mod quarantine;
 mod quiet;
 mod scrub_pass;

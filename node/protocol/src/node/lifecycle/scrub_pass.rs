@@ -29,6 +29,10 @@ pub(crate) struct Pass {
     next_suspect: Option<Bound<VnodeId>>,
     /// The failures to read that suspect at its position.
     backoff: Backoff,
+    /// The vnodes that the round has finished since this was last emptied.
+    pub(super) checked: Vec<VnodeId>,
+    /// When the last round ended.
+    pub(crate) completed: Time,
 }
 
 impl Pass {
@@ -53,7 +57,29 @@ impl Pass {
             return Ok(None);
         }
         self.check_suspect(now, rows, vnodes, source)?;
-        self.check_round(rows, vnodes, source)
+        let mut left = rows;
+        loop {
+            let error = self.check_round(&mut left, vnodes, source)?;
+            if self.round.is_none() {
+                self.completed = now;
+            }
+            if error.is_some() || left == 0 || !matches!(self.round, Some((_, None))) {
+                return Ok(error);
+            }
+        }
+    }
+
+    /// Returns the vnode within which the round is, if that takes several steps.
+    pub(crate) fn current(&self) -> Option<VnodeId> {
+        self.round
+            .as_ref()
+            .filter(|(_, position)| position.is_some())
+            .map(|(id, _)| *id)
+    }
+
+    /// Lets the round continue where an earlier process has stopped.
+    pub(crate) fn resume_at(&mut self, id: VnodeId) {
+        self.round = Some((id, None));
     }
 
     /// Returns what the round reads next, if that is in the current vnode.
@@ -71,14 +97,14 @@ impl Pass {
     fn check_suspect(
         &mut self,
         now: Time,
-        rows: usize,
+        mut rows: usize,
         vnodes: &mut Slots<Vnode, Quarantine>,
         source: &dyn Source,
     ) -> Result<(), SourceError> {
         let Some((id, position)) = self.choose_suspect(vnodes) else {
             return Ok(());
         };
-        match verify(id, position.clone(), rows, vnodes, source) {
+        match verify(id, position.clone(), &mut rows, vnodes, source) {
             Ok(next) => {
                 self.backoff = Backoff::default();
                 if next.is_some() {
@@ -123,7 +149,7 @@ impl Pass {
     /// Checks the next entries of the round.
     fn check_round(
         &mut self,
-        rows: usize,
+        rows: &mut usize,
         vnodes: &mut Slots<Vnode, Quarantine>,
         source: &dyn Source,
     ) -> Result<Option<String>, SourceError> {
@@ -148,6 +174,7 @@ impl Pass {
                 return Err(error.within(id));
             }
         };
+        self.checked.extend(next.is_none().then_some(id));
         self.round = match next {
             Some(position) => Some((id, Some(position))),
             None => first(vnodes, Bound::Excluded(id)).map(|id| (id, None)),
@@ -161,14 +188,19 @@ impl Pass {
 fn verify(
     id: VnodeId,
     position: Option<Position>,
-    rows: usize,
+    rows_left: &mut usize,
     vnodes: &mut Slots<Vnode, Quarantine>,
     source: &dyn Source,
 ) -> Result<Option<Position>, SourceError> {
     let vnode = vnodes.first_known(Bound::Included(id));
     let vnode = vnode.filter(|(known, _)| *known == id);
-    let verified = vnode.map(|(_, vnode)| Verifier::of(vnode).verify(position, rows, source));
-    let Verified { next, rights } = verified.transpose()?.unwrap_or_default();
+    let verified = vnode.map(|(_, vnode)| Verifier::of(vnode).verify(position, *rows_left, source));
+    let Verified {
+        next,
+        rights,
+        entries,
+    } = verified.transpose()?.unwrap_or_default();
+    *rows_left = rows_left.saturating_sub(entries + ROWS_PER_VNODE);
     if !rights.is_empty()
         && let Some(vnode) = vnodes.get_mut(&id)
     {
@@ -183,3 +215,6 @@ fn verify(
 fn first(vnodes: &Slots<Vnode, Quarantine>, from: Bound<VnodeId>) -> Option<VnodeId> {
     vnodes.first_known(from).map(|(id, _)| id)
 }
+
+/// To seek all ranges of a vnode takes about as long as to read this many rows.
+const ROWS_PER_VNODE: usize = 256;

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::base::bucket_index;
 use crate::base::keys::{
     Bounds, RowKey, catch_up_key, checkpoint_key, cleared_range, damaged_key, data_range,
     duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, settling_key,
@@ -31,6 +32,8 @@ pub(super) struct Verified {
     pub(super) next: Option<Position>,
     /// The rows of bounded counters among them.
     pub(super) rights: Vec<RowKey>,
+    /// How many entries were checked.
+    pub(super) entries: usize,
 }
 
 /// Checks the entries that the store has of one vnode.
@@ -63,20 +66,30 @@ impl Verifier {
             mut key,
         } = position.unwrap_or_default();
         let mut rights = Vec::new();
+        let mut entries = 0;
         let mut budget = Budget::step(limit);
         for (range, (table, (start, end))) in self.verified_ranges().enumerate().skip(first) {
             let from = std::mem::take(&mut key).max(start);
             let last = source.pass(table, &from, &end, &mut budget, &mut |key, value| {
+                entries += 1;
                 let row = check(table, key, value)?;
                 rights.extend(row.filter(|row| row.leaf() == Leaf::Rights));
                 Ok(ControlFlow::Continue(()))
             })?;
             if let Some(key) = last.as_deref().map(successor) {
                 let next = Some(Position { range, key });
-                return Ok(Verified { next, rights });
+                return Ok(Verified {
+                    next,
+                    rights,
+                    entries,
+                });
             }
         }
-        Ok(Verified { next: None, rights })
+        Ok(Verified {
+            next: None,
+            rights,
+            entries,
+        })
     }
 
     /// Returns what [`Self::verify`] reads from a position on.
@@ -99,7 +112,7 @@ impl Verifier {
 
 /// Returns the ranges in which the store has entries of a vnode, except for the marker that it is
 /// damaged. What the vnode needs in order to restart comes last.
-pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 18] {
+pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 20] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
     [
         (Table::Data, data_range(id, bits)),
@@ -107,6 +120,8 @@ pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 18] {
         (Table::Meta, fields::marks_of_vnode(id, bits)),
         (Table::Meta, in_maps::marks_of_vnode(id, bits)),
         (Table::Meta, vacant::range_of_vnode(id, bits)),
+        (Table::Meta, bucket_index::entries_of_vnode(id)),
+        (Table::Meta, only(bucket_index::marker_key(id))),
         (Table::Meta, entry_range(id)),
         (Table::Meta, journal_range(id)),
         (Table::Meta, only(voter_key(id))),

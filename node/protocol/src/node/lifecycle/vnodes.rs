@@ -16,6 +16,7 @@
 
 use std::collections::BTreeSet;
 
+use super::indexes::Indexes;
 use crate::base::keys::{DroppedBuckets, damaged_key};
 use crate::base::messages::Refusal;
 use crate::base::storage::{ReadAhead, Source, SourceError, Stage, Table};
@@ -46,7 +47,8 @@ pub(crate) struct Vnodes {
     /// It was checked whether an earlier process has left vnodes that this node does not own.
     pub(super) has_looked_for_leftovers: bool,
     pub(super) random: fastrand::Rng,
-    pass: Pass,
+    pub(crate) pass: Pass,
+    pub(super) indexes: Indexes,
     /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
     pub(super) alarms: BTreeSet<(u64, VnodeId)>,
     /// The same for their records, which age by the steady clock.
@@ -80,6 +82,7 @@ impl Vnodes {
             has_looked_for_leftovers: false,
             random,
             pass: Pass::default(),
+            indexes: Indexes::default(),
             alarms: BTreeSet::new(),
             record_alarms: BTreeSet::new(),
             quarantines: 0,
@@ -143,6 +146,7 @@ impl Vnodes {
             }
         }
         self.dropped = dropped;
+        self.indexes.handle_dropped_buckets();
     }
 
     /// Tells the rest of the node which archives this batch has changed.
@@ -242,6 +246,9 @@ impl Vnodes {
     pub(crate) fn verify(&mut self, rows: usize, batch: &Batch<'_>) -> Result<(), SourceError> {
         let now = batch.now.time;
         let error = self.pass.run(now, rows, &mut self.slots, &batch.stage)?;
+        for id in self.pass.checked.drain(..) {
+            self.indexes.request_check(id);
+        }
         self.read_error = error.or_else(|| self.read_error.take());
         Ok(())
     }
@@ -275,6 +282,7 @@ impl Vnodes {
     /// Restarts every vnode from the store after a batch has failed: what the vnodes remember may
     /// not be stored.
     pub(crate) fn restart_all(&mut self, now: Time, source: &dyn Source) {
+        self.indexes = Indexes::default();
         self.handle_failed_batch(source);
         for id in self.keys().copied().collect::<Vec<_>>() {
             if let Some(vnode) = self.start(id, now, source) {

@@ -124,6 +124,7 @@ impl Replica {
         if self.housekeeping.next_sweep <= now {
             self.housekeeping
                 .end_sweep(now, self.pace.parts_per_round(now));
+            self.update_bookmarks(batch);
             self.remove_expired(&config.limits, batch)?;
             self.surveyor().drive(&config.limits, batch)?;
             self.vnodes.verify(config.verify_rows, batch)?;
@@ -144,6 +145,7 @@ impl Replica {
         }
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
+        self.housekeeping.has_more |= self.vnodes.maintain_indexes(&config.limits, batch)?;
         self.cap_deferred_records(now);
         self.keep_records_for_absent_nodes(now);
         self.cap_journals(batch);
@@ -223,7 +225,7 @@ impl Replica {
         Ok(last)
     }
 
-    /// Removes expired versions from the next vnode, and from more of those that are watched.
+    /// Removes expired versions from the next rows, and from more of those that are watched.
     fn remove_expired(
         &mut self,
         limits: &Limits,
@@ -232,11 +234,16 @@ impl Replica {
         self.housekeeping.is_expiring = false;
         let next = self.in_turn(Vnode::may_expire, self.housekeeping.expired_in);
         let mut rows = 0;
-        if let Some(&id) = next.first() {
+        for (index, &id) in next.iter().enumerate() {
             self.housekeeping.expired_in = Some(id);
-            rows += self.remove_expired_in(id, limits, batch)?;
-            let following = self.vnodes.get(next.get(1).unwrap_or(&id));
-            (batch.read_ahead).extend(following.map(|vnode| vnode.next_to_sweep(limits)));
+            rows += self
+                .remove_expired_in(id, limits, batch)?
+                .max(ROWS_PER_SEEK);
+            if 2 * rows >= limits.rows_at_once {
+                let following = self.vnodes.get(&next[(index + 1) % next.len()]);
+                (batch.read_ahead).extend(following.map(|vnode| vnode.next_to_sweep(limits)));
+                break;
+            }
         }
         for id in self.in_turn(Vnode::may_expire_unnoticed, self.housekeeping.searched_in) {
             if rows >= 2 * limits.rows_at_once {
@@ -289,7 +296,16 @@ impl Replica {
             self.housekeeping.is_expiring = true;
             batch.touched.push(id);
         }
-        Ok(self.vnodes.get(&id).map_or(0, Vnode::rows_swept))
+        let Some(ended) = self
+            .vnodes
+            .get(&id)
+            .filter(|vnode| vnode.swept_token().is_none())
+        else {
+            // The step has used up its budget, with many rows or with large ones.
+            return Ok(limits.rows_at_once);
+        };
+        self.passes.swept.insert(id, batch.now.time);
+        Ok(ended.rows_swept())
     }
 }
 

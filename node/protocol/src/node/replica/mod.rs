@@ -12,6 +12,7 @@
 mod cap;
 mod handlers;
 mod housekeeping;
+mod passes;
 mod replies;
 mod report;
 mod requests;
@@ -76,6 +77,7 @@ pub struct Replica {
     /// Requests that wait for the current batch.
     pending: Vec<Pending>,
     housekeeping: Housekeeping,
+    passes: passes::Passes,
     syncs: Syncs,
     /// The free bytes of the disk, as measured last.
     free_bytes: u64,
@@ -129,6 +131,7 @@ impl Replica {
             pace: Pace::default(),
             pending: Vec::new(),
             housekeeping: Housekeeping::default(),
+            passes: passes::Passes::default(),
             syncs: Syncs::default(),
             free_bytes: u64::MAX,
             journal_cuts: 0,
@@ -254,6 +257,8 @@ impl Replica {
         handled?;
         self.rights().retry(batch)?;
         self.strong().drive(batch)?;
+        // Polls scan by the index, and write only rows of the reserved bucket, which has none.
+        self.vnodes.update_indexes(&mut batch.stage)?;
         self.watches().drive(batch)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::base::messages::{
     CopyJournal, Fitness, Outlook, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal,
-    Replicate, RowsRead,
+    Replicate, RowsRead, Selection,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
@@ -129,6 +129,9 @@ impl Replica {
                 return Ok(Err(Refusal::DiskFull));
             }
             batch.barrier = batch.barrier.max(durability);
+        }
+        if let Selection::Keys { .. } = read.selection {
+            self.vnodes.update_indexes(&mut batch.stage)?;
         }
         let Some(vnode) = self.vnodes.get(&read.vnode) else {
             return Ok(Err(self.vnodes.refusal(read.vnode)));

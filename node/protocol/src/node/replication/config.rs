@@ -44,7 +44,7 @@ pub struct ReplicaConfig {
     pub verify_rows: usize,
     /// The time between two ranges of rows that are compared with the other owners. Default 1 s.
     pub scrub_every: Duration,
-    /// The time between two vnodes that are compared, so that a small store costs next to nothing.
+    /// The least time for the comparison of a vnode, so that a small store costs next to nothing.
     /// Default 5 s.
     pub scrub_pause: Duration,
     /// The time between two ranges when an operator has asked for a comparison. Default 50 ms.

@@ -415,6 +415,17 @@ impl Records {
         (self.count > 0).then(|| next.unwrap_or_default())
     }
 
+    /// Returns when the last pass ended; `None` without records.
+    pub(crate) fn swept_at(&self) -> Option<Time> {
+        (self.count > 0).then(|| self.swept.unwrap_or_default())
+    }
+
+    /// Is a pass under way that would take over a quarter of a record's life at two steps a second?
+    pub(crate) fn must_hurry(&self, window: RetryWindow) -> bool {
+        !self.sweep_from.is_empty()
+            && 2 * self.count > RECORDS_PER_SWEEP as u64 * window.record_life().as_secs()
+    }
+
     /// Is no pass under way, and no duplicate left to cancel?
     pub(crate) fn is_idle(&self) -> bool {
         (self.count == 0 || self.sweep_from.is_empty()) && !self.duplicates.has_open()

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | an event | its dot enters the clock, its row is discarded | the clock would keep a gap |
 //! | a write or a read | it is refused | a coordinator that has not heard would lose writes |
-//! | a stored row | it is hidden, and the sweep in `expiry` deletes it | |
+//! | a stored row | it is hidden, and deleted by the index or the sweep | |
 //! | a duplicate increment | it is left alone | its event would wait for a row that is gone |
 //! | a scrub | it waits until all owners have heard | it would restore the rows |
 //!
@@ -20,12 +20,16 @@ use crate::partition::vnode::Vnode;
 use crdt::dots::DotSet;
 
 impl Vnode {
-    /// Hides the rows of these buckets from now on, and has them deleted.
+    /// Hides the rows of these buckets from now on.
     pub(crate) fn set_dropped(&mut self, dropped: &DroppedBuckets) {
         if self.dropped() != dropped {
             Arc::make_mut(&mut self.state.rows.clears).dropped = dropped.clone();
-            self.state.rows.expiry.repeat();
         }
+    }
+
+    /// Has the sweep look at every row again, for those of a dropped bucket that has no index.
+    pub(crate) fn sweep_again(&mut self) {
+        self.state.rows.expiry.repeat();
     }
 
     /// Returns the buckets whose rows it deletes.

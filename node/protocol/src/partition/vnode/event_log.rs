@@ -14,19 +14,21 @@
 //! So the clock is always the checkpoint and the dots of the log.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::base::event::Event;
-use crate::base::keys::{Bounds, RowKey, checkpoint_key, event_key, successor};
+use crate::base::keys::{
+    Bounds, KeyPrefix, RowKey, checkpoint_key, event_key, successor, token_of,
+};
 use crate::base::log_entry::{EntryFlags, LogEntry};
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::partition::vnode::trim::has_work_at_trim;
 use crdt::dots::{Archive, DotSet};
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Dot};
-use ring::VnodeId;
+use ring::{Token, VnodeId};
 
 /// The event log of one vnode.
 #[derive(Debug)]
@@ -41,6 +43,8 @@ pub(crate) struct EventLog {
     pub(super) awaiting_owners: DotSet,
     /// Built by the first pull that needs it, and a pull only borrows the vnode.
     rights: RefCell<RightsIndex>,
+    /// The latest events with the tokens of their keys.
+    recent: VecDeque<(Dot, Option<Token>)>,
     size: LogSize,
 }
 
@@ -99,6 +103,7 @@ impl EventLog {
             postponed: 0,
             awaiting_owners: DotSet::default(),
             rights: RefCell::default(),
+            recent: VecDeque::new(),
             size,
         }
     }
@@ -125,6 +130,19 @@ impl EventLog {
         &self.unlogged
     }
 
+    /// Returns those of the events that may concern a partition key, without reading the store.
+    pub(super) fn possibly_of(&self, events: &DotSet, key: &KeyPrefix) -> DotSet {
+        let token = token_of(key.as_bytes());
+        let known = self.recent.iter().filter(|(dot, _)| events.contains(*dot));
+        let known = known.take(usize::try_from(events.len()).unwrap_or(usize::MAX));
+        events.difference(
+            &known
+                .filter(|(_, other)| *other != token)
+                .map(|&(dot, _)| dot)
+                .collect(),
+        )
+    }
+
     /// Lets the checkpoint share an archive, if it has all of its events.
     pub(super) fn share(&mut self, archive: &Arc<Archive>) {
         self.unlogged.share(archive);
@@ -146,6 +164,9 @@ impl EventLog {
             self.to_read
                 .insert_range(event.dot.actor, 1, event.dot.counter);
         }
+        self.recent.truncate(RECENT_EVENTS - 1);
+        self.recent
+            .push_front((event.dot, token_of(event.row.as_bytes())));
         let entry = LogEntry::encode(event, flags);
         let key = event_key(self.vnode, event.dot);
         self.size.add(&key, &entry);
@@ -330,6 +351,9 @@ const RECORD_BYTES: u64 = 96;
 const ENOUGH: u64 = 64;
 /// Fewer are trimmed after this many rounds of housekeeping, which takes about five seconds.
 const MOST_POSTPONED: u8 = 9;
+
+/// About as many events as are on their way to the other owners of a busy partition.
+const RECENT_EVENTS: usize = 256;
 
 #[cfg(test)]
 mod tests {

@@ -20,7 +20,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_window};
+use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_window, token_of};
 use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{ReadAhead, SourceError, Stage, Table, decode_row};
 use crate::base::windows::is_in_window;
@@ -211,6 +211,19 @@ impl Vnode {
     /// Returns how many rows the last step of the sweep has read.
     pub(crate) fn rows_swept(&self) -> usize {
         self.state.rows.expiry.rows_read
+    }
+
+    /// Returns the token at which the sweep continues; `None` between two passes.
+    pub(crate) fn swept_token(&self) -> Option<u64> {
+        token_of(&self.state.rows.expiry.next).map(|token| token.0)
+    }
+
+    /// Lets the sweep begin where an earlier process has stopped. A whole pass follows.
+    pub(crate) fn resume_sweep(&mut self, token: u64) {
+        let sweep = &mut self.state.rows.expiry;
+        sweep.next = [&[self.state.id.n.into()][..], &token.to_be_bytes()].concat();
+        sweep.repeat();
+        sweep.search_watched();
     }
 
     /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every

@@ -243,6 +243,7 @@ fn sweep_records(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) ->
     let expired = vnode.sweep_records(now, limits, round.conditions, stage)?;
     Ok(Cleaned {
         entries: RECORDS_PER_SWEEP,
+        has_more: vnode.state.records.must_hurry(limits.retry_window),
         ..Cleaned::of_changed(expired)
     })
 }

@@ -15,6 +15,8 @@ pub struct Limits {
     /// Rows that the removal of a whole key or field removes one by one, and twice as many KiB. If
     /// there are more, one clear removes them all. Default 128.
     pub rows_cleared_singly: usize,
+    /// A bucket with fewer rows in a vnode stays in the index of small buckets. Default 64.
+    pub rows_of_large_bucket: usize,
     /// Clears that a vnode keeps while an owner is down. Beyond this limit rows are removed one by
     /// one, up to `rows_per_operation`. Default 1,024.
     pub clears: usize,
@@ -59,6 +61,7 @@ impl Default for Limits {
             rows_per_operation: 10_000,
             rewritten_bytes: 64 << 20,
             rows_cleared_singly: 128,
+            rows_of_large_bucket: 64,
             clears: 1_024,
             message_bytes: 4 << 20,
             rows_per_page: 256,

@@ -101,6 +101,11 @@ impl Vnode {
         self.state.records.next_sweep(limits.retry_window)
     }
 
+    /// Returns when the last pass over the records ended; `None` without records.
+    pub(crate) fn records_swept_at(&self) -> Option<Time> {
+        self.state.records.swept_at()
+    }
+
     /// Returns when a window or something of a watched bucket is due, in milliseconds since the
     /// Unix epoch.
     pub(crate) fn next_sweep_ms(&self) -> Option<u64> {

@@ -79,6 +79,9 @@ impl Health {
         readiness
             .problems
             .extend(names(&statistics.sweep_blockers).map(Problem::SweepWaits));
+        readiness
+            .problems
+            .extend(statistics.connections_at_limit.map(Problem::TooManyClients));
         let long_log = long_event_log(statistics, &self.names);
         readiness.problems.extend(long_log);
         readiness.add_certificates(certificates);
@@ -155,6 +158,7 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
         Problem::DiskNearlyFull
         | Problem::RecoversVotes(_)
         | Problem::Lagging
+        | Problem::TooManyClients(_)
         | Problem::AwaitsOwners(_)
         | Problem::SweepWaits(_)
         | Problem::LacksVoters(_)

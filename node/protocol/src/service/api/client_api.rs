@@ -167,7 +167,7 @@ impl ClientApi {
     }
 
     /// Returns what clients route by.
-    pub(super) fn topology(&self) -> Result<Topology, Failure> {
+    pub(crate) fn topology(&self) -> Result<Topology, Failure> {
         let cluster = self.cluster()?;
         let layout = cluster.ring.layout();
         let encode = |layout: &Layout| {

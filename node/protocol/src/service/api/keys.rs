@@ -88,7 +88,8 @@ impl ClientApi {
 /// Returns the row key at which a listing continues.
 fn position(cluster: &ClusterView, bucket: BucketId, cursor: &[u8]) -> Result<Vec<u8>, Failure> {
     // With cursors of its own choice, a client could find the keys of other buckets by bisection.
-    if is_plain(cursor) && !cluster.access.is_enforced() {
+    // An n and a token alone reveal at most hashes.
+    if is_plain(cursor) && (cursor.len() == 1 + size_of::<u64>() || !cluster.access.is_enforced()) {
         return Ok(cursor.to_vec());
     }
     cluster.tokens.open_cursor(bucket, cursor).ok_or_else(|| {

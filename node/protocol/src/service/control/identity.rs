@@ -32,6 +32,7 @@ impl Control {
             return Response::Failed(failure::not_initialised());
         };
         Response::Forming(Forming {
+            map_digest: None,
             id: state.secret.forming(),
             has_met_another: self.foreign_nodes(now).next().is_some(),
             accepts_finished: state.gate.has(Feature::FinishedOperations),

@@ -13,6 +13,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
+use crate::base::bucket_index::BucketRows;
 use crate::base::keys::{Bounds, bucket_of, data_range, token_of};
 use crate::base::storage::{Budget, Source, SourceError, Table};
 use crate::service::cluster::ClusterState;
@@ -22,9 +23,9 @@ use shown::{StoredRow, shown};
 /// The bytes of buckets at each replica, by the ids in their row keys.
 pub type BucketSizes = BTreeMap<BucketId, u64>;
 
-/// The walks of a node. Rows of buckets with different n lie apart, so each n has its own.
+/// The walks of a node. That of a small bucket follows its index, and so passes more tokens.
 #[derive(Debug, Default)]
-pub struct SizeGauge(BTreeMap<ReplicaCount, Walk>);
+pub struct SizeGauge(BTreeMap<BucketId, Walk>);
 
 /// What a node has to measure.
 #[derive(Debug)]
@@ -37,8 +38,6 @@ pub struct SizeSurvey {
 
 #[derive(Debug, Default)]
 struct Walk {
-    /// The buckets that its steps have counted.
-    buckets: BTreeSet<BucketId>,
     /// The next step begins at this row key, or at the first one of a vnode behind it.
     next: Vec<u8>,
     /// The latest one first.
@@ -50,7 +49,7 @@ struct Step {
     tokens: u128,
     /// It has passed all vnodes.
     is_whole: bool,
-    found: BTreeMap<BucketId, Found>,
+    found: Found,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -92,7 +91,7 @@ impl SizeSurvey {
 }
 
 impl SizeGauge {
-    /// Takes a step for each n, and returns the new estimates.
+    /// Takes a step for each bucket, and returns the new estimates.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -101,27 +100,25 @@ impl SizeGauge {
         survey: &SizeSurvey,
         source: &dyn Source,
     ) -> Result<BucketSizes, SourceError> {
-        self.0.retain(|n, _| survey.buckets.contains_key(n));
+        self.0
+            .retain(|id, _| survey.buckets.values().any(|buckets| buckets.contains(id)));
         let mut sizes = BucketSizes::new();
         for (&n, buckets) in &survey.buckets {
-            let walk = self.0.entry(n).or_default();
-            if !buckets.is_subset(&walk.buckets) {
-                walk.steps.clear();
-            }
-            walk.buckets.clone_from(buckets);
             let vnodes = survey.vnodes.iter().filter(|vnode| vnode.n == n);
-            let mut ranges = Vec::from_iter(vnodes.map(|&vnode| data_range(vnode, survey.bits)));
+            let mut ranges =
+                Vec::from_iter(vnodes.map(|&vnode| (data_range(vnode, survey.bits), vnode)));
             ranges.sort();
-            walk.step(&ranges, survey.now_ms, source)?;
             let owned = ranges
                 .iter()
-                .map(|(from, to)| tokens_between(from, to))
+                .map(|((from, to), _)| tokens_between(from, to))
                 .sum();
-            sizes.extend(
-                buckets
-                    .iter()
-                    .filter_map(|&id| Some((id, walk.estimate(id, owned)?))),
-            );
+            let parts = buckets.len().div_ceil(WHOLE_STEPS);
+            for &bucket in buckets {
+                let walk = self.0.entry(bucket).or_default();
+                let budget = Budget::batch(ROWS_PER_STEP / parts).within(BYTES_PER_STEP / parts);
+                walk.step(bucket, &ranges, budget, survey.now_ms, source)?;
+                sizes.extend(walk.estimate(owned).map(|size| (bucket, size)));
+            }
         }
         Ok(sizes)
     }
@@ -130,7 +127,9 @@ impl SizeGauge {
 impl Walk {
     fn step(
         &mut self,
-        ranges: &[Bounds],
+        bucket: BucketId,
+        ranges: &[(Bounds, VnodeId)],
+        mut budget: Budget,
         now_ms: u64,
         source: &dyn Source,
     ) -> Result<(), SourceError> {
@@ -138,24 +137,31 @@ impl Walk {
             is_whole: true,
             ..Step::default()
         };
-        let mut budget = Budget::batch(ROWS_PER_STEP).within(BYTES_PER_STEP);
+
         let start = self.next.clone();
-        let behind = ranges.iter().map(|(from, to)| (from.max(&start), to));
-        let before = ranges.iter().map(|(from, to)| (from, to.min(&start)));
-        for (from, to) in behind.chain(before).filter(|(from, to)| from < to) {
+        let behind = ranges
+            .iter()
+            .map(|((from, to), vnode)| (from.max(&start), to, *vnode));
+        let before = ranges
+            .iter()
+            .map(|((from, to), vnode)| (from, to.min(&start), *vnode));
+        for (from, to, vnode) in behind.chain(before).filter(|(from, to, _)| from < to) {
             // A range that cannot be read must not stop the walk for good.
             self.next.clone_from(to);
             let mut rows = Vec::new();
-            let last = source.pass(Table::Data, from, to, &mut budget, &mut |key, value| {
-                if bucket_of(key).is_some_and(|bucket| self.buckets.contains(&bucket)) {
+            let of_bucket = BucketRows {
+                source,
+                vnode,
+                bucket,
+            };
+            let last = of_bucket.pass(Table::Data, from, to, &mut budget, &mut |key, value| {
+                if bucket_of(key) == Some(bucket) {
                     rows.push(StoredRow::new(key, value));
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
             for row in shown(&rows, now_ms, source)? {
-                if let Some(bucket) = bucket_of(&row.key) {
-                    step.found.entry(bucket).or_default().add(row);
-                }
+                step.found.add(row);
             }
             step.tokens += tokens_between(from, last.as_ref().unwrap_or(to));
             if let Some(last) = last {
@@ -173,12 +179,12 @@ impl Walk {
     }
 
     /// `owned` is the number of tokens in this node's vnodes.
-    fn estimate(&self, bucket: BucketId, owned: u128) -> Option<u64> {
+    fn estimate(&self, owned: u128) -> Option<u64> {
         let mut tokens = 0;
         let mut all = Found::default();
         let mut largest = 0;
         for step in &self.steps {
-            let found = step.found.get(&bucket).copied().unwrap_or_default();
+            let found = step.found;
             tokens += step.tokens;
             all.bytes += found.bytes;
             all.partition_keys += found.partition_keys;
@@ -231,3 +237,6 @@ const BYTES_PER_STEP: usize = 8 << 20;
 /// A sample of so many keys of similar sizes is off by about 3 %.
 const ENOUGH_KEYS: u64 = 1_000;
 const MAX_STEPS: usize = 30;
+
+/// More buckets than this share as many steps.
+const WHOLE_STEPS: usize = 2;

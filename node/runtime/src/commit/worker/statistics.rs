@@ -66,6 +66,7 @@ impl Worker {
             rows: engine.rows_of(Table::Data),
             disk_bytes: engine.disk_bytes,
             stalls: engine.stalls,
+            connections_at_limit: self.parts.metrics.connections_at_limit(),
             unsorted_files: backlog.files,
             unsorted_bytes: backlog.bytes,
             pressure: backlog.pressure(),

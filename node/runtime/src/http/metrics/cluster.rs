@@ -109,6 +109,22 @@ impl Metrics {
                 .set(lag.as_secs_f64());
         }
     }
+
+    pub(super) fn show_pass_ages(&self, ages: &BTreeMap<&str, Duration>) {
+        for (&pass, age) in ages {
+            self.pass_age_seconds
+                .get_or_create(&[("pass", pass.to_owned())])
+                .set(age.as_secs_f64());
+        }
+    }
+
+    /// Returns the limit on the connections of clients, if it is reached.
+    pub(crate) fn connections_at_limit(&self) -> Option<u64> {
+        let limit = self.client_connection_limit.get();
+        (1..=self.client_connections.get())
+            .contains(&limit)
+            .then_some(limit.unsigned_abs())
+    }
 }
 
 #[cfg(test)]

@@ -116,6 +116,7 @@ impl Metrics {
     pub(crate) fn show(&self, statistics: &Statistics) {
         self.show_gauges(statistics);
         self.show_region_lags(&statistics.region_lags);
+        self.show_pass_ages(&statistics.pass_ages);
         self.clock_ahead_milliseconds.set(statistics.clock_ahead_ms);
         self.clock_ahead_seconds
             .set(statistics.clock_ahead_ms as f64 / 1e3);
@@ -151,6 +152,7 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     metrics.client(&Role::Client("shop".to_owned()));
     metrics.show_readiness(false, &[Problem::SweepWaits(vec!["n1".to_owned()])]);
     metrics.show_partitions(Coverage::default());
+    metrics.show_pass_ages(&[("expiry", Duration::ZERO)].into());
     metrics.bucket("carts");
     let member = protocol::control::MemberGauge {
         is_former: false,

@@ -308,6 +308,11 @@ table! {
         region_lag_seconds: Family<Names<1>, FloatGauge>;
         /// 1 for each running `owner` that keeps this node from removing expired keys.
         sweep_blocked: Family<Names<1>, Gauge>;
+        /// How long ago each `pass` over the store was last complete, or the node started:
+        /// `expiry`, which also finds counters to fold, `records` or `checksums`.
+        pass_age_seconds: Family<Names<1>, FloatGauge>;
+        /// How many clients may be connected: `limits.connections`.
+        client_connection_limit: Gauge;
         /// Nodes with data in another `region` that this node considers up. 0 if the region is down
         /// or cut off.
         region_nodes_up: Family<Names<1>, Gauge>;

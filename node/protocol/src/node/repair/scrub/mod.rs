@@ -93,6 +93,16 @@ impl Scrub {
         self.counts
     }
 
+    /// Returns the vnode that was compared last.
+    pub(crate) fn last_vnode(&self) -> Option<VnodeId> {
+        self.schedule.interrupted.or(self.schedule.last)
+    }
+
+    /// Lets the comparisons continue where an earlier process has stopped.
+    pub(crate) fn resume_at(&mut self, id: Option<VnodeId>) {
+        self.schedule.interrupted = id;
+    }
+
     /// Returns when the last comparison began that found a vnode equal at all owners.
     pub(crate) fn agreed(&self, id: VnodeId) -> Option<Time> {
         self.agreed.get(&id).copied()

@@ -1,7 +1,7 @@
 //! Which vnode is compared next, and when.
 //!
 //! Vnodes are compared in the order of their ids, all the time, so slowly that clients do not
-//! notice: a range of rows every second, and a pause after each vnode. If an operator asks for it,
+//! notice: a range of rows every second, and a pause after a tiny vnode. If an operator asks for it,
 //! every vnode is compared at once, each range as soon as the one before it is done.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,9 @@ pub(super) struct Schedule {
     /// When the next range is compared.
     pub(super) next: Time,
     /// The vnode that was compared last.
-    last: Option<VnodeId>,
+    pub(super) last: Option<VnodeId>,
+    /// The vnode at which an earlier process has stopped.
+    pub(super) interrupted: Option<VnodeId>,
     /// The vnodes that an operator wants compared without pauses, each with the time of the
     /// request.
     requested: BTreeMap<VnodeId, Time>,
@@ -46,12 +48,14 @@ impl Schedule {
         vnodes: &[VnodeId],
         is_ready: impl Fn(VnodeId) -> bool,
     ) -> Option<VnodeId> {
-        let at = vnodes.partition_point(|id| Some(*id) <= self.last);
+        let at =
+            vnodes.partition_point(|id| Some(*id) <= self.last || Some(*id) < self.interrupted);
         let (before, behind) = vnodes.split_at(at);
         let in_order = behind.iter().chain(before).copied();
         let requested = in_order.clone().filter(|id| self.is_requested(*id));
         let chosen = requested.chain(in_order).find(|&id| is_ready(id))?;
         self.last = Some(chosen);
+        self.interrupted = None;
         Some(chosen)
     }
 
@@ -61,7 +65,7 @@ impl Schedule {
         match self.requested.get(&id) {
             Some(&since) if since <= began => self.give_up(id),
             Some(_) => {}
-            None => self.next = self.next.max(now.after(pause)),
+            None => self.next = self.next.max(began.after(pause)).max(now),
         }
     }
 }

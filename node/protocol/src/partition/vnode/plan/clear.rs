@@ -147,10 +147,19 @@ impl Planner<'_> {
         };
         let vnode = self.vnode;
         let limit = self.limits.events_per_pull;
-        let wanted = &disagreement.lacking_there;
+        // All keys of a batch have the same partition key.
+        let wanted = || {
+            vnode
+                .log
+                .possibly_of(&disagreement.lacking_there, &target.prefix)
+        };
         let found = match &mut disagreement.logged {
             Some(found) => found,
-            empty => empty.insert(vnode.log.search(wanted, &vnode.clock, limit, self.stage)?),
+            empty => empty.insert(
+                vnode
+                    .log
+                    .search(&wanted(), &vnode.clock, limit, self.stage)?,
+            ),
         };
         let mut unshared = Unshared {
             has_removals: found.is_cut || !found.unlogged.is_empty(),

@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 
 use serde_bytes::ByteBuf;
 
-use crate::base::keys::{Bounds, KeyPrefix, RowKey, StrongRow, successor};
+use crate::base::bucket_index::BucketRows;
+use crate::base::keys::{ALL_BUCKETS, Bounds, KeyPrefix, RowKey, StrongRow, successor};
 use crate::base::messages::{ChangedRows, KeyUpdate, KeyedRow, Poll, Range, Selection, Shape};
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
 use crate::base::windows::{Windows, is_in_window};
@@ -85,9 +86,18 @@ impl<'a> PageReader<'a> {
 
     /// Adds the first keys of a range. Returns the rest of it.
     pub(super) fn scan(&mut self, (from, to): Bounds) -> Result<Option<Bounds>, SourceError> {
-        // The rows of other buckets lie in between, so a page may find nothing.
+        // The rows of other buckets may lie in between, so a page may find nothing.
         let mut budget = Budget::step(self.limits.rows_at_once);
-        let source = self.source;
+        let of_bucket = BucketRows {
+            source: self.source,
+            vnode: self.state.id,
+            bucket: self.poll.scope.bucket,
+        };
+        let source: &dyn Source = if of_bucket.bucket == ALL_BUCKETS {
+            self.source
+        } else {
+            &of_bucket
+        };
         let mut full_at = None;
         let last = source.pass(Table::Data, &from, &to, &mut budget, &mut |key, stored| {
             if !self.poll.scope.has_bucket_of(key) || self.end_of_sent(key).is_some() {

@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
+use crate::base::bucket_index::BucketRows;
 use crate::base::keys::{RowKey, successor};
 use crate::base::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
 use crate::base::storage::{
@@ -183,6 +184,19 @@ fn select_rows(
             left_out,
             ..selected
         }));
+    }
+    if let Selection::Keys { bucket, .. } = read.selection {
+        let vnode = read.vnode;
+        return read_rows(
+            &BucketRows {
+                source,
+                vnode,
+                bucket,
+            },
+            &read.selection,
+            clears,
+            limits,
+        );
     }
     read_rows(source, &read.selection, clears, limits)
 }

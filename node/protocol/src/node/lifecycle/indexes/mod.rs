@@ -1,0 +1,149 @@
+//! Keeps the [index of small buckets](crate::base::bucket_index) in step with the rows.
+//!
+//! The entries follow from the rows that a batch has staged, whichever code has changed them. So
+//! no path can forget one, and they reach the disk together with their rows.
+
+mod index;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use ring::{ReplicaCount, VnodeId};
+
+use self::index::Index;
+use super::Vnodes;
+use crate::base::bucket_index::entry_key;
+use crate::base::keys::{bucket_of, token_of};
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::mutants::mutant;
+use crate::node::batch::Batch;
+use crate::partition::vnode::Limits;
+
+/// What is known of the indexes. It is read from the store again after a failed batch.
+#[derive(Debug, Default)]
+pub(super) struct Indexes(BTreeMap<VnodeId, Index>);
+
+impl Indexes {
+    fn of(&mut self, id: VnodeId, source: &dyn Source) -> Result<&mut Index, SourceError> {
+        Ok(match self.0.entry(id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Index::read(id, source)?),
+        })
+    }
+
+    /// Forgets a vnode whose entries in the store are deleted.
+    pub(super) fn forget(&mut self, id: VnodeId) {
+        self.0.remove(&id);
+    }
+
+    pub(super) fn handle_dropped_buckets(&mut self) {
+        self.0
+            .values_mut()
+            .for_each(|index| index.may_have_dropped = true);
+    }
+
+    /// Has the index of a vnode compared with its rows, if those have changed since the last time.
+    pub(super) fn request_check(&mut self, id: VnodeId) {
+        self.0.entry(id).and_modify(Index::request_check);
+    }
+}
+
+impl Vnodes {
+    /// Stages the entries of all rows that a batch has changed so far.
+    pub(crate) fn update_indexes(&mut self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
+        let mut entries = Vec::new();
+        for (row, stored) in stage.changed_rows() {
+            let n = row.first().and_then(|&n| ReplicaCount::new(n).ok());
+            let (Some(n), Some(token), Some(bucket)) = (n, token_of(row), bucket_of(row)) else {
+                continue;
+            };
+            let id = VnodeId {
+                n,
+                partition: self.topology.bits().partition(token),
+            };
+            if self.indexes.of(id, stage)?.handle_change(bucket) {
+                entries.push((entry_key(id, bucket, row), stored.is_some()));
+            }
+        }
+        mutant!(RowNotIndexed => entries.clear());
+        for (entry, exists) in entries {
+            match exists {
+                true => stage.put(Table::Meta, entry, Vec::new()),
+                false => stage.delete(Table::Meta, entry),
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a step of the work on the indexes. Returns whether the next step should follow soon.
+    pub(crate) fn maintain_indexes(
+        &mut self,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<bool, SourceError> {
+        // A release that can still be rolled back to would not keep the index.
+        let may_build = self.conditions.policies.has_format_6 && self.takes_growth();
+        let has_work = |id: &VnodeId| {
+            self.indexes
+                .0
+                .get(id)
+                .is_none_or(|index| index.may_have_dropped || (may_build && index.is_due(limits)))
+        };
+        let mut due: Vec<VnodeId> = self.keys().copied().filter(has_work).collect();
+        if due.is_empty() {
+            return Ok(false);
+        }
+        due.sort_by_key(|id| {
+            self.indexes
+                .0
+                .get(id)
+                .map(|index| (!index.may_have_dropped, !index.is_urgent()))
+        });
+        self.update_indexes(&mut batch.stage)?;
+        let mut rows_left = limits.rows_at_once;
+        for id in due {
+            let stepped = self.step_index(id, may_build, limits, batch);
+            let Ok(rows) = self.checked(id, stepped)? else {
+                continue;
+            };
+            rows_left = rows_left.saturating_sub(rows.max(ROWS_PER_VNODE));
+            if rows_left == 0 {
+                return Ok(self.indexes.0.get(&id).is_some_and(Index::is_urgent));
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns how many rows the step has read.
+    fn step_index(
+        &mut self,
+        id: VnodeId,
+        may_build: bool,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<usize, SourceError> {
+        let dropped = self.dropped().clone();
+        let index = self.indexes.of(id, &batch.stage)?;
+        let before = batch.stage.bytes();
+        let stepped = if index.may_have_dropped {
+            if index.misses_any(&dropped)
+                && let Some(vnode) = self.slots.get_mut(&id)
+            {
+                vnode.sweep_again();
+            }
+            index.purge(&dropped, limits, &mut batch.stage)
+        } else if may_build {
+            index.step(self.topology.bits(), limits, &mut batch.stage)
+        } else {
+            Ok(0)
+        };
+        // Readers must not see the old marker with the new entries.
+        batch
+            .touched
+            .extend((batch.stage.bytes() != before).then_some(id));
+        stepped
+    }
+}
+
+/// To visit a vnode takes about as long as to read this many rows.
+const ROWS_PER_VNODE: usize = 8;
