@@ -114,6 +114,20 @@ impl Keys {
         self
     }
 
+    /// Skips the keys of the first partition whose [token](crate::ClusterMap::token) is below this
+    /// one. Within a partition, keys are listed in the order of their tokens. Nodes before 0.4.0
+    /// refuse this if they enforce access rules.
+    pub fn starting_at(mut self, token: u64) -> Self {
+        let n = self
+            .target
+            .client
+            .map()
+            .bucket(&self.target.bucket)
+            .map(|bucket| bucket.n);
+        self.page_start.cursor = n.map(|n| [&[n][..], &token.to_be_bytes()].concat().into());
+        self
+    }
+
     /// Waits this long before each page except the first, to limit the load on the cluster.
     pub fn pause(mut self, pause: Duration) -> Self {
         self.pause = pause;

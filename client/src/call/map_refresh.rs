@@ -1,7 +1,7 @@
 //! Keeps the client's map of the cluster up to date.
 //!
-//! The client asks for the map every [`REFRESH_INTERVAL`], and at once when a failure suggests that
-//! the cluster has changed. This module also probes the nodes that the client avoids.
+//! The client compares a digest of the map every [`REFRESH_INTERVAL`], and fetches the map at once
+//! when a failure suggests a change. This module also probes the nodes that are avoided.
 //!
 //! The client stays with its forming while any node of that answers. If none does, and most of its
 //! nodes or most seeds answer for one other forming, the cluster has formed again.
@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::ClientCore;
 use super::connections::{ANSWER_TIMEOUT, NodeConnection, NodeError, fetch};
 use crate::error::{Error, ErrorKind};
+use crate::lock::lock;
 use crate::retry::Cause;
 use crate::routing::ClusterMap;
 use ring::NodeId;
@@ -93,6 +94,41 @@ impl ClientCore {
                 current.clone()
             }
         });
+        Ok(())
+    }
+
+    /// Refreshes the map, unless a node confirms with a few bytes that it is unchanged.
+    pub(crate) async fn check_map(self: &Arc<Self>) -> Result<(), Error> {
+        let map = self.map();
+        let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
+        // Each client keeps to a random node of its own, and so needs only one connection.
+        fastrand::Rng::with_seed(self.spread).shuffle(&mut nodes);
+        nodes.sort_by_key(|&node| map.ring().layout().roles().is_removed(node));
+        self.ranking().order(&mut nodes);
+        let asked = async {
+            let node = *nodes.first()?;
+            let connection = self
+                .connections
+                .connection(&map, node, DIGEST_TIMEOUT)
+                .await
+                .ok()?;
+            match fetch(&connection, &Request::Forming).await {
+                Ok(Response::Forming(forming)) => Some((node, forming.map_digest?)),
+                Ok(_) | Err(_) => None,
+            }
+        };
+        let answer = tokio::time::timeout(DIGEST_TIMEOUT, asked)
+            .await
+            .ok()
+            .flatten();
+        let now = self.clock.now();
+        let known =
+            lock(&self.map_digest).filter(|&(_, at)| now.saturating_sub(at) < LONGEST_TRUST);
+        let (node, digest) = answer.unzip();
+        if digest.is_none() || digest != known.map(|(known, _)| known) {
+            self.refresh(node).await?;
+            *lock(&self.map_digest) = digest.map(|digest| (digest, now));
+        }
         Ok(())
     }
 
@@ -228,7 +264,9 @@ pub(super) async fn refresh_regularly(client: Weak<ClientCore>) {
         let Some(client) = client.upgrade() else {
             return;
         };
-        client.refresh_if_due(None).await;
+        if let Err(error) = client.check_map().await {
+            tracing::debug!(%error, "the map of the cluster was not refreshed");
+        }
     }
 }
 
@@ -262,3 +300,8 @@ const BAD_MAP: &str =
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The map is not refreshed more often than this, however many calls ask for it.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
+
+const DIGEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The map may have come from another node than its digest, so it is fetched again after this time.
+const LONGEST_TRUST: Duration = Duration::from_secs(600);

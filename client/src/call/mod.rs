@@ -72,6 +72,10 @@ pub(crate) struct ClientCore {
     seeds: Vec<String>,
     /// When the map was last refreshed. Locked during a refresh.
     refreshed: tokio::sync::Mutex<Option<Duration>>,
+    /// The digest that a node gave for the present map, and when the map was fetched.
+    map_digest: Mutex<Option<(u64, Duration)>>,
+    /// Decides which node this client asks for the map first.
+    spread: u64,
     /// The first 128 bits of the operation ids that programs can get.
     id: (u64, u64),
     sequence: AtomicU64,
@@ -134,6 +138,8 @@ impl ClientCore {
             place,
             seeds,
             refreshed: tokio::sync::Mutex::new(None),
+            map_digest: Mutex::default(),
+            spread: fastrand::u64(..),
             id,
             sequence: AtomicU64::new(FIRST_SEQUENCE),
             own_operations: OwnOperations::new((id.0, !id.1)),
@@ -213,6 +219,7 @@ impl ClientCore {
     /// Replaces the map with the result of `change`, and reports if that moves the client.
     pub(crate) fn change_map(&self, change: impl FnOnce(&ClusterMap) -> ClusterMap) {
         let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
+        *lock(&self.map_digest) = None;
         let after = Arc::new(change(&map));
         let before = std::mem::replace(&mut *map, Arc::clone(&after));
         drop(map);

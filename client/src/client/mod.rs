@@ -140,6 +140,15 @@ impl Client {
         self.core.refresh(None).await
     }
 
+    /// Checks that a node answers, and refreshes the map of the cluster if it has changed. This
+    /// usually costs a few bytes, so it suits a readiness check.
+    ///
+    /// # Errors
+    /// If no node answers.
+    pub async fn ping(&self) -> Result<(), Error> {
+        self.core.check_map().await
+    }
+
     /// Asks the seeds that are not members for their [forming](ClusterMap::forming), and returns
     /// those that belong to another one. Waits up to a second for seeds that are down.
     pub async fn foreign_seeds(&self) -> Vec<ForeignNode> {

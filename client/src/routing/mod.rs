@@ -267,6 +267,11 @@ impl ClusterMap {
         self.owners_of(bucket, &key.partition)
     }
 
+    /// Returns the position of a key on the ring: a hash of its bucket and its partition key.
+    pub fn token(&self, bucket: &str, key: &Key) -> u64 {
+        self.ring.token(BucketId::of_name(bucket), &key.partition).0
+    }
+
     /// The owners of all keys with this partition key, like [`owners`](Self::owners).
     pub fn owners_of(&self, bucket: &str, partition_key: &[u8]) -> PreferenceList {
         let token = self.ring.token(BucketId::of_name(bucket), partition_key);

@@ -286,6 +286,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
         },
         Request::Forming => match &state.unreachable {
             Some(_) => Action::Reply(Response::Forming(Forming {
+                map_digest: None,
                 id: FormingId(1),
                 has_met_another: false,
                 accepts_finished: state.accepts_finished,

@@ -98,7 +98,7 @@ impl Server {
         let (router, shared) = (router(&gateway), Arc::clone(&gateway));
         let serve = move |connection| answer(connection, router, shared.stopping());
         let client = &gateway.client;
-        let probe = (gateway.readiness).probe(|| client.refresh(), || client.has_quorums(|_| true));
+        let probe = (gateway.readiness).probe(|| client.ping(), || client.has_quorums(|_| true));
         let stop = async {
             tokio::select! {
                 () = stop => {}

@@ -83,6 +83,11 @@ impl StrongBucket {
         self.bucket.target(key)
     }
 
+    /// The bucket's name.
+    pub fn name(&self) -> &str {
+        self.bucket.name()
+    }
+
     /// Reads a key; `None` if it has no value.
     pub fn get(&self, key: impl Into<Key>) -> StrongCall<Option<Versioned>> {
         get(self.target(key), |_, value| Ok(value))
