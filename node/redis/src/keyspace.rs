@@ -75,8 +75,8 @@ impl Keyspace {
     pub async fn keys(
         &self,
         database: u8,
-        cursor: u32,
-    ) -> anyhow::Result<(Vec<Bytes>, Option<u32>)> {
+        cursor: u64,
+    ) -> anyhow::Result<(Vec<Bytes>, Option<u64>)> {
         let mut keys = Vec::new();
         if !self.store.has_database(database) {
             return Ok((keys, None));

@@ -79,7 +79,7 @@ pub(super) fn zscan(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     scan(members, words, Some("NOSCORES"))
 }
 
-pub(crate) fn scan_reply(cursor: u32, found: Vec<Reply>) -> Reply {
+pub(crate) fn scan_reply(cursor: u64, found: Vec<Reply>) -> Reply {
     Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(found)])
 }
 

@@ -50,7 +50,7 @@ impl Store {
 
     /// Asks any node. That needs no quorum.
     pub(crate) async fn reach_node(&self) -> Result<(), Error> {
-        self.client.refresh().await
+        self.client.ping().await
     }
 
     /// Returns whether most keys of the databases in use can be read and written.

@@ -1,13 +1,14 @@
 //! `SCAN`, `KEYS` and `DBSIZE`.
 //!
-//! Clients parse a cursor as a number, so it is the number of the next partition. A reply has all
-//! matches of its partitions, and the next call may go to any front.
+//! Clients parse a cursor as a number, so it is the leading bits of the next token, and the next
+//! call may go to any front. Cursors lie between 2⁵² and 2⁵³, which JavaScript does not round.
+//! Earlier fronts refuse them. Their own cursors, the numbers of partitions, still work.
 
-use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream};
+use futures_util::future::try_join_all;
+use futures_util::stream::{self};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::Store;
@@ -17,30 +18,59 @@ use crate::entry::{Entry, Fields, LIST, MEMBERS, ORDERED, SORTED_SET, picks_of_t
 use crate::resp::Reply;
 use starling::{Error, ErrorKind, Key, Kind, Map};
 
+/// The keys of a partition from some position on.
+struct Slice {
+    keys: Vec<Key>,
+    /// The first position that is not included, if that is within the partition.
+    cut: Option<u64>,
+}
+
 impl Store {
-    /// Lists partitions from `cursor` on, until it has looked at as many keys as the options ask
-    /// for, and passes on those that match. Returns the next cursor, which is 0 at the end.
+    /// Lists keys from `cursor` on, until it has looked at as many as the options ask for, and
+    /// passes on those that match. Returns the next cursor, which is 0 at the end.
     pub(crate) async fn scan(
         &self,
         number: u8,
-        mut cursor: u32,
+        cursor: u64,
         options: &ScanOptions,
         mut found: impl FnMut(Bytes) -> Result<(), Reply>,
-    ) -> Result<u32, Reply> {
+    ) -> Result<u64, Reply> {
         let database = self.database(number).await?;
         let failure = |error| self.failure(number, &error);
-        let partitions = self.client.topology().partitions();
+        let per_partition = POSITIONS / u64::from(self.client.topology().partitions());
+        let mut position = cursor
+            .checked_sub(POSITIONS)
+            .unwrap_or_else(|| cursor.saturating_mul(per_partition));
+        let wanted = options.count.clamp(LEAST_KEYS, MOST_KEYS);
         let mut seen = 0;
-        // It doubles, so a sparse database takes few rounds, and a dense one gives no long reply.
+        // The width doubles, so that a sparse database takes few rounds.
         let mut width = 1;
-        while cursor < partitions && seen < options.count {
-            let end = partitions.min(cursor + width);
-            let matching = self.keys_in(&database, cursor..end).try_filter(|key| {
-                seen += 1;
-                std::future::ready(options.matches(&key.partition))
-            });
-            let typed = matching.map_ok(|key| self.with_type(&database, key));
-            let mut typed = typed.try_buffer_unordered(READS_AT_ONCE).boxed();
+        while position < POSITIONS && seen < options.count {
+            let first = position / per_partition;
+            let starts =
+                (first..first + width).map(|partition| position.max(partition * per_partition));
+            let starts = Vec::from_iter(starts.filter(|&start| start < POSITIONS));
+            let slices = try_join_all(
+                starts
+                    .iter()
+                    .map(|&start| self.slice(&database, start / per_partition, start, wanted)),
+            );
+            let mut keys = Vec::new();
+            width = LISTINGS_AT_ONCE.min(2 * width);
+            for slice in slices.await.map_err(failure)? {
+                keys.extend(slice.keys);
+                position = slice
+                    .cut
+                    .unwrap_or((position / per_partition + 1) * per_partition);
+                if slice.cut.is_some() || keys.len() >= wanted {
+                    width = 1;
+                    break;
+                }
+            }
+            seen += keys.len();
+            keys.retain(|key| options.matches(&key.partition));
+            let typed = stream::iter(keys).map(|key| self.with_type(&database, key));
+            let mut typed = typed.buffer_unordered(READS_AT_ONCE).boxed();
             while let Some((key, type_name)) = typed.try_next().await.map_err(failure)? {
                 let wanted = options.type_name.as_ref();
                 if type_name != "none" && wanted.is_none_or(|it| it.eq_ignore_ascii_case(type_name))
@@ -48,35 +78,71 @@ impl Store {
                     found(key.partition.into_vec().into())?;
                 }
             }
-            (cursor, width) = (end, 2 * width);
         }
-        Ok(if cursor < partitions { cursor } else { 0 })
+        Ok(if position < POSITIONS {
+            POSITIONS + position
+        } else {
+            0
+        })
     }
 
-    /// Lists partitions side by side.
-    fn keys_in<'a>(
-        &'a self,
-        database: &'a Database,
-        partitions: Range<u32>,
-    ) -> BoxStream<'a, Result<Key, Error>> {
-        let has_strong_keys = self.settings.has_strong_keys();
-        let listings = partitions.flat_map(move |partition| {
-            let strong = has_strong_keys.then(|| (database.strong.keys(), true));
-            let buckets = [(database.maps.keys(), false)].into_iter().chain(strong);
-            buckets.map(move |(keys, is_strong)| {
-                let is_own = move |key: &Key| {
-                    let is_in_place = self.settings.is_strong(&key.partition) == is_strong;
-                    std::future::ready(key.sort.is_empty() && is_in_place)
-                };
-                keys.partition(partition)
-                    .stream()
-                    .try_filter(is_own)
-                    .boxed()
-            })
-        });
-        stream::iter(Vec::from_iter(listings))
-            .flatten_unordered(LISTINGS_AT_ONCE)
-            .boxed()
+    /// Lists about `wanted` keys of each of a database's buckets.
+    async fn slice(
+        &self,
+        database: &Database,
+        partition: u64,
+        start: u64,
+        wanted: usize,
+    ) -> Result<Slice, Error> {
+        let map = self.client.topology();
+        let partition = u32::try_from(partition).unwrap_or(u32::MAX);
+        let mut found = Vec::new();
+        let mut cut = None;
+        for is_strong in [false]
+            .into_iter()
+            .chain(self.settings.has_strong_keys().then_some(true))
+        {
+            let whole = || {
+                if is_strong {
+                    database.strong.keys()
+                } else {
+                    database.maps.keys()
+                }
+                .partition(partition)
+            };
+            let bucket = if is_strong {
+                database.strong.name()
+            } else {
+                database.maps.name()
+            };
+            let mut listing = whole().starting_at(start << DROPPED_BITS);
+            let mut next = listing.try_next().await;
+            if next
+                .as_ref()
+                .is_err_and(|error| error.kind() == ErrorKind::BadRequest)
+            {
+                // The node has not been upgraded yet.
+                listing = whole();
+                next = listing.try_next().await;
+            }
+            let limit = found.len() + wanted;
+            while let Some(key) = next? {
+                let position = map.token(bucket, &key) >> DROPPED_BITS;
+                if position > start && found.len() >= limit {
+                    cut = Some(position.min(cut.unwrap_or(position)));
+                    break;
+                }
+                let is_own =
+                    key.sort.is_empty() && self.settings.is_strong(&key.partition) == is_strong;
+                found.extend((is_own && position >= start).then_some((position, key)));
+                next = listing.try_next().await;
+            }
+        }
+        found.retain(|&(position, _)| cut.is_none_or(|cut| position < cut));
+        Ok(Slice {
+            keys: found.into_iter().map(|(_, key)| key).collect(),
+            cut,
+        })
     }
 
     /// A listing also shows a deleted key whose time to live was changed concurrently.
@@ -121,5 +187,13 @@ async fn type_of_large(key: &Map) -> Result<&'static str, Error> {
     Ok("hash")
 }
 
-const LISTINGS_AT_ONCE: usize = 32;
+/// A position is a token without its last bits.
+const DROPPED_BITS: u32 = 12;
+const POSITIONS: u64 = 1 << (64 - DROPPED_BITS);
+
+/// A node reads thousands of rows for a page, so a smaller slice would waste most of that work.
+const LEAST_KEYS: usize = 250;
+const MOST_KEYS: usize = 16_384;
+
+const LISTINGS_AT_ONCE: u64 = 32;
 const READS_AT_ONCE: usize = 32;
