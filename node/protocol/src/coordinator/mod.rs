@@ -262,7 +262,7 @@ impl Coordinator {
                 return self.begin_strong(ticket, operation, &owners, &reachable);
             }
             ClientOperation::Poll(operation) => {
-                return self.begin_poll(ticket, operation, &owners, &reachable);
+                return self.begin_poll(now.time, ticket, operation, &owners, &reachable);
             }
             ClientOperation::Read(operation) if operation.asks_clocks_first() => {
                 let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
@@ -308,6 +308,7 @@ impl Coordinator {
     /// Refuses a poll if too few owners can be reached. It would wait here and hear of nothing.
     fn begin_poll(
         &mut self,
+        now: Time,
         ticket: u64,
         operation: PollOperation,
         owners: &LiveOwners,
@@ -317,7 +318,7 @@ impl Coordinator {
         let required = operation.poll.r.min(count(owners.read().len()));
         let reachable = count(reachable.len());
         if reachable >= required {
-            return self.polls.begin(ticket, operation, &mut self.outbox);
+            return self.polls.begin(now, ticket, operation, &mut self.outbox);
         }
         let error = OperationError::Unavailable {
             reachable,

@@ -29,6 +29,7 @@ impl Input {
             Self::Hold { .. }
             | Self::Poll { .. }
             | Self::InterruptPolls
+            | Self::EvictPoll(_)
             | Self::Reply { .. }
             | Self::Repair { .. }
             | Self::Scrub
@@ -91,6 +92,7 @@ impl Input {
             | Self::GateOpened
             | Self::Policies(_)
             | Self::InterruptPolls
+            | Self::EvictPoll(_)
             | Self::StrongScope(_)
             | Self::Topology { .. } => None,
         }

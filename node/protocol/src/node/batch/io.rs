@@ -74,6 +74,8 @@ pub enum Input {
     },
     /// The cluster has changed in a way that may concern the polls that wait.
     InterruptPolls,
+    /// The coordinator has answered the poll with this ticket, to make room for another poll.
+    EvictPoll(u64),
     /// Which vnodes have strong keys has changed, or an operator has accepted a loss.
     StrongScope(StrongScope),
     /// A peer's request. Answered by [`Output::Answer`].

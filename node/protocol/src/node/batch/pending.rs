@@ -33,6 +33,7 @@ impl Pending {
             Input::Poll { ticket, .. } => Some(Self::Poll(*ticket)),
             Input::Reply { .. }
             | Input::InterruptPolls
+            | Input::EvictPoll(_)
             | Input::StrongScope(_)
             | Input::Repair { .. }
             | Input::Scrub

@@ -309,6 +309,7 @@ impl Replica {
             } => self.strong().handle_command(ticket, *command, until, batch),
             Input::Poll { ticket, poll } => self.watches().handle_poll(ticket, poll, batch),
             Input::InterruptPolls => self.watches().interrupt(batch),
+            Input::EvictPoll(ticket) => self.watches().evict(ticket, batch),
             Input::Scrub => self.scrubber().request_all(batch.now.time),
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),

@@ -85,6 +85,7 @@ impl Dispatcher {
             | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::InterruptPolls
+            | Input::EvictPoll(_)
             | Input::Topology { .. } => self.submit_to_all(&input, submit),
             Input::TransferLimit(limit) => {
                 let part = Input::TransferLimit(part_of(limit, self.shards));

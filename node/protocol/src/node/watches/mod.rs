@@ -96,6 +96,13 @@ impl WatchHandler<'_> {
         }
     }
 
+    /// Ends one poll, if that poll is waiting for a change.
+    pub(crate) fn evict(&mut self, ticket: u64, batch: &mut Batch<'_>) {
+        if self.watches.waiting.take(ticket).is_some() {
+            self.answer(ticket, Ok(PollAnswer::Interrupted), batch);
+        }
+    }
+
     /// Does what the batch has made possible. All writes wait, so it reads about one page.
     pub(crate) fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         self.wake(batch);

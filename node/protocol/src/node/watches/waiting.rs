@@ -68,7 +68,7 @@ impl Waiting {
         self.polls.into_keys().collect()
     }
 
-    fn take(&mut self, ticket: u64) -> Option<(u64, Box<Poll>)> {
+    pub(super) fn take(&mut self, ticket: u64) -> Option<(u64, Box<Poll>)> {
         let (until, poll) = self.polls.remove(&ticket)?;
         self.by_time.remove(&(until, ticket));
         let scopes = self.by_scope.get_mut(&poll.vnode)?;

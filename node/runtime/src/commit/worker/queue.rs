@@ -143,6 +143,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::Policies(_)
         | Input::Poll { .. }
         | Input::InterruptPolls
+        | Input::EvictPoll(_)
         | Input::Strong { .. }
         | Input::StrongScope(_)
         | Input::Topology { .. } => false,
