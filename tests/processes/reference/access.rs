@@ -365,7 +365,7 @@ fn bucket_requests(admin: &Client) -> [Request; 7] {
     [
         Request::CreateBucket(CreateBucket {
             name: name(),
-            kind: Kind::Value,
+            kind: Kind::Counter,
             n: 3,
             siblings: Siblings::default(),
             sloppy: false,

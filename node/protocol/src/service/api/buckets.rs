@@ -10,7 +10,7 @@ use crate::service::sizes::BucketSizes;
 use ring::ReplicaCount;
 use wire::{
     BucketChange, BucketDetails, BucketSetting, CreateBucket, Failure, Kind, LimitedBucket,
-    Response, Siblings,
+    Request, Response, Siblings,
 };
 
 impl ClientApi {
@@ -48,6 +48,25 @@ impl ClientApi {
             None => self.check_siblings(properties.kind, properties.siblings)?,
         }
         Ok(Accepted::Task(NodeTask::CreateBucket { name, properties }))
+    }
+
+    /// Returns the existing bucket, if the request is a creation that would change nothing.
+    pub(super) fn created_already(&self, request: &Request) -> Option<wire::Bucket> {
+        let accepted = if let Request::CreateBucket(create) = request {
+            self.accept_bucket(create.clone())
+        } else if let Request::CreateStrongBucket { name, n } = request {
+            self.accept_strong_bucket(name.clone(), *n)
+        } else {
+            return None;
+        };
+        let Ok(Accepted::Task(NodeTask::CreateBucket { name, .. })) = accepted else {
+            return None;
+        };
+        let cluster = self.cluster().ok()?;
+        Some(describe_bucket(
+            cluster.bucket(&name).ok()?,
+            cluster.ring.layout(),
+        ))
     }
 
     /// The control machine checks the change against the bucket, which this node may not know yet.

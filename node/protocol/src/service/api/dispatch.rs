@@ -38,6 +38,19 @@ impl ClientApi {
             let request = Request::decode(bytes).map_err(|error| failure::undecodable(&error))?;
             let policy = self.policy().ok_or_else(|| self.without_cluster())?;
             let decision = policy.decide(requester, &request);
+            if decision.verdict != Verdict::Allowed
+                && let Some(bucket) = self.created_already(&request)
+            {
+                // Such a creation only shows the bucket, so it needs the same rights as showing does.
+                let show = Request::ShowBucket {
+                    name: bucket.name.clone(),
+                };
+                let decision = policy.decide(requester, &show);
+                if decision.verdict == Verdict::Allowed {
+                    admit(&show, &decision)?;
+                    return Ok(Accepted::Reply(Response::Bucket(bucket)));
+                }
+            }
             admit(&request, &decision)?;
             if let Verdict::Denied(lack) = &decision.verdict {
                 return Err(failure::denied(&requester.role, lack));
