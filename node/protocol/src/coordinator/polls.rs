@@ -106,7 +106,7 @@ const EVICTION_AGE: Duration = Duration::from_secs(2);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ring::latency::{LatencyTracker, PeerRank};
+    use ring::latency::LatencyTracker;
 
     #[test]
     fn the_oldest_poll_of_a_client_makes_room_at_its_limit() {

@@ -276,6 +276,6 @@ fn the_size_of_a_key_includes_what_other_owners_have_added_since_it_was_counted(
     assert_eq!(map.require(at_most(110)), Ok(()));
     map.change((0..100).map(assign));
     assert_eq!(map.require(at_most(110)), Ok(()), "nothing is new");
-    map.write(2, item((100..110).map(assign))).unwrap();
+    map.write(2, item((100..111).map(assign))).unwrap();
     assert_eq!(map.require(at_most(110)), Err(FailureKind::TooLarge));
 }

@@ -11,7 +11,7 @@ use simulator::step_cluster::{StepCluster, command};
 /// Returns owners of which the last is down, and a counter with this many reset shares.
 fn with_reset_shares(shares: u64) -> (StepCluster, [NodeId; 3]) {
     let mut config = super::in_newest_format();
-    config.limits.message_bytes = 1_000;
+    config.limits.message_bytes = 50 * usize::try_from(shares).unwrap();
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
     let owners @ [first, _, down] = cluster.nodes();

@@ -276,7 +276,9 @@ impl Records {
             events.to_mut().sort_by_key(id_of);
         }
         let mut duplicates = Vec::new();
-        for events in events.chunk_by(|a, b| id_of(a) == id_of(b)) {
+        // One pull can bring both twins of an operation, which must not enter one record together.
+        let change_of = |event: &Event| event.operation.map(|it| (it.id, it.digest));
+        for events in events.chunk_by(|a, b| change_of(a) == change_of(b)) {
             if let Some(id) = events.first().and_then(id_of) {
                 let known = self.get(id, stage)?;
                 let own = known
