@@ -53,7 +53,7 @@ impl Scope {
 }
 
 /// A key: a partition key and a sort key, which is often empty.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key {
     /// Places the key on the ring. Keys with the same partition key have the same owners.
     pub partition: ByteBuf,
@@ -62,7 +62,7 @@ pub struct Key {
 }
 
 /// The id of an operation. All retries have the same one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct OperationId {
     /// The client: 128 random bits, upper half first.
     pub client: (u64, u64),

@@ -84,7 +84,10 @@ impl ClientApi {
         let command = StrongCommand {
             vnode: location.vnode,
             operation: tokens.operation_in(location.bucket.storage_id(), op_id(request.operation)),
-            digest: digest(&location.prefix, &request.action),
+            digest: match request.operation.sequence {
+                OperationId::UPDATE_ROUND => 0,
+                _ => digest(&location.prefix, &request.action),
+            },
             prefix: location.prefix,
             action: request.action,
             age_ms: request.age_ms,
