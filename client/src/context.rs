@@ -15,6 +15,7 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 use thiserror::Error;
 
@@ -121,6 +122,19 @@ pub enum BadContextToken {
         /// The limit in bytes. Each byte is two digits.
         limit: usize,
     },
+}
+
+/// A context is serialised as its [token](Context::to_token).
+impl Serialize for Context {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.to_token())
+    }
+}
+
+impl<'de> Deserialize<'de> for Context {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::from_token(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
 }
 
 impl From<BadContextToken> for Error {

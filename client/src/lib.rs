@@ -40,6 +40,11 @@
 //! # }
 //! ```
 //!
+//! # Documents
+//!
+//! Most programs start with [`Client::documents`], which stores a serde struct as a map. Concurrent
+//! edits then merge field by field: see [`Documents`].
+//!
 //! # Kinds
 //!
 //! A bucket has keys of one [`Kind`]. The fields of a map can have any kind except bounded counter.
@@ -156,7 +161,7 @@
 //! | `Unavailable` | next owner, after a pause, free | next owner, after a pause, free |
 //! | `QuorumNotReached` | next owner, after a pause, free | same node, after a pause, free |
 //! | `NotOwner`, node of another forming | refresh, next owner, free | refresh, next owner, free |
-//! | `UnknownBucket`, but known to the client | refresh, after a pause | refresh, after a pause |
+//! | `UnknownBucket`, but known elsewhere | refresh, after a pause | refresh, after a pause |
 //! | `NotInitialised`, `ShuttingDown` | next owner, free | next owner, free |
 //! | `DiskFull`, `Storage` | next owner, three times, free | next owner, three times, free |
 //! | `Insufficient` with a time to wait | | same node once more, after a pause |
@@ -213,10 +218,12 @@ mod admission;
 mod answers;
 mod bucket;
 mod call;
+mod canonical;
 mod client;
 mod clock;
 mod context;
 mod error;
+pub mod field;
 mod hex;
 mod key_target;
 mod lock;
@@ -236,17 +243,20 @@ pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
     Position, Read, Written,
 };
+pub use bucket::documents::{Document, DocumentEdit, Documents, Save};
 pub use bucket::strong::{
-    DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongWritten, Versioned,
+    DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,
+    Versioned,
 };
 #[cfg(feature = "json")]
 pub use bucket::typed::Json;
-pub use bucket::typed::{Codec, MessagePack, ModifyTyped, Typed};
+pub use bucket::typed::{Codec, MessagePack, ModifyTyped, TryModifyTyped, Typed};
 pub use bucket::watch::{Changes, Event, Live, Mirror, MirrorRequest, Outage, Watch};
 pub use bucket::{
     BoundedCounter, Bucket, Contents, Counter, Extreme, Flag, GrowSet, Keys, List, Map, Register,
     Session, Set, Sketch, Value,
 };
+pub use bytes::Bytes;
 pub use call::Profile;
 pub use client::{AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, NewBucket, Tls};
 pub use context::{BadContextToken, Context};
@@ -257,8 +267,8 @@ pub use observer::{Observation, Observer, OperationEnd};
 pub use operations::{
     Adding, Batch, BatchEdits, BatchItem, Bulk, BulkReport, CounterEdits, Elements, Entry,
     FlagEdits, Length, ListEdits, MapEdits, Modify, ModifyBytes, MultiGet, MultiGetItem,
-    NumberEdits, Plain, Query, RegisterEdits, Scan, SetEdits, SketchEdits, Update, ValueEdits,
-    Write,
+    NumberEdits, Plain, Query, RegisterEdits, Scan, SetEdits, SketchEdits, TryModifyBytes, Update,
+    ValueEdits, Write,
 };
 #[doc(hidden)]
 pub use outer_retries::OuterRetries;

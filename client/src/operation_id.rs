@@ -28,6 +28,18 @@ pub(crate) fn of_update(update: OperationId, bucket: &str, key: &Key) -> Operati
     }
 }
 
+/// Returns the id of one round of a strong update.
+pub(crate) fn of_round(update: OperationId, round: u64, bucket: &str, key: &Key) -> OperationId {
+    let round = OperationId {
+        sequence: round,
+        ..of_update(update, bucket, key)
+    };
+    OperationId {
+        sequence: OperationId::UPDATE_ROUND,
+        ..of_update(round, bucket, key)
+    }
+}
+
 /// Returns whether an id comes from an idempotency key. Other calls may then have the same id.
 pub(crate) fn is_of_idempotency_key(id: OperationId) -> bool {
     id.sequence == 0

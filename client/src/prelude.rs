@@ -4,6 +4,6 @@
 pub use std::future::IntoFuture;
 
 pub use crate::{
-    Bucket, Client, Conflict, Context, Durability, Error, ErrorKind, Key, Kind, OperationId,
-    Outcome, Profile, Siblings, Tls, Typed,
+    Bucket, Bytes, Client, Conflict, Context, Durability, Error, ErrorKind, Key, KeyExpiry, Kind,
+    OperationId, Outcome, Profile, Siblings, Tls, Typed,
 };

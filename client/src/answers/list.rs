@@ -32,7 +32,7 @@ pub struct Gap {
 /// The items of a list, in order.
 #[derive(Debug, Clone)]
 pub struct Items<T = Bytes> {
-    items: Vec<ListItem<T>>,
+    pub(super) items: Vec<ListItem<T>>,
     info: ReadInfo,
 }
 

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{ListItem, all_owned, owned};
+use crate::error::{Error, ErrorKind};
 use wire::{Field, Kind, State};
 
 /// The fields of a map, by name and kind. If writers disagree about the kind of a field, a name has
 /// one field of each kind. Each accessor looks only at fields of its own kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MapState {
-    fields: BTreeMap<Bytes, FieldsOfName>,
+    pub(super) fields: BTreeMap<Bytes, FieldsOfName>,
 }
 
 /// A name in a map with its fields. There is only one field, unless writers disagree about its
@@ -198,10 +199,33 @@ impl MapState {
         }
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Bytes> {
+        self.fields.keys()
+    }
+
+    pub(crate) fn fields_named(&self, name: &[u8]) -> &[(Kind, FieldState)] {
+        self.fields.get(name).map_or(&[], Vec::as_slice)
+    }
+
     fn number(&self, name: &[u8], kind: Kind) -> Option<i64> {
         match self.get(name, kind) {
             Some(FieldState::Number(number)) => *number,
             _ => None,
+        }
+    }
+}
+
+/// Converts the state from a watch or a write. Other kinds fail with `WrongKind`.
+impl TryFrom<State> for MapState {
+    type Error = Error;
+
+    fn try_from(state: State) -> Result<Self, Error> {
+        match state {
+            State::Map(fields) => Ok(Self::new(fields)),
+            _ => Err(Error::local(
+                ErrorKind::WrongKind,
+                "the key is not a map; nothing was changed: use a bucket of kind `map`",
+            )),
         }
     }
 }

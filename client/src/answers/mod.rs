@@ -1,7 +1,9 @@
 //! The results of operations.
 
 mod info;
+mod iteration;
 mod list;
+mod local_edits;
 mod map;
 mod read;
 mod written;

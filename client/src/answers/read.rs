@@ -14,7 +14,7 @@ use wire::State;
 #[derive(Debug, Clone)]
 #[must_use = "a read may hold siblings"]
 pub struct Read<T = Bytes> {
-    siblings: Vec<T>,
+    pub(super) siblings: Vec<T>,
     info: ReadInfo,
 }
 

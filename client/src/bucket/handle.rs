@@ -15,10 +15,11 @@ use super::set::{GrowSet, Set};
 use super::typed::{MessagePack, Typed};
 use super::watch::watch_methods;
 use crate::answers::Read;
+use crate::bucket::documents::Documents;
 use crate::call::ClientCore;
 use crate::key_target::{IntoBytes, KeyTarget, SessionState};
 use crate::operations::{
-    Batch, BatchEdits, Draft, ModifyBytes, MultiGet, Plain, Query, Update, Write,
+    Batch, BatchEdits, Draft, ModifyBytes, MultiGet, Plain, Query, TryModifyBytes, Update, Write,
 };
 use wire::{Edit, Key, Kind, Mutation, State};
 
@@ -56,6 +57,11 @@ impl Bucket {
     /// Returns the same bucket for values of a Rust type, encoded as MessagePack.
     pub fn typed<T: Serialize + DeserializeOwned>(&self) -> Typed<T, MessagePack> {
         Typed::new(self.clone())
+    }
+
+    /// Returns a handle to a bucket of maps that are read and written as the struct `T`.
+    pub fn documents<T: Serialize + DeserializeOwned + 'static>(&self) -> Documents<T> {
+        Documents::new(self.clone())
     }
 
     /// Reads a value, with its siblings and the context for the next write.
@@ -98,6 +104,16 @@ impl Bucket {
         change: F,
     ) -> Update<ModifyBytes<F>> {
         Update::new(self.target(key), ModifyBytes(change))
+    }
+
+    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and the
+    /// inner result is the refusal.
+    pub fn try_update<V: IntoBytes, E, F: FnMut(&[Bytes]) -> Result<V, E>>(
+        &self,
+        key: impl Into<Key>,
+        change: F,
+    ) -> Update<TryModifyBytes<F>> {
+        Update::new(self.target(key), TryModifyBytes(change))
     }
 
     /// Returns a value of this bucket.

@@ -67,7 +67,15 @@ impl Keys {
     pub(super) fn new(target: KeyTarget) -> Self {
         let (r, partitions) = {
             let client = &target.client;
-            (client.profile().default_r(), client.map().partitions())
+            let map = client.map();
+            (
+                client.profile().default_r(),
+                if map.is_placeholder() {
+                    NOT_CONNECTED
+                } else {
+                    map.partitions()
+                },
+            )
         };
         Self {
             target,
@@ -174,6 +182,14 @@ impl Keys {
     /// # Errors
     /// As for a read. After an error the next call requests the same page again.
     pub async fn try_next(&mut self) -> Result<Option<Key>, Error> {
+        if self.partitions == NOT_CONNECTED {
+            self.target
+                .client
+                .wait_until_connected(self.timeout)
+                .await?;
+            self.partitions = self.target.client.map().partitions();
+            self.end = self.end.min(self.partitions);
+        }
         self.apply_cursor()?;
         loop {
             if let Some(key) = self.buffer.pop_front() {
@@ -281,3 +297,6 @@ impl Keys {
 const CURSORS: u128 = 5;
 const RING_CHANGED: &str =
     "the number of partitions has changed since the list began: start from the beginning";
+
+/// The number of partitions until a lazy client has learnt the real one.
+const NOT_CONNECTED: u32 = u32::MAX;

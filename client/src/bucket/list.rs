@@ -9,8 +9,8 @@ use super::typed::{MessagePack, Typed};
 use crate::answers::{Gap, Items, ListItem, Position, Written};
 use crate::error::Error;
 use crate::key_target::{IntoBytes, KeyTarget};
-use crate::operations::{Length, Plain, Query, Scan, Write, estimated_length, insertion};
-use wire::{Kind, Mutation, Page, Part};
+use crate::operations::{Length, ListEnd, Plain, Query, Scan, Write, estimated_length, insertion};
+use wire::{Kind, Mutation, Part};
 
 /// Items in an order. Items that several writers insert at the same place concurrently stay
 /// together, grouped by writer.
@@ -70,26 +70,32 @@ impl List {
         Write::new(self.target.clone(), Kind::List, insertion(gap, items))
     }
 
-    /// Reads the last item and inserts another one after it.
+    /// Reads the last item, and inserts another item after it.
+    pub fn append(&self, item: impl IntoBytes) -> Write<Plain> {
+        self.insert(&Gap::between(None, None), [item])
+            .at_end(ListEnd::Back)
+    }
+
+    /// Runs [`append`](Self::append) without options.
     ///
     /// # Errors
     /// As for a read and a write. If the read fails, nothing was written.
     pub async fn push_back(&self, item: impl IntoBytes) -> Result<Written, Error> {
-        let item = item.into_bytes();
-        let last = self.end(true).await?;
-        let last = last.items().first().map(|item| &item.position);
-        self.insert(&Gap::between(last, None), [item]).await
+        self.append(item).await
     }
 
-    /// Reads the first item and inserts another one before it.
+    /// Reads the first item, and inserts another item before it.
+    pub fn prepend(&self, item: impl IntoBytes) -> Write<Plain> {
+        self.insert(&Gap::between(None, None), [item])
+            .at_end(ListEnd::Front)
+    }
+
+    /// Runs [`prepend`](Self::prepend) without options.
     ///
     /// # Errors
     /// As for a read and a write. If the read fails, nothing was written.
     pub async fn push_front(&self, item: impl IntoBytes) -> Result<Written, Error> {
-        let item = item.into_bytes();
-        let first = self.end(false).await?;
-        let first = first.items().first().map(|item| &item.position);
-        self.insert(&Gap::between(None, first), [item]).await
+        self.prepend(item).await
     }
 
     /// Removes what the context covers of an item, or without a context what the owners have.
@@ -115,20 +121,5 @@ impl List {
     /// Removes the items that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
         Write::new(self.target.clone(), Kind::List, Mutation::Delete)
-    }
-
-    /// Reads the first or the last item.
-    fn end(&self, reverse: bool) -> Query<Items> {
-        let page = Page {
-            reverse,
-            limit: 1,
-            ..Page::default()
-        };
-        Query::new(
-            self.target.clone(),
-            Kind::List,
-            Part::Page(page),
-            Items::new,
-        )
     }
 }

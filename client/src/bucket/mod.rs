@@ -3,6 +3,7 @@
 
 mod any_kind;
 mod contents;
+pub(crate) mod documents;
 mod expiry;
 mod handle;
 mod keys;

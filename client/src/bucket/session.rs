@@ -3,7 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use super::handle::Bucket;
+use crate::bucket::documents::Documents;
 use crate::key_target::SessionState;
 
 /// Operations that build on each other, in one or several processes. [`Session::token`] converts a
@@ -48,6 +52,14 @@ impl Session {
     /// Returns a bucket with all its operations in this session.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
         Bucket::new(Arc::clone(self.0.client()), name.into()).in_session(self)
+    }
+
+    /// Returns a handle to a bucket of maps that are read and written as the struct `T`.
+    pub fn documents<T: Serialize + DeserializeOwned + 'static>(
+        &self,
+        bucket: impl Into<String>,
+    ) -> Documents<T> {
+        self.bucket(bucket).documents()
     }
 
     /// Returns the current state of the session as hexadecimal text.

@@ -13,7 +13,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::lock::lock;
 use crate::retry::Cause;
@@ -27,7 +29,9 @@ use wire::{FailureKind, Forming, Request, Response};
 /// The connections of one client.
 #[derive(Debug)]
 pub(super) struct Connections {
-    connector: Connector,
+    connector: Arc<Connector>,
+    /// A connection lives only as long as the runtime that opened it.
+    runtime: Handle,
     nodes: Mutex<BTreeMap<NodeId, watch::Receiver<ConnectionState>>>,
 }
 
@@ -54,9 +58,10 @@ pub(crate) struct NodeError {
 }
 
 impl Connections {
-    pub(super) fn new(config: &EndpointConfig) -> Result<Self, TransportError> {
+    pub(super) fn new(config: &EndpointConfig, runtime: Handle) -> Result<Self, TransportError> {
         Ok(Self {
-            connector: Connector::new(config)?,
+            connector: Arc::new(Connector::new(config)?),
+            runtime,
             nodes: Mutex::default(),
         })
     }
@@ -121,7 +126,17 @@ impl Connections {
             cluster,
             node: None,
         });
-        let connection = self.connector.connect(seed, Alpn::Client, expect).await?;
+        let (connector, address) = (Arc::clone(&self.connector), seed.to_owned());
+        let mut task = JoinSet::new();
+        task.spawn_on(
+            async move { connector.connect(&address, Alpn::Client, expect).await },
+            &self.runtime,
+        );
+        let connection = task
+            .join_next()
+            .await
+            .and_then(Result::ok)
+            .ok_or_else(|| NodeError::interrupted(seed))??;
         match connection.peer().and_then(|peer| peer.node()) {
             Some(node) => {
                 let connection = NodeConnection::open(connection).await?;
@@ -189,7 +204,7 @@ impl Connections {
         drop(nodes);
         let connections = Arc::downgrade(self);
         let addresses = addresses.to_vec();
-        tokio::spawn(async move {
+        self.runtime.spawn(async move {
             let expect = Expect {
                 cluster,
                 node: Some(node),
@@ -255,7 +270,7 @@ impl NodeError {
         Self::new(Cause::OtherForming, message)
     }
 
-    fn interrupted(node: NodeId) -> Self {
+    fn interrupted(node: impl std::fmt::Display) -> Self {
         let message =
             format!("connecting to node {node} was interrupted; nothing was sent: try again");
         Self::new(Cause::Unreachable, message)

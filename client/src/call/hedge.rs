@@ -83,7 +83,7 @@ impl ClientCore {
         };
         match result {
             Ok(_) if winner == node && as_write(request).is_some_and(may_change_nothing) => {
-                tokio::spawn(rest);
+                self.runtime.spawn(rest);
                 // A first try that changes nothing leaves no record, so the hedge could take effect
                 // after the caller's next write. A retry leaves one.
                 let timing = AttemptTiming {
@@ -98,7 +98,7 @@ impl ClientCore {
                 (winner, recorded.and(result))
             }
             Ok(_) => {
-                tokio::spawn(rest);
+                self.runtime.spawn(rest);
                 (winner, result)
             }
             Err(error) => {

@@ -17,6 +17,7 @@ use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::retry::Cause;
 use crate::routing::ClusterMap;
+use futures_util::future::join_all;
 use ring::NodeId;
 use transport::race::first_success;
 use wire::{Request, Response};
@@ -56,6 +57,7 @@ impl ClientCore {
     /// Asks for the map until a node answers: first the node that hinted at a change, then healthy
     /// nodes, then the others, and last the seeds.
     pub(crate) async fn refresh(self: &Arc<Self>, hint: Option<NodeId>) -> Result<(), Error> {
+        self.wait_until_connected(None).await?;
         let map = self.map();
         let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
         // A node in another region may be cut off, and would answer later anyway.
@@ -99,6 +101,7 @@ impl ClientCore {
 
     /// Refreshes the map, unless a node confirms with a few bytes that it is unchanged.
     pub(crate) async fn check_map(self: &Arc<Self>) -> Result<(), Error> {
+        self.wait_until_connected(None).await?;
         let map = self.map();
         let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
         // Each client keeps to a random node of its own, and so needs only one connection.
@@ -132,6 +135,35 @@ impl ClientCore {
         Ok(())
     }
 
+    /// Asks a few healthy nodes for a bucket that the map lacks: one node may not have heard of it yet.
+    pub(crate) async fn discover_bucket(&self, name: &str) {
+        let map = self.map();
+        if map.bucket(name).is_some() {
+            return;
+        }
+        let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
+        nodes.retain(|&node| !self.ranking().is_avoided(node));
+        fastrand::shuffle(&mut nodes);
+        nodes.truncate(NODES_ASKED_FOR_BUCKET);
+        let (map, request) = (
+            &map,
+            &Request::ShowBucket {
+                name: name.to_owned(),
+            },
+        );
+        let asked = nodes.into_iter().map(|node| async move {
+            if let Ok(connection) = self.connections.connection(map, node, DIGEST_TIMEOUT).await
+                && let Ok(Response::BucketDetails(details) | Response::ExpiringBucket(details, _)) =
+                    fetch(&connection, request).await
+            {
+                self.change_map(|map| map.with_bucket(details.properties));
+            }
+        });
+        tokio::time::timeout(DIGEST_TIMEOUT, join_all(asked))
+            .await
+            .ok();
+    }
+
     /// Returns the map of the forming that has taken the place of the one in `map`. A single node
     /// that has formed a cluster by accident does not, while the others are unreachable.
     fn successor<'a>(&self, map: &ClusterMap, misses: &'a [Miss]) -> Option<&'a ClusterMap> {
@@ -153,7 +185,8 @@ impl ClientCore {
     pub(super) fn avoid(self: &Arc<Self>, node: NodeId) {
         if self.ask_last(node) {
             let client = Arc::clone(self);
-            tokio::spawn(async move { client.refresh_if_due(None).await });
+            self.runtime
+                .spawn(async move { client.refresh_if_due(None).await });
         }
     }
 
@@ -164,7 +197,7 @@ impl ClientCore {
             return false;
         };
         self.admission.close(node);
-        tokio::spawn(probe(Arc::downgrade(self), node, pause));
+        self.runtime.spawn(probe(Arc::downgrade(self), node, pause));
         true
     }
 
@@ -305,3 +338,5 @@ const DIGEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The map may have come from another node than its digest, so it is fetched again after this time.
 const LONGEST_TRUST: Duration = Duration::from_secs(600);
+
+const NODES_ASKED_FOR_BUCKET: usize = 4;

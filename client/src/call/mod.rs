@@ -10,6 +10,7 @@ mod attempt;
 mod connections;
 mod departure;
 mod hedge;
+mod lifecycle;
 mod map_refresh;
 mod observe;
 mod own_operations;
@@ -19,6 +20,7 @@ mod progress;
 mod request;
 mod run;
 mod seeds;
+mod turns;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,6 +28,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
+use lifecycle::Phase;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use crate::admission::Admission;
@@ -38,11 +43,9 @@ use crate::operation_id::FIRST_SEQUENCE;
 use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
-use map_refresh::refresh_regularly;
 use own_operations::OwnOperations;
 use poll::PollPools;
 use ring::{NodeId, Region, Zone};
-use seeds::first_map;
 use transport::{EndpointConfig, Identity, TransportError, TrustRoots};
 use wire::{Finished, OperationId};
 
@@ -50,6 +53,7 @@ pub(crate) use own_operations::OwnOperation;
 pub(crate) use poll::PollPool;
 pub use profile::Profile;
 pub(crate) use run::{CallOptions, CallReply, Route};
+pub(crate) use turns::Turn;
 
 /// What a client shares with its clones, buckets, sessions and operations.
 pub(crate) struct ClientCore {
@@ -82,6 +86,11 @@ pub(crate) struct ClientCore {
     own_operations: OwnOperations,
     /// The task that refreshes the map.
     refresh_task: Mutex<Option<AbortHandle>>,
+    runtime: Handle,
+    phase: watch::Sender<Phase>,
+    /// Each cleanup task holds this lock for reading.
+    cleanups: Arc<tokio::sync::RwLock<()>>,
+    turns: turns::Turns,
 }
 
 /// Which owners a client asks.
@@ -95,8 +104,8 @@ pub(crate) struct Place {
 }
 
 impl ClientCore {
-    /// Fetches the map from the first seed that answers, and starts to refresh it regularly.
-    pub(crate) async fn start(
+    /// Creates a client that knows no cluster yet.
+    pub(crate) fn new(
         config: &EndpointConfig,
         seeds: Vec<String>,
         app_name: String,
@@ -105,23 +114,20 @@ impl ClientCore {
         observer: OptionalObserver,
         listener: NoticeListener,
     ) -> Result<Arc<Self>, Error> {
-        let connections = Connections::new(config);
+        let runtime = Handle::try_current()
+            .map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
+        let connections = Connections::new(config, runtime.clone());
         let connections =
             connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let connections = Arc::new(connections);
-        let region = place.region.as_ref();
-        let (map, mut unreachable) = first_map(&connections, &seeds, region, &listener).await?;
-        if let Some(notice) = other_region(&map) {
-            listener.report(&notice);
-        }
-        tracing::debug!(app = app_name, cluster = %map.cluster(), "connected");
-        unreachable.retain(|&node| map.node(node).is_some());
+        let map = ClusterMap::placeholder()
+            .map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let id = clock::random_client_id().map_err(|error| {
             let message = format!("the operating system could not provide random numbers: {error}");
             Error::local(ErrorKind::Setup, message)
         })?;
         let clock = Clock::new();
-        let core = Arc::new(Self {
+        Ok(Arc::new(Self {
             clock,
             config: Mutex::new(config.clone()),
             connections,
@@ -144,13 +150,11 @@ impl ClientCore {
             sequence: AtomicU64::new(FIRST_SEQUENCE),
             own_operations: OwnOperations::new((id.0, !id.1)),
             refresh_task: Mutex::new(None),
-        });
-        let task = tokio::spawn(refresh_regularly(Arc::downgrade(&core)));
-        *lock(&core.refresh_task) = Some(task.abort_handle());
-        for node in unreachable {
-            core.ask_last(node);
-        }
-        Ok(core)
+            runtime,
+            phase: watch::Sender::new(Phase::Connecting(None)),
+            cleanups: Arc::default(),
+            turns: Mutex::default(),
+        }))
     }
 
     /// Uses these certificates for new connections. Returns whether they are other ones.
@@ -172,12 +176,6 @@ impl ClientCore {
         self.poll_pools.renew(&renewed)?;
         *config = renewed;
         Ok(true)
-    }
-
-    /// Closes all connections and opens no new ones.
-    pub(crate) async fn close(&self) {
-        self.poll_pools.close().await;
-        self.connections.close().await;
     }
 
     pub(crate) fn next_operation(&self) -> OperationId {

@@ -1,6 +1,7 @@
 //! Sends the polls of watches. They wait on purpose, so they have connections of their own, and
 //! bypass queues, hedges and the measurement of latencies.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub(super) struct PollPools {
 pub(crate) struct PollPool {
     connections: Arc<Connections>,
     patience: Mutex<Patience>,
+    /// When followers have left. The nodes keep their last polls until the wait is over.
+    abandoned: Mutex<VecDeque<Duration>>,
 }
 
 /// How long a node may take for a poll beside its wait. It grows while polls are slow: a busy node
@@ -41,6 +44,21 @@ impl Patience {
             .saturating_mul(4)
             .max(self.0.saturating_sub(self.0 / 8));
         self.0 = wanted.clamp(LEAST_PATIENCE, MOST_PATIENCE);
+    }
+}
+
+impl PollPool {
+    pub(crate) fn handle_departure(&self, now: Duration) {
+        lock(&self.abandoned).push_back(now);
+    }
+
+    fn has_room(self: &Arc<Self>, now: Duration) -> bool {
+        let mut abandoned = lock(&self.abandoned);
+        while abandoned
+            .pop_front_if(|left| now.saturating_sub(*left) > LONGEST_POLL)
+            .is_some()
+        {}
+        Arc::strong_count(self) + abandoned.len() <= POLLS_PER_POOL
     }
 }
 
@@ -85,18 +103,17 @@ impl ClientCore {
         let mut pools = lock(&self.poll_pools.pools);
         let pools = pools.as_mut().ok_or_else(closed)?;
         pools.retain(|pool| pool.strong_count() > 0);
-        let mut free = pools
-            .iter()
-            .filter(|pool| pool.strong_count() < POLLS_PER_POOL);
-        if let Some(pool) = free.find_map(Weak::upgrade) {
+        let mut free = pools.iter().filter_map(Weak::upgrade);
+        if let Some(pool) = free.find(|pool| pool.has_room(self.clock.now())) {
             return Ok(pool);
         }
-        let connections = Connections::new(&lock(&self.poll_pools.config));
+        let connections = Connections::new(&lock(&self.poll_pools.config), self.runtime.clone());
         let connections =
             connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let pool = Arc::new(PollPool {
             connections: Arc::new(connections),
             patience: Mutex::new(Patience(LEAST_PATIENCE)),
+            abandoned: Mutex::default(),
         });
         pools.push(Arc::downgrade(&pool));
         Ok(pool)
@@ -163,6 +180,7 @@ const POLLS_PER_POOL: usize = 4_096;
 const LEAST_PATIENCE: Duration = Duration::from_secs(3);
 const MOST_PATIENCE: Duration = Duration::from_secs(30);
 const CONNECT: Duration = Duration::from_secs(1);
+const LONGEST_POLL: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

@@ -80,9 +80,10 @@ impl ClientCore {
     /// with the number of attempts. [`ClientCore::call`] adds the span and the observer.
     pub(super) async fn run_call(
         self: &Arc<Self>,
-        call: Box<OutgoingCall>,
+        mut call: Box<OutgoingCall>,
         attempts: &AtomicU32,
     ) -> Result<CallReply, Error> {
+        call.options.timeout = self.wait_until_connected(call.options.timeout).await?;
         let admitted = self.wait_for_permit(&call.options, &call.request).await?;
         // Boxed, so that a waiting call does not take the memory of this much larger future.
         Box::pin(self.try_until_deadline(*call, admitted, attempts)).await
@@ -179,6 +180,11 @@ impl ClientCore {
                 Err(error) => error,
             };
             log.add(&error);
+            if self.check_open().is_err() {
+                return Err(progress
+                    .into_error(&error, StopReason::Final, &options)
+                    .of_closed_client());
+            }
             let (at, refresh) = match self.decide(retry, &error, nodes.len()) {
                 Decision::Retry { at, refresh } => (at, refresh),
                 Decision::Stop(reason) => {
@@ -231,7 +237,8 @@ impl ClientCore {
         if is_misrouted && matches!(decision, Decision::Stop(_)) {
             // The next call must not make the same mistake.
             let client = Arc::clone(self);
-            tokio::spawn(async move { client.refresh_if_due(Some(node)).await });
+            self.runtime
+                .spawn(async move { client.refresh_if_due(Some(node)).await });
         }
         decision
     }
@@ -317,6 +324,12 @@ impl ClientCore {
             .ok();
         if error.code == Some(FailureCode::DROPPED_BUCKET) {
             self.forget_bucket(needed_bucket(request).unwrap_or_default());
+        } else if error.report.cause == Cause::Failed(FailureKind::UnknownBucket)
+            && let Some(name) = needed_bucket(request)
+        {
+            tokio::time::timeout(timeout, Box::pin(self.discover_bucket(name)))
+                .await
+                .ok();
         }
         let is_known = |name: &str| self.map().bucket(name).is_some();
         match error.report.cause {

@@ -22,6 +22,8 @@ pub struct NewBucket {
     client: Client,
     bucket: CreateBucket,
     is_strong: bool,
+    /// `None` for the default of the cluster, which a lazy client may not know yet.
+    n: Option<u8>,
     timeout: Option<Duration>,
 }
 
@@ -56,7 +58,7 @@ impl Client {
         let bucket = CreateBucket {
             name: name.into(),
             kind: Kind::Value,
-            n: u8::from(self.topology().ring().layout().n()),
+            n: 0,
             siblings: Siblings::default(),
             sloppy: false,
             settings: Vec::new(),
@@ -66,6 +68,7 @@ impl Client {
             client: self.clone(),
             bucket,
             is_strong: false,
+            n: None,
             timeout: None,
         }
     }
@@ -142,6 +145,7 @@ impl Client {
     /// # Errors
     /// When no owner of a partition answers.
     pub async fn bucket_size(&self, name: &str) -> Result<BucketSize, Error> {
+        self.core.wait_until_connected(None).await?;
         let partitions = self.topology().partitions();
         let step = partitions.div_ceil(SAMPLED_PARTITIONS) as usize;
         let requests = (0..partitions).step_by(step).map(|ring_partition| {
@@ -247,7 +251,7 @@ impl NewBucket {
 
     /// Sets how many replicas each key has, 1 to 7. The default is that of the cluster.
     pub fn n(mut self, n: u8) -> Self {
-        self.bucket.n = n;
+        self.n = Some(n);
         self
     }
 
@@ -265,12 +269,15 @@ impl IntoFuture for NewBucket {
     fn into_future(self) -> Self::IntoFuture {
         let Self {
             client,
-            bucket,
+            mut bucket,
             is_strong,
+            n,
             timeout,
         } = self;
         Box::pin(async move {
             wire::validate_bucket_name(&bucket.name)?;
+            let timeout = client.core.wait_until_connected(timeout).await?;
+            bucket.n = n.unwrap_or_else(|| client.topology().ring().layout().n().into());
             let options = CallOptions {
                 route: Route::Any,
                 access: Access::Write,

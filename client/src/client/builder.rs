@@ -153,6 +153,25 @@ impl ClientBuilder {
     /// lists what happened at each seed. Also if the cluster lacks the region that was named, or if
     /// the seeds are known to lead to several formings and none has most of them.
     pub async fn connect(self) -> Result<Client, Error> {
+        let client = self.build()?;
+        client.core.find_cluster().await?;
+        client.core.start_background_task();
+        Ok(client)
+    }
+
+    /// Returns a client at once, and connects in the background, so that a service can start while the
+    /// cluster is down or still forming. Each call waits for the connection until its own timeout, and
+    /// then reports why connecting fails. Until then, [`Client::topology`] has no nodes or buckets.
+    ///
+    /// # Errors
+    /// If the settings or certificates are unusable, or if this is called outside of a tokio runtime.
+    pub fn connect_lazy(self) -> Result<Client, Error> {
+        let client = self.build()?;
+        client.core.start_background_task();
+        Ok(client)
+    }
+
+    fn build(self) -> Result<Client, Error> {
         let setup = |message: &str| Err(Error::local(ErrorKind::Setup, message));
         let Some(tls) = &self.tls else {
             return setup(NO_TLS);
@@ -178,7 +197,7 @@ impl ClientBuilder {
             zone,
             fails_over: self.fails_over,
         };
-        let core = ClientCore::start(
+        let core = ClientCore::new(
             &config,
             self.seeds,
             self.app_name,
@@ -188,7 +207,7 @@ impl ClientBuilder {
             self.listener,
         );
         Ok(Client {
-            core: core.await?,
+            core: core?,
             tls: Arc::new(tls.clone()),
         })
     }

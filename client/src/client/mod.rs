@@ -14,6 +14,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::bucket::documents::Documents;
 use crate::bucket::strong::StrongBucket;
 use crate::bucket::typed::Typed;
 use crate::bucket::{Bucket, Session};
@@ -77,6 +78,14 @@ impl Client {
         self.bucket(bucket).typed()
     }
 
+    /// Returns a handle to a bucket of maps that are read and written as the struct `T`.
+    pub fn documents<T: Serialize + DeserializeOwned + 'static>(
+        &self,
+        bucket: impl Into<String>,
+    ) -> Documents<T> {
+        self.bucket(bucket).documents()
+    }
+
     /// Starts a bulk write: many writes to any keys and buckets, each with its own result. It is
     /// not atomic.
     ///
@@ -119,6 +128,9 @@ impl Client {
     /// now.
     pub fn owners(&self, bucket: &str, key: impl Into<Key>) -> Vec<NodeInfo> {
         let map = self.core.map();
+        if map.is_placeholder() {
+            return Vec::new();
+        }
         let nameless = |node| NodeInfo {
             node,
             name: String::new(),
@@ -155,8 +167,8 @@ impl Client {
         self.core.foreign_seeds().await
     }
 
-    /// Closes the connections, so that the nodes need not wait for a timeout. Operations in flight
-    /// fail with a lost connection; later operations of any clone fail as unreachable.
+    /// Waits for the release of dropped leases, and closes the connections of all clones. Operations in
+    /// flight fail, and later ones fail at once as `Unreachable`. Neither error is retryable.
     pub async fn close(self) {
         self.core.close().await;
     }

@@ -8,7 +8,7 @@ use wire::FailureKind;
 ///
 /// "Nothing was done" is true of the attempt that failed in this way. An earlier attempt of the
 /// same write may have been applied, and the outcome of the error covers all of them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
     /// No node could be reached. Nothing was sent. Check the addresses and the network.

@@ -3,6 +3,7 @@
 mod kind;
 mod names;
 
+use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ pub struct Error {
     details: Box<Details>,
     names: NodeNames,
     cause: Option<Arc<dyn StdError + Send + Sync>>,
+    /// The failed write of a document, for resending.
+    attachment: Option<Arc<dyn Any + Send + Sync>>,
+    is_client_closed: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -57,12 +61,29 @@ impl Error {
             details: Box::new(details),
             names: NodeNames::default(),
             cause: None,
+            attachment: None,
+            is_client_closed: false,
         }
     }
 
     /// Returns the same error with a [`source`](StdError::source).
     pub(crate) fn caused_by(mut self, cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         self.cause = Some(Arc::from(cause.into()));
+        self
+    }
+
+    pub(crate) fn with_attachment(mut self, attachment: Arc<dyn Any + Send + Sync>) -> Self {
+        self.attachment = Some(attachment);
+        self
+    }
+
+    pub(crate) fn attachment<T: Any>(&self) -> Option<&T> {
+        self.attachment.as_ref()?.downcast_ref()
+    }
+
+    /// Returns the same error, which is no longer retryable.
+    pub(crate) fn of_closed_client(mut self) -> Self {
+        self.is_client_closed = true;
         self
     }
 
@@ -121,6 +142,14 @@ impl Error {
         })
     }
 
+    /// Returns the error of a repeated update that has no value to return.
+    pub(crate) fn applied_and_deleted() -> Self {
+        let message = "an earlier call has applied this update, and the key has been deleted \
+            since: do not repeat the update";
+        Self::local(ErrorKind::BadOperation, message)
+            .with(|details| details.outcome = Outcome::MaybeApplied)
+    }
+
     /// What went wrong.
     pub fn kind(&self) -> ErrorKind {
         self.details.kind
@@ -140,7 +169,7 @@ impl Error {
     /// Whether the same operation can succeed later. A write whose outcome is not `NotApplied` must
     /// then keep its [`operation`](Error::operation) id.
     pub fn is_retryable(&self) -> bool {
-        self.details.kind.is_retryable() && !self.is_sold_out()
+        self.details.kind.is_retryable() && !self.is_sold_out() && !self.is_client_closed
     }
 
     /// Whether it is worth waiting for the cluster: the error is retryable, or comes from a node

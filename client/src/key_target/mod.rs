@@ -7,11 +7,12 @@ mod session;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::Either;
 use serde_bytes::ByteBuf;
 
-use crate::call::{CallOptions, CallReply, ClientCore};
+use crate::call::{CallOptions, CallReply, ClientCore, Turn};
 use crate::error::{Error, ErrorKind};
 use wire::{Key, Request, SessionWork};
 
@@ -54,6 +55,15 @@ impl KeyTarget {
             };
             session.call(options, work).await
         }))
+    }
+
+    /// Waits until this client's earlier updates of the key have ended.
+    pub(crate) fn wait_for_turn(&self, timeout: Duration) -> OperationFuture<Turn> {
+        Box::pin(Turn::wait(
+            Arc::clone(&self.client),
+            (self.bucket.clone(), self.key.clone()),
+            timeout,
+        ))
     }
 
     /// Returns the key with the same partition key and another sort key.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use serde_bytes::ByteBuf;
 
@@ -19,7 +19,7 @@ pub(crate) struct SessionState {
     client: Arc<ClientCore>,
     seen: Arc<Mutex<SeenTokens>>,
     /// The forming of the cluster when the session began or was resumed.
-    forming: Option<FormingId>,
+    forming: Arc<OnceLock<FormingId>>,
 }
 
 /// The tokens that nodes have returned, by partition. There are several for one partition only
@@ -29,7 +29,12 @@ type SeenTokens = BTreeMap<u32, Vec<ByteBuf>>;
 impl SessionState {
     pub(crate) fn new(client: Arc<ClientCore>) -> Self {
         Self {
-            forming: client.map().forming(),
+            forming: Arc::new(
+                client
+                    .map()
+                    .forming()
+                    .map_or_else(OnceLock::new, OnceLock::from),
+            ),
             client,
             seen: Arc::default(),
         }
@@ -68,13 +73,17 @@ impl SessionState {
     /// Runs a read, a scan or a write in this session.
     pub(crate) async fn call(
         &self,
-        options: CallOptions,
+        mut options: CallOptions,
         work: SessionWork,
     ) -> Result<CallReply, Error> {
+        options.timeout = self.client.wait_until_connected(options.timeout).await?;
         let (bucket, partition_key) = work.bucket_and_partition_key();
         let map = self.client.map();
         // The new cluster refuses the tokens, but may have other partitions and so get none.
-        if map.is_foreign(self.forming) {
+        if map
+            .forming()
+            .is_some_and(|forming| forming != *self.forming.get_or_init(|| forming))
+        {
             return Err(Error::local(ErrorKind::SessionLost, FORMED_AGAIN));
         }
         let partition = map.ring_partition(bucket, partition_key);

@@ -26,12 +26,13 @@ pub use map_edits::MapEdits;
 pub use multi_get::{MultiGet, MultiGetItem};
 pub use read::Query;
 pub use scan::{Entry, Scan};
-pub use update::{Modify, ModifyBytes, Update};
+pub use update::{Modify, ModifyBytes, TryModifyBytes, Update};
 pub use write::{Adding, Elements, Plain, Write};
 
 pub(crate) use edits::{EditTarget, insertion};
 pub(crate) use length::estimated_length;
-pub(crate) use options::read_options;
-pub(crate) use send::Draft;
+pub(crate) use options::{quorum_and_ttl_options, read_options};
+pub(crate) use send::{Draft, WriteOptions};
 pub(crate) use ttl::{Ttl, ttl_ms};
-pub(crate) use write::{buffer, buffers};
+pub(crate) use update::conflict_pause;
+pub(crate) use write::{ListEnd, buffer, buffers};

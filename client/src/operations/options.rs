@@ -28,7 +28,7 @@ macro_rules! read_options {
 /// the [`KeyTarget`](crate::key_target::KeyTarget).
 ///
 /// [`WriteOptions`]: super::send::WriteOptions
-macro_rules! write_options {
+macro_rules! quorum_and_ttl_options {
     ($($options:ident).+, $($target:ident).+) => {
         /// Sets a time to live of 1 ms to ten years. It starts when the coordinator accepts the
         /// write, and ends at the same time at all replicas.
@@ -89,6 +89,13 @@ macro_rules! write_options {
             self.$($options).+.timeout = Some(timeout);
             self
         }
+    };
+}
+
+/// Defines the same options, and those for the operation id.
+macro_rules! write_options {
+    ($($options:ident).+, $($target:ident).+) => {
+        $crate::operations::quorum_and_ttl_options!($($options).+, $($target).+);
 
         /// Sets the operation id, to send the same operation again after an error or a restart. The
         /// cluster recognises an id for 15 minutes, and applies the operation once.
@@ -130,4 +137,4 @@ macro_rules! sloppy_options {
     };
 }
 
-pub(crate) use {read_options, sloppy_options, write_options};
+pub(crate) use {quorum_and_ttl_options, read_options, sloppy_options, write_options};

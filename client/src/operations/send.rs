@@ -170,7 +170,9 @@ pub(crate) async fn send(
     mut drafts: Vec<(ByteBuf, Draft)>,
     options: &WriteOptions,
 ) -> Result<(Contexts, WriteInfo), Error> {
+    let mut timeout = options.timeout;
     if drafts.iter().any(|(_, draft)| draft.is_of_any_kind) {
+        timeout = target.client.wait_until_connected(timeout).await?;
         // Boxed, so that a waiting write does not take the memory of this future.
         let kind = Box::pin(bucket_kind(&target.client, &target.bucket)).await;
         drafts
@@ -187,7 +189,7 @@ pub(crate) async fn send(
     let call_options = CallOptions {
         route: Route::Owners,
         access: Access::Write,
-        timeout: options.timeout,
+        timeout,
         operation: Some(request.operation),
     };
     let reply = target.call(call_options, Request::Write(request)).await;

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
+use super::Query;
 use super::options::{sloppy_options, write_options};
 use super::send::{Condition, Draft, WriteOptions, send};
-use crate::answers::Written;
+use crate::answers::{Items, Written};
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::{IntoBytes, KeyTarget, OperationFuture};
-use wire::{Edit, Kind, Mutation, Outcome, Pick, Requirement};
+use wire::{Edit, Kind, Mutation, Outcome, Page, Part, Pick, Requirement};
 
 /// A write. Await it to send it. It has an operation id, so automatic retries count once. Several
 /// changes in one write are one atomic batch: a reader sees either all of them or none.
@@ -22,7 +23,15 @@ pub struct Write<M> {
     target: KeyTarget,
     draft: Draft,
     options: WriteOptions,
+    /// Set if the gap of an insertion has to be read first.
+    end: Option<ListEnd>,
     marker: PhantomData<M>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ListEnd {
+    Front,
+    Back,
 }
 
 /// Marks a write that takes no more elements.
@@ -54,6 +63,7 @@ impl<M> Write<M> {
             target,
             draft,
             options,
+            end: None,
             marker: PhantomData,
         }
     }
@@ -61,6 +71,12 @@ impl<M> Write<M> {
     /// Returns the same write with all options replaced.
     pub(crate) fn with_options(mut self, options: WriteOptions) -> Self {
         self.options = options;
+        self
+    }
+
+    /// Moves an insertion to one end of its list.
+    pub(crate) fn at_end(mut self, end: ListEnd) -> Self {
+        self.end = Some(end);
         self
     }
 
@@ -195,11 +211,17 @@ impl<M> IntoFuture for Write<M> {
     fn into_future(self) -> Self::IntoFuture {
         let Self {
             target,
-            draft,
-            options,
+            mut draft,
+            mut options,
+            end,
             ..
         } = self;
         Box::pin(async move {
+            if let Some(end) = end
+                && draft.error.is_none()
+            {
+                Box::pin(find_gap(&target, end, &mut draft, &mut options)).await?;
+            }
             let drafts = vec![(target.key.sort.clone(), draft)];
             let (mut contexts, info) = send(&target, drafts, &options).await?;
             match contexts.pop() {
@@ -219,6 +241,39 @@ impl<M> fmt::Debug for Write<M> {
             .field("options", &self.options)
             .finish_non_exhaustive()
     }
+}
+
+/// Reads the item at one end of a list, and makes it the neighbour of an insertion. Nodes ignore
+/// the neighbours when they compare two attempts, so a repeated push counts once.
+async fn find_gap(
+    target: &KeyTarget,
+    end: ListEnd,
+    draft: &mut Draft,
+    options: &mut WriteOptions,
+) -> Result<(), Error> {
+    let clock = target.client.clock();
+    let began = clock.now();
+    let timeout = options
+        .timeout
+        .unwrap_or_else(|| target.client.profile().default_timeout());
+    let page = Page {
+        reverse: end == ListEnd::Back,
+        limit: 1,
+        ..Page::default()
+    };
+    let read =
+        Query::new(target.clone(), Kind::List, Part::Page(page), Items::new).timeout(timeout);
+    let items = read.await?;
+    options.timeout = Some(timeout.saturating_sub(clock.now().saturating_sub(began)));
+    if let Some(Edit {
+        mutation: Mutation::Insert { after, before, .. },
+        ..
+    }) = draft.edits.first_mut()
+    {
+        let neighbour = if end == ListEnd::Back { after } else { before };
+        *neighbour = items.items().first().map(|item| item.position.to_wire());
+    }
+    Ok(())
 }
 
 /// Converts bytes to the type of the wire format.

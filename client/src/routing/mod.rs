@@ -88,6 +88,30 @@ impl ClusterMap {
         })
     }
 
+    /// Returns the map of a client that has not connected yet. The map has no nodes and no buckets, but
+    /// a layout needs one role.
+    pub(crate) fn placeholder() -> Result<Self, ring::LayoutError> {
+        let role = NodeRole::first(NodeId(0), 1, ring::Zone::default());
+        let layout = Layout::first(
+            [(NodeId(0), role)].into_iter().collect(),
+            ring::QBits::DEMO,
+            ReplicaCount::DEFAULT,
+        )?;
+        Ok(Self {
+            ring: Ring::new(ClusterId(0), layout),
+            all_regions: None,
+            home: Region::default(),
+            forming: None,
+            nodes: BTreeMap::new(),
+            buckets: BTreeMap::new(),
+            accepts_finished: false,
+        })
+    }
+
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
     /// Returns this map as that of a forming.
     pub(crate) fn of_forming(self, forming: Option<FormingId>) -> Self {
         Self { forming, ..self }

@@ -5,7 +5,6 @@ use std::future::IntoFuture;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::StrongCall;
@@ -191,7 +190,12 @@ impl IntoFuture for LeaseRequest {
 impl Lease {
     fn new(mut place: Place, tenure: LeaseTenure) -> Self {
         let tenure = Arc::new(Mutex::new(tenure));
-        let renewal = tokio::spawn(place.contender.clone().keep_renewing(Arc::clone(&tenure)));
+        let renewal = place
+            .contender
+            .target
+            .client
+            .runtime()
+            .spawn(place.contender.clone().keep_renewing(Arc::clone(&tenure)));
         place.renewal = Some(renewal.abort_handle());
         Self { place, tenure }
     }
@@ -214,8 +218,8 @@ impl Lease {
         }
     }
 
-    /// Gives the lease to the next waiter. Dropping it does the same in the background, unless the
-    /// program ends first.
+    /// Gives the lease to the next waiter. Dropping the lease does so in the background, and
+    /// [`Client::close`](crate::Client::close) waits for that.
     ///
     /// # Errors
     /// If a majority of the owners does not answer in time. The lease then expires.
@@ -240,10 +244,11 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.renewal.iter().for_each(AbortHandle::abort);
-        if !self.needs_no_release
-            && let Ok(runtime) = Handle::try_current()
-        {
-            runtime.spawn(self.contender.ask(LeaseAction::Release).into_future());
+        if !self.needs_no_release {
+            self.contender
+                .target
+                .client
+                .spawn_cleanup(self.contender.ask(LeaseAction::Release).into_future());
         }
     }
 }

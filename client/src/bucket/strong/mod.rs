@@ -3,6 +3,7 @@
 mod call;
 mod lease;
 mod listing;
+mod update;
 
 use std::time::Duration;
 
@@ -12,7 +13,6 @@ use serde_bytes::ByteBuf;
 use super::handle::Bucket;
 use super::keys::Keys;
 use super::watch::watch_methods;
-use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{IntoBytes, KeyTarget};
 use wire::{
@@ -22,6 +22,8 @@ use wire::{
 pub use call::StrongCall;
 pub use lease::{DetachedLease, Lease, LeaseRequest};
 pub(super) use listing::confirmed;
+pub(super) use update::Rounds;
+pub use update::StrongUpdate;
 
 /// A bucket whose keys are linearizable: each read sees every write that was acknowledged before it
 /// began. In return, each request needs a majority of the key's owners, and writes are synced.
@@ -131,23 +133,48 @@ impl StrongBucket {
         write(self.target(key), Ok(None))
     }
 
-    /// Reads a key, and writes what `change` makes of it. If another write came between, it starts
-    /// again after a random pause, for up to a minute. Returns what was written.
+    /// Reads a key, and writes the result of `change`. If another write came between, the update starts
+    /// again after a random pause, for up to a minute. Returns the written value, which does not expire.
     ///
     /// # Errors
-    /// As for a write. If the [outcome](Error::outcome) is unknown, a second update may count
-    /// twice. Where that matters, use [`compare_and_set`](Self::compare_and_set) with an operation
-    /// id.
+    /// As for a write. If the [outcome](Error::outcome) is unknown, a second `update` may count twice.
+    /// Pass the error's operation id to [`modify`](Self::modify) instead.
     pub async fn update<V: IntoBytes>(
         &self,
         key: impl Into<Key>,
         mut change: impl FnMut(Option<Bytes>) -> V,
     ) -> Result<Versioned, Error> {
-        update(self.target(key), |_, old| {
-            let new = change(old).into_bytes();
-            Ok((new.clone(), new))
-        })
-        .await
+        self.rounds(key)
+            .update(|old| change(old).into_bytes())
+            .await
+    }
+
+    /// Works like [`update`](Self::update), but takes an operation id, a time to live and a timeout.
+    pub fn modify<'a, V: IntoBytes>(
+        &self,
+        key: impl Into<Key>,
+        mut change: impl FnMut(Option<Bytes>) -> V + Send + 'a,
+    ) -> StrongUpdate<'a> {
+        self.rounds(key).modify(move |old| change(old).into_bytes())
+    }
+
+    /// Works like [`modify`](Self::modify), but `change` may refuse. Then nothing is written, and the
+    /// inner result is the refusal.
+    pub fn try_update<'a, V: IntoBytes, E>(
+        &self,
+        key: impl Into<Key>,
+        mut change: impl FnMut(Option<Bytes>) -> Result<V, E> + Send + 'a,
+    ) -> StrongUpdate<'a, Bytes, Result<Versioned, E>> {
+        self.rounds(key)
+            .try_update(move |old| change(old).map(V::into_bytes))
+    }
+
+    fn rounds(&self, key: impl Into<Key>) -> Rounds<Bytes> {
+        Rounds::new(
+            self.target(key),
+            |_, bytes| Ok(bytes),
+            |_, bytes| Ok(bytes.clone()),
+        )
     }
 
     /// Asks for a lease. Await it to wait for its turn. A lease and a key of one name are
@@ -309,39 +336,3 @@ fn holder(target: KeyTarget) -> StrongCall<Option<LeaseHolder>> {
         },
     )
 }
-
-/// Runs an update. `change` returns the new value, and its bytes.
-pub(super) async fn update<T>(
-    target: KeyTarget,
-    mut change: impl FnMut(&KeyTarget, Option<Bytes>) -> Result<(T, Bytes), Error>,
-) -> Result<Versioned<T>, Error> {
-    let clock = target.client.clock();
-    let until = clock.now().saturating_add(LONGEST_UPDATE);
-    let mut spread = 1;
-    loop {
-        let began = clock.now();
-        let old = get(target.clone(), |_, value| Ok(value)).await?;
-        let condition = old.as_ref().map_or(Precondition::Absent, |old| {
-            Precondition::Version(old.version)
-        });
-        let (value, bytes) = change(&target, old.map(|old| old.value))?;
-        match write(target.clone(), Ok(Some(bytes)))
-            .only_if(condition)
-            .await
-        {
-            Ok(StrongWritten { version, .. }) => return Ok(Versioned { value, version }),
-            Err(error) if error.kind() == ErrorKind::NotCurrent && clock.now() < until => {}
-            // The caller has neither the version nor the value that a resent write would need.
-            Err(error) => return Err(error.with(|details| details.operation = None)),
-        }
-        // Rivals collide for as long as a round takes, so the pause is measured in rounds.
-        spread = WIDEST_SPREAD.min(2 * spread);
-        let longest = clock.now().saturating_sub(began).saturating_mul(spread);
-        tokio::time::sleep(longest.min(LONGEST_PAUSE).mul_f64(random_fraction())).await;
-    }
-}
-
-const LONGEST_UPDATE: Duration = Duration::from_secs(60);
-/// The longest pause of an update, in rounds and in time.
-const WIDEST_SPREAD: u32 = 32;
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);

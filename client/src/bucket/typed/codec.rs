@@ -2,6 +2,9 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_content::{Serializer, Value};
+
+use crate::canonical::{Sort, sort};
 
 /// A format for values. All programs that use a bucket must use the same codec, because the bytes
 /// do not say which one it was.
@@ -14,6 +17,14 @@ pub trait Codec: 'static {
     /// # Errors
     /// If the format cannot express the value. The error is a human-readable reason.
     fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String>;
+
+    /// Encodes a value with the entries of its maps sorted. By default, nothing is sorted.
+    ///
+    /// # Errors
+    /// As for [`encode`](Self::encode).
+    fn encode_sorted<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
+        Self::encode(value)
+    }
 
     /// Decodes a value from all of the bytes.
     ///
@@ -35,6 +46,10 @@ pub struct Json;
 
 impl Codec for MessagePack {
     const NAME: &'static str = "MessagePack";
+
+    fn encode_sorted<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
+        Self::encode(&sorted(Serializer::new(), value)?)
+    }
 
     fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
         rmp_serde::to_vec_named(value).map_err(|error| error.to_string())
@@ -61,6 +76,10 @@ impl Codec for MessagePack {
 impl Codec for Json {
     const NAME: &'static str = "JSON";
 
+    fn encode_sorted<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
+        Self::encode(&sorted(Serializer::new().human_readable(), value)?)
+    }
+
     fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
         serde_json::to_vec(value).map_err(|error| error.to_string())
     }
@@ -68,6 +87,14 @@ impl Codec for Json {
     fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
         serde_json::from_slice(bytes).map_err(|error| error.to_string())
     }
+}
+
+fn sorted<'a>(serializer: Serializer<'a>, value: impl Serialize) -> Result<Value<'a>, String> {
+    let mut value = serializer
+        .serialize(value)
+        .map_err(|error| error.to_string())?;
+    sort(&mut value, Sort::Maps);
+    Ok(value)
 }
 
 #[cfg(test)]

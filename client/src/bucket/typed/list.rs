@@ -10,7 +10,7 @@ use crate::answers::{Gap, Items, ListItem, Position, ReadAnswer, Written};
 use crate::bucket::handle::Bucket;
 use crate::bucket::list::List;
 use crate::error::Error;
-use crate::operations::{Entry, Plain, Query, Scan, Write};
+use crate::operations::{Entry, ListEnd, Plain, Query, Scan, Write};
 use wire::{Kind, Mutation};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
@@ -36,29 +36,41 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
         let after = position(&gap.after);
         let before = position(&gap.before);
         let target = &self.handle.target;
-        write::<T, C>(target, Kind::List, items, |items| Mutation::Insert {
-            after,
-            before,
-            items,
+        write(encode::<T, C>, target, Kind::List, items, |items| {
+            Mutation::Insert {
+                after,
+                before,
+                items,
+            }
         })
     }
 
-    /// Reads the last item and inserts another one after it.
+    /// Reads the last item, and inserts another item after it.
+    pub fn append(&self, item: &T) -> Write<Plain> {
+        self.insert(&Gap::between(None, None), [item])
+            .at_end(ListEnd::Back)
+    }
+
+    /// Runs [`append`](Self::append) without options.
     ///
     /// # Errors
     /// As for a read and a write. If the read fails, nothing was written.
     pub async fn push_back(&self, item: &T) -> Result<Written, Error> {
-        let bytes = encode::<T, C>(&self.handle.target, item)?;
-        self.handle.push_back(bytes).await
+        self.append(item).await
     }
 
-    /// Reads the first item and inserts another one before it.
+    /// Reads the first item, and inserts another item before it.
+    pub fn prepend(&self, item: &T) -> Write<Plain> {
+        self.insert(&Gap::between(None, None), [item])
+            .at_end(ListEnd::Front)
+    }
+
+    /// Runs [`prepend`](Self::prepend) without options.
     ///
     /// # Errors
     /// As for a read and a write. If the read fails, nothing was written.
     pub async fn push_front(&self, item: &T) -> Result<Written, Error> {
-        let bytes = encode::<T, C>(&self.handle.target, item)?;
-        self.handle.push_front(bytes).await
+        self.prepend(item).await
     }
 }
 

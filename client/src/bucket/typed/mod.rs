@@ -29,7 +29,7 @@ use wire::{Edit, Kind, Mutation};
 #[cfg(feature = "json")]
 pub use codec::Json;
 pub use codec::{Codec, MessagePack};
-pub use update::ModifyTyped;
+pub use update::{ModifyTyped, TryModifyTyped};
 
 /// A handle whose values, elements or items have a Rust type. It belongs to a bucket of values
 /// ([`Client::typed`](crate::Client::typed)), or to a value, register, set or list
@@ -69,6 +69,10 @@ pub use update::ModifyTyped;
 /// # }
 /// ```
 ///
+/// A value that cannot be decoded again is refused. Maps in values, registers and list items are
+/// sorted, so that a repeated write has the same bytes. A `HashSet` cannot be sorted: use a
+/// `BTreeSet` in a value that you may resend under an idempotency key.
+///
 /// # Elements of sets
 ///
 /// Two elements are equal if their *bytes* are equal. So all versions of all programs that use the
@@ -83,6 +87,8 @@ pub struct Typed<T, C = MessagePack, H = Bucket> {
     handle: H,
     marker: Marker<T, C>,
 }
+
+type Encode<T> = fn(&KeyTarget, &T) -> Result<Vec<u8>, Error>;
 
 /// Stores neither a value nor a codec.
 type Marker<T, C> = PhantomData<fn() -> (T, C)>;
@@ -120,7 +126,8 @@ impl<T, C, H> Typed<T, C, H> {
 
 /// Returns a write of encoded values. If one cannot be encoded, the write fails when it is awaited,
 /// and nothing is sent.
-fn write<T: Serialize, C: Codec>(
+fn write<T>(
+    encode: Encode<T>,
     target: &KeyTarget,
     kind: Kind,
     values: impl IntoIterator<Item = impl Borrow<T>>,
@@ -128,7 +135,7 @@ fn write<T: Serialize, C: Codec>(
 ) -> Write<Plain> {
     let encoded: Result<Vec<ByteBuf>, Error> = values
         .into_iter()
-        .map(|value| encode::<T, C>(target, value.borrow()).map(ByteBuf::from))
+        .map(|value| encode(target, value.borrow()).map(ByteBuf::from))
         .collect();
     let (bytes, error) = match encoded {
         Ok(bytes) => (bytes, None),
@@ -149,15 +156,45 @@ fn put(mut bytes: Vec<ByteBuf>) -> Mutation {
     Mutation::Put(bytes.pop().unwrap_or_default())
 }
 
-fn encode<T: Serialize, C: Codec>(target: &KeyTarget, value: &T) -> Result<Vec<u8>, Error> {
-    C::encode(value).map_err(|reason| {
-        let message = format!(
-            "the data for {} cannot be encoded as {} ({reason}); nothing was sent: change it",
-            describe(target),
-            C::NAME
-        );
-        Error::local(ErrorKind::Codec, message).caused_by(reason)
-    })
+/// Encodes a value with its maps sorted.
+fn encode<T: Serialize + DeserializeOwned, C: Codec>(
+    target: &KeyTarget,
+    value: &T,
+) -> Result<Vec<u8>, Error> {
+    C::encode_sorted(value)
+        .and_then(readable::<T, C>)
+        .map_err(|reason| unwritable::<C>(target, reason))
+}
+
+/// Encodes a new element of a set. Its bytes identify it, so sorting would make it another element.
+fn encode_element<T: Serialize + DeserializeOwned, C: Codec>(
+    target: &KeyTarget,
+    value: &T,
+) -> Result<Vec<u8>, Error> {
+    C::encode(value)
+        .and_then(readable::<T, C>)
+        .map_err(|reason| unwritable::<C>(target, reason))
+}
+
+/// Encodes an element to look for or to remove, even an unreadable one.
+fn name_element<T: Serialize, C: Codec>(target: &KeyTarget, value: &T) -> Result<Vec<u8>, Error> {
+    C::encode(value).map_err(|reason| unwritable::<C>(target, reason))
+}
+
+fn readable<T: DeserializeOwned, C: Codec>(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    C::decode::<T>(&bytes)
+        .map(|_| bytes)
+        .map_err(|reason| format!("the result cannot be read back: {reason}"))
+}
+
+fn unwritable<C: Codec>(target: &KeyTarget, reason: String) -> Error {
+    let message = format!(
+        "the data for {} cannot be encoded as {} ({reason}); nothing was sent: change its type, or \
+         use another codec",
+        describe(target),
+        C::NAME
+    );
+    Error::local(ErrorKind::Codec, message).caused_by(reason)
 }
 
 fn decode<T: DeserializeOwned, C: Codec>(target: &KeyTarget, bytes: &[u8]) -> Result<T, Error> {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Codec, Typed, decode, put, write};
+use super::{Codec, Typed, decode, encode, put, write};
 use crate::answers::{Found, ReadAnswer};
 use crate::bucket::handle::Bucket;
 use crate::bucket::kinds::Register;
@@ -15,7 +15,13 @@ use wire::Kind;
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Register> {
     /// Assigns a value. A value that cannot be encoded is an error when the write is awaited.
     pub fn set(&self, value: &T) -> Write<Plain> {
-        write::<T, C>(&self.handle.target, Kind::Register, [value], put)
+        write(
+            encode::<T, C>,
+            &self.handle.target,
+            Kind::Register,
+            [value],
+            put,
+        )
     }
 
     /// Reads the latest assignment. `None` if there is none.

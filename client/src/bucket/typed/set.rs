@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Codec, Typed, decode, encode, write};
+use super::{Codec, Typed, decode, encode_element, name_element, write};
 use crate::answers::{Members, ReadAnswer};
 use crate::bucket::handle::Bucket;
 use crate::bucket::set::{GrowSet, Set};
@@ -22,7 +22,13 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
     /// Adds several elements in one write.
     pub fn add_all(&self, elements: impl IntoIterator<Item = impl Borrow<T>>) -> Write<Plain> {
         let Set { target, kind } = &self.handle;
-        write::<T, C>(target, *kind, elements, Mutation::Add)
+        write(
+            encode_element::<T, C>,
+            target,
+            *kind,
+            elements,
+            Mutation::Add,
+        )
     }
 
     /// Removes an element: the additions that the context covers, or without a context all that the
@@ -34,7 +40,13 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
     /// Removes several elements in one write.
     pub fn remove_all(&self, elements: impl IntoIterator<Item = impl Borrow<T>>) -> Write<Plain> {
         let Set { target, kind } = &self.handle;
-        write::<T, C>(target, *kind, elements, Mutation::Remove)
+        write(
+            name_element::<T, C>,
+            target,
+            *kind,
+            elements,
+            Mutation::Remove,
+        )
     }
 
     /// Reads all elements at once, in the order of their bytes.
@@ -51,7 +63,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
 
     /// Reads whether the set contains an element, without reading the others.
     pub fn contains(&self, element: &T) -> Query<bool> {
-        match encode::<T, C>(&self.handle.target, element) {
+        match name_element::<T, C>(&self.handle.target, element) {
             Ok(bytes) => self.handle.contains(bytes),
             Err(error) => self.handle.contains(Vec::new()).failing(error),
         }

@@ -5,7 +5,9 @@ use serde::de::DeserializeOwned;
 
 use super::{Codec, Typed, decode, encode};
 use crate::bucket::handle::Bucket;
-use crate::bucket::strong::{self, StrongBucket, StrongCall, StrongWritten, Versioned};
+use crate::bucket::strong::{
+    self, Rounds, StrongBucket, StrongCall, StrongUpdate, StrongWritten, Versioned,
+};
 use crate::error::Error;
 use wire::{Key, Precondition};
 
@@ -59,13 +61,34 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, StrongBuck
     pub async fn update(
         &self,
         key: impl Into<Key>,
-        mut change: impl FnMut(Option<T>) -> T,
+        change: impl FnMut(Option<T>) -> T,
     ) -> Result<Versioned<T>, Error> {
-        strong::update(self.handle.target(key), |target, old| {
-            let new = change(old.map(|old| decode::<T, C>(target, &old)).transpose()?);
-            let bytes = encode::<T, C>(target, &new)?;
-            Ok((new, bytes.into()))
-        })
-        .await
+        self.rounds(key).update(change).await
+    }
+
+    /// Changes a value with options, like [`StrongBucket::modify`].
+    pub fn modify<'a>(
+        &self,
+        key: impl Into<Key>,
+        change: impl FnMut(Option<T>) -> T + Send + 'a,
+    ) -> StrongUpdate<'a, T> {
+        self.rounds(key).modify(change)
+    }
+
+    /// Changes a value unless `change` refuses, like [`StrongBucket::try_update`].
+    pub fn try_update<'a, E>(
+        &self,
+        key: impl Into<Key>,
+        change: impl FnMut(Option<T>) -> Result<T, E> + Send + 'a,
+    ) -> StrongUpdate<'a, T, Result<Versioned<T>, E>> {
+        self.rounds(key).try_update(change)
+    }
+
+    fn rounds(&self, key: impl Into<Key>) -> Rounds<T> {
+        Rounds::new(
+            self.handle.target(key),
+            |target, bytes| decode::<T, C>(target, &bytes),
+            |target, value| encode::<T, C>(target, value).map(Into::into),
+        )
     }
 }

@@ -70,3 +70,45 @@ impl<T, C, M, F> fmt::Debug for ModifyTyped<T, C, M, F> {
         f.write_str("ModifyTyped")
     }
 }
+
+/// Merges the siblings of a value, and changes the result or refuses.
+pub struct TryModifyTyped<T, C, M, F>(pub(super) ModifyTyped<T, C, M, F>);
+
+impl<T, C, M, F, E> Modify for TryModifyTyped<T, C, M, F>
+where
+    T: Serialize + DeserializeOwned,
+    C: Codec,
+    M: FnMut(Vec<T>) -> T,
+    F: FnMut(Option<T>) -> Result<T, E>,
+{
+    type Kept = Result<T, E>;
+    type Output = Result<(T, Written), E>;
+
+    fn modify(&mut self, read: Read) -> Result<(Bytes, Self::Kept), Error> {
+        let current = self.0.current(read)?;
+        let value = (self.0.change)(current);
+        let bytes = value.as_ref().map_or(Ok(Vec::new()), |value| {
+            encode::<T, C>(&self.0.target, value)
+        })?;
+        Ok((bytes.into(), value))
+    }
+
+    fn found(&mut self, read: Read, unused: Self::Kept) -> Result<Self::Kept, Error> {
+        let value = self.0.current(read)?.or_else(|| unused.ok());
+        value.map(Ok).ok_or_else(Error::applied_and_deleted)
+    }
+
+    fn is_refusal(kept: &Self::Kept) -> bool {
+        kept.is_err()
+    }
+
+    fn finish(kept: Self::Kept, written: Written) -> Self::Output {
+        kept.map(|value| (value, written))
+    }
+}
+
+impl<T, C, M, F> fmt::Debug for TryModifyTyped<T, C, M, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TryModifyTyped")
+    }
+}

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::update::ModifyTyped;
-use super::{Codec, Typed, decode, put, write};
+use super::{Codec, TryModifyTyped, Typed, decode, encode, put, write};
 use crate::answers::{Read, ReadAnswer};
 use crate::bucket::handle::Bucket;
 use crate::bucket::kinds::Value;
@@ -22,7 +22,13 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Value> {
     /// context the write is [`blind`](Write::blind): the value becomes a sibling of existing ones.
     /// A value that cannot be encoded is an error when the write is awaited.
     pub fn put(&self, value: &T) -> Write<Plain> {
-        write::<T, C>(&self.handle.target, Kind::Value, [value], put)
+        write(
+            encode::<T, C>,
+            &self.handle.target,
+            Kind::Value,
+            [value],
+            put,
+        )
     }
 
     /// Removes the values that the context covers, or without a context those that the owners have.
@@ -68,6 +74,21 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Bucket> {
         let target = self.handle.target(key);
         let modify = ModifyTyped::new(target.clone(), merge, change);
         Update::new(target, modify)
+    }
+
+    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and the
+    /// inner result is the refusal.
+    pub fn try_update<E, M: FnMut(Vec<T>) -> T, F: FnMut(Option<T>) -> Result<T, E>>(
+        &self,
+        key: impl Into<Key>,
+        merge: M,
+        change: F,
+    ) -> Update<TryModifyTyped<T, C, M, F>> {
+        let target = self.handle.target(key);
+        Update::new(
+            target.clone(),
+            TryModifyTyped(ModifyTyped::new(target, merge, change)),
+        )
     }
 
     /// Reads several values, a few at a time, and returns them in the order in which they arrive.

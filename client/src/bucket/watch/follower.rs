@@ -193,6 +193,13 @@ impl Follower {
     }
 }
 
+impl Drop for Follower {
+    fn drop(&mut self) {
+        self.pool
+            .handle_departure(self.plan.options.target.client.clock().now());
+    }
+}
+
 /// Hands a batch to the watch, and waits until the program is done with it.
 pub(super) async fn deliver(sender: &Sender, changes: Changes<Raw>) -> Option<Saving> {
     let (acknowledge, acknowledged) = oneshot::channel();

@@ -50,7 +50,12 @@ pub(super) type Convert<T> = fn(&KeyTarget, State, u64) -> Result<T, Error>;
 ///         match event {
 ///             Event::Changed { key, value, .. } => println!("{key} is {value:?}"),
 ///             Event::Removed { key } => println!("{key} is gone"),
-///             _ => {}
+///             // A large set, list or map arrives in parts. `live` and `mirror` assemble them.
+///             Event::Cleared { key } => println!("{key} is empty, and its parts follow"),
+///             Event::PartChanged { key, part, value } => println!("{key}: {part:?} is {value:?}"),
+///             Event::PartRemoved { key, part } => println!("{key}: {part:?} is gone"),
+///             Event::Reset => println!("forget the keys of partition {}", changes.partition()),
+///             other => eprintln!("not handled: {other:?}"),
 ///         }
 ///     }
 /// }
@@ -84,6 +89,7 @@ struct Running {
     acknowledge: Option<oneshot::Sender<Saving>>,
     /// The partitions whose last batch was not caught up, or that had none.
     behind: BTreeSet<u32>,
+    has_partitions: bool,
     /// Each follower holds it for reading until it has saved the cursor of an acknowledged batch.
     saving: Arc<RwLock<()>>,
 }
@@ -224,7 +230,12 @@ impl<T> Watch<T> {
             acknowledge,
         }) = running.batches.recv().await.transpose()?
         else {
-            return Ok(None);
+            // Without a partition, a worker has nothing to follow. Otherwise the runtime has ended.
+            return if running.has_partitions {
+                Err(task_lost())
+            } else {
+                Ok(None)
+            };
         };
         running.acknowledge = Some(acknowledge);
         if changes.is_caught_up() {
@@ -250,7 +261,7 @@ impl Running {
             followers.push(follower.run(start));
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(async move {
+        let follow = async move {
             if moved::reset_cursors(&moved, &own, &sender).await.is_none() {
                 return;
             }
@@ -258,11 +269,13 @@ impl Running {
                 Ok(()) => drop(JoinSet::from_iter(followers).join_all().await),
                 Err(error) => drop(sender.send(Err(error))),
             }
-        });
+        };
+        tasks.spawn_on(follow, options.target.client.runtime());
         Ok(Self {
             batches,
             _followers: tasks,
             acknowledge: None,
+            has_partitions: !behind.is_empty(),
             behind,
             saving: Arc::default(),
         })
@@ -351,6 +364,12 @@ macro_rules! watch_methods {
     };
 }
 pub(super) use watch_methods;
+
+fn task_lost() -> Error {
+    let message = "the runtime that connected this client has ended, so the watch gets no more \
+        changes: connect a new client";
+    Error::local(ErrorKind::Setup, message)
+}
 
 const UNSAVED: &str = "the checkpoints were not written in time; the next watch repeats some \
                        batches: check the bucket of the checkpoints";

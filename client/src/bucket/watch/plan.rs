@@ -118,8 +118,10 @@ impl Options {
             ..
         } = &self.target;
         validate_bucket_name(name)?;
+        client.check_open()?;
         if client.map().bucket(name).is_none() {
             client.refresh(None).await?;
+            client.discover_bucket(name).await;
         }
         client.map().bucket(name).cloned().ok_or_else(|| {
             let message = format!(

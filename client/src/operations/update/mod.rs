@@ -15,11 +15,12 @@ use crate::error::Error;
 use crate::key_target::KeyTarget;
 use rounds::{UpdateRounds, UpdateStage};
 
-pub use modify::{Modify, ModifyBytes};
+pub use modify::{Modify, ModifyBytes, TryModifyBytes};
+pub(crate) use rounds::conflict_pause;
 
 /// A read-modify-write of one value. Await it to run it. If another write changes the value between
 /// the read and the write, the update starts again after a random pause, which grows with each
-/// round, until its timeout.
+/// round, until its timeout. One client's updates of a key take turns.
 ///
 /// ```no_run
 /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {
@@ -124,11 +125,26 @@ impl<M: Modify> Future for Update<M> {
                     Poll::Ready(read) => this.rounds.handle_applied(read, kept),
                     Poll::Pending => return this.wait(UpdateStage::ReadingApplied(read, kept)),
                 },
+                UpdateStage::Queued(mut turn) => match turn.as_mut().poll(context) {
+                    Poll::Ready(turn) => this.rounds.handle_turn(turn),
+                    Poll::Pending => return this.wait(UpdateStage::Queued(turn)),
+                },
+                UpdateStage::Probing(mut write, unwritten, kept) => {
+                    match write.as_mut().poll(context) {
+                        Poll::Ready(result) => this.rounds.handle_probe(result, unwritten, kept),
+                        Poll::Pending => {
+                            return this.wait(UpdateStage::Probing(write, unwritten, kept));
+                        }
+                    }
+                }
                 UpdateStage::Finished => return Poll::Pending,
             };
             match next {
                 ControlFlow::Continue(stage) => this.stage = stage,
-                ControlFlow::Break(result) => return Poll::Ready(result),
+                ControlFlow::Break(result) => {
+                    this.rounds.end_turn(result.is_ok());
+                    return Poll::Ready(result);
+                }
             }
         }
     }

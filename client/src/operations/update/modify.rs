@@ -30,6 +30,11 @@ pub trait Modify {
     /// If the current value cannot be decoded.
     fn found(&mut self, read: Read, unused: Self::Kept) -> Result<Self::Kept, Error>;
 
+    /// Returns whether the program has refused the change, so that nothing may be written.
+    fn is_refusal(_kept: &Self::Kept) -> bool {
+        false
+    }
+
     /// Returns the result of the update.
     fn finish(kept: Self::Kept, written: Written) -> Self::Output;
 }
@@ -58,5 +63,38 @@ impl<V: IntoBytes, F: FnMut(&[Bytes]) -> V> Modify for ModifyBytes<F> {
 impl<F> fmt::Debug for ModifyBytes<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ModifyBytes")
+    }
+}
+
+/// Creates the new value from the bytes of all siblings, or refuses.
+pub struct TryModifyBytes<F>(pub(crate) F);
+
+impl<V: IntoBytes, E, F: FnMut(&[Bytes]) -> Result<V, E>> Modify for TryModifyBytes<F> {
+    type Kept = Result<(), E>;
+    type Output = Result<Written, E>;
+
+    fn modify(&mut self, read: Read) -> Result<(Bytes, Self::Kept), Error> {
+        Ok(match (self.0)(read.siblings()) {
+            Ok(value) => (value.into_bytes(), Ok(())),
+            Err(refusal) => (Bytes::new(), Err(refusal)),
+        })
+    }
+
+    fn found(&mut self, _: Read, _: Self::Kept) -> Result<Self::Kept, Error> {
+        Ok(Ok(()))
+    }
+
+    fn is_refusal(kept: &Self::Kept) -> bool {
+        kept.is_err()
+    }
+
+    fn finish(kept: Self::Kept, written: Written) -> Self::Output {
+        kept.map(|()| written)
+    }
+}
+
+impl<F> fmt::Debug for TryModifyBytes<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TryModifyBytes")
     }
 }

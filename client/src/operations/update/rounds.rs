@@ -29,6 +29,7 @@ use bytes::Bytes;
 
 use super::Modify;
 use crate::answers::{Read, WriteInfo, Written};
+use crate::call::Turn;
 use crate::clock;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
@@ -46,6 +47,7 @@ pub(super) struct UpdateRounds<M> {
     pub(super) r: Option<u8>,
     modify: M,
     deadline: Duration,
+    turn: Option<Turn>,
     /// How many rounds ended because another write came first.
     conflicts: u32,
     last_conflict: Option<Error>,
@@ -61,6 +63,9 @@ pub(super) enum UpdateStage<K> {
     New,
     Pausing(Pin<Box<dyn Future<Output = ()> + Send>>),
     Reading(OperationFuture<Read>),
+    Queued(OperationFuture<Turn>),
+    /// After a refusal: a write that cannot succeed, but finds out whether the id was applied.
+    Probing(OperationFuture<Written>, Written, K),
     Writing(OperationFuture<Written>, NewValue<K>),
     /// The second write of an update with an operation id, and the result of the first.
     Rewriting(OperationFuture<Written>, Written, K),
@@ -86,6 +91,7 @@ impl<M: Modify> UpdateRounds<M> {
             r: None,
             modify,
             deadline: Duration::ZERO,
+            turn: None,
             conflicts: 0,
             last_conflict: None,
             operation: None,
@@ -96,7 +102,22 @@ impl<M: Modify> UpdateRounds<M> {
     pub(super) fn begin(&mut self) -> NextStage<M> {
         let default = self.target.client.profile().default_timeout();
         let timeout = self.options.timeout.unwrap_or(default);
-        self.deadline = self.now().saturating_add(timeout);
+        ControlFlow::Continue(UpdateStage::Queued(self.target.wait_for_turn(timeout)))
+    }
+
+    pub(super) fn end_turn(&mut self, has_succeeded: bool) {
+        if let Some(turn) = self.turn.take()
+            && has_succeeded
+        {
+            turn.handle_success();
+        }
+    }
+
+    pub(super) fn handle_turn(&mut self, turn: Result<Turn, Error>) -> NextStage<M> {
+        match turn {
+            Ok(turn) => self.deadline = self.turn.insert(turn).deadline,
+            Err(error) => return ControlFlow::Break(Err(error)),
+        }
         if self.options.operation.is_some() {
             self.begin_session();
         }
@@ -121,13 +142,16 @@ impl<M: Modify> UpdateRounds<M> {
 
     pub(super) fn handle_read(&mut self, read: Result<Read, Error>) -> NextStage<M> {
         let modified = read.and_then(|read| {
-            let context = read.context().clone();
-            Ok((self.modify.modify(read)?, context))
+            let unwritten = self.without_write(&read);
+            Ok((self.modify.modify(read)?, unwritten))
         });
-        let ((bytes, kept), context) = match modified {
+        let ((bytes, kept), unwritten) = match modified {
             Ok(modified) => modified,
             Err(error) => return ControlFlow::Break(Err(self.report(error))),
         };
+        if M::is_refusal(&kept) && self.options.operation.is_none() {
+            return ControlFlow::Break(Ok(M::finish(kept, unwritten)));
+        }
         let client = &self.target.client;
         let operation = self.options.operation;
         let operation = operation.unwrap_or_else(|| client.next_operation());
@@ -135,18 +159,41 @@ impl<M: Modify> UpdateRounds<M> {
         let KeyTarget { bucket, key, .. } = &self.target;
         let write = self.write(
             bytes.clone(),
-            &context,
+            unwritten.context(),
             crate::operation_id::of_update(operation, bucket, key),
         );
-        ControlFlow::Continue(UpdateStage::Writing(write, NewValue { bytes, kept }))
+        ControlFlow::Continue(if M::is_refusal(&kept) {
+            // The closure may refuse only because an earlier call has made its change.
+            UpdateStage::Probing(
+                write.only_if_fingerprint(fastrand::u64(..)).into_future(),
+                unwritten,
+                kept,
+            )
+        } else {
+            UpdateStage::Writing(write.into_future(), NewValue { bytes, kept })
+        })
     }
 
-    fn write(
-        &self,
-        bytes: Bytes,
-        context: &Context,
-        operation: OperationId,
-    ) -> OperationFuture<Written> {
+    pub(super) fn handle_probe(
+        &mut self,
+        result: Result<Written, Error>,
+        unwritten: Written,
+        refusal: M::Kept,
+    ) -> NextStage<M> {
+        match result {
+            Err(error) if error.kind() == ErrorKind::NotCurrent && !self.is_in_doubt => {
+                ControlFlow::Break(Ok(M::finish(refusal, unwritten)))
+            }
+            Err(error) if error.kind() != ErrorKind::BadOperation => {
+                ControlFlow::Break(Err(self.report(error)))
+            }
+            Ok(_) | Err(_) => {
+                ControlFlow::Continue(UpdateStage::ReadingApplied(self.read_applied(), refusal))
+            }
+        }
+    }
+
+    fn write(&self, bytes: Bytes, context: &Context, operation: OperationId) -> Write<Plain> {
         let put = Edit::of_key(Kind::Value, Mutation::Put(buffer(bytes)));
         let options = WriteOptions {
             operation: Some(operation),
@@ -155,7 +202,7 @@ impl<M: Modify> UpdateRounds<M> {
         };
         let write: Write<Plain> = Write::of_draft(self.target.clone(), Draft::new(vec![put]));
         let write = write.with_options(options).context(context);
-        write.only_if_current().into_future()
+        write.only_if_current()
     }
 
     pub(super) fn handle_written(
@@ -169,7 +216,9 @@ impl<M: Modify> UpdateRounds<M> {
             }
             Ok(written) => {
                 let operation = self.target.client.next_operation();
-                let write = self.write(bytes, written.context(), operation);
+                let write = self
+                    .write(bytes, written.context(), operation)
+                    .into_future();
                 ControlFlow::Continue(UpdateStage::Rewriting(write, written, kept))
             }
             Err(error) => self.handle_write_error(error, kept),
@@ -210,11 +259,10 @@ impl<M: Modify> UpdateRounds<M> {
 
     /// Pauses before the next round, if there is time for one.
     fn pause(&mut self, error: Error) -> NextStage<M> {
-        let ceiling = FIRST_PAUSE.saturating_mul(1 << self.conflicts.min(10));
+        let pause = conflict_pause(self.conflicts);
         self.conflicts = self.conflicts.saturating_add(1);
         self.last_conflict = Some(error.clone());
-        let ceiling = ceiling.min(LONGEST_PAUSE);
-        let pause = ceiling.mul_f64(clock::random_fraction());
+
         let at = self.now().saturating_add(pause);
         if at >= self.deadline {
             return ControlFlow::Break(Err(self.report(error)));
@@ -229,30 +277,31 @@ impl<M: Modify> UpdateRounds<M> {
         read: Result<Read, Error>,
         unused: M::Kept,
     ) -> NextStage<M> {
-        let KeyTarget { bucket, key, .. } = &self.target;
-        let owners = self
-            .target
-            .client
-            .map()
-            .owners(bucket, key)
-            .as_slice()
-            .len();
         let found = read.and_then(|read| {
-            let info = WriteInfo {
-                acks: read.answered(),
-                stand_ins: 0,
-                owners: u8::try_from(owners).unwrap_or(u8::MAX),
-                is_repeated: true,
-                is_new: Some(false),
-                node: read.node(),
-                state: None,
-                ttl_ms: None,
-            };
-            let context = read.context().clone();
-            let kept = self.modify.found(read, unused)?;
-            Ok(M::finish(kept, Written { context, info }))
+            let written = self.without_write(&read);
+            Ok(M::finish(self.modify.found(read, unused)?, written))
         });
         ControlFlow::Break(found.map_err(|error| self.report(error)))
+    }
+
+    /// Returns the result of an update that ends with this read.
+    fn without_write(&self, read: &Read) -> Written {
+        let KeyTarget { bucket, key, .. } = &self.target;
+        let owners = self.target.client.map().owners(bucket, key).len();
+        let info = WriteInfo {
+            acks: read.answered(),
+            stand_ins: 0,
+            owners: u8::try_from(owners).unwrap_or(u8::MAX),
+            is_repeated: true,
+            is_new: Some(false),
+            node: read.node(),
+            state: None,
+            ttl_ms: None,
+        };
+        Written {
+            context: read.context().clone(),
+            info,
+        }
     }
 
     /// Returns the error of the whole update, with the operation id to repeat it.
@@ -286,6 +335,14 @@ impl<M: Modify> UpdateRounds<M> {
     fn left(&self) -> Duration {
         self.deadline.saturating_sub(self.now())
     }
+}
+
+/// Returns a random pause before the next round, after this many earlier conflicts.
+pub(crate) fn conflict_pause(conflicts: u32) -> Duration {
+    FIRST_PAUSE
+        .saturating_mul(1 << conflicts.min(10))
+        .min(LONGEST_PAUSE)
+        .mul_f64(clock::random_fraction())
 }
 
 /// The longest pause after the first round. It doubles with each further round.

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::stream::{self, BoxStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -116,7 +117,10 @@ impl<T: 'static, M: 'static> IntoFuture for MirrorRequest<T, M> {
             });
             let (sender, changes) = watch::channel(());
             let mut task = JoinSet::new();
-            task.spawn(keep_current(watch, Arc::clone(&shared), sender));
+            task.spawn_on(
+                keep_current(watch, Arc::clone(&shared), sender),
+                shared.target.client.runtime(),
+            );
             Ok((self.finish)(Mirror {
                 shared,
                 convert,
@@ -209,13 +213,17 @@ impl<T> Mirror<T> {
     /// # Errors
     /// If the copy has failed for good.
     pub async fn changed(&mut self) -> Result<(), Error> {
-        // The sender goes only after the error was stored.
         self.changes.changed().await.ok();
         self.copy().as_ref().map(drop).map_err(Error::clone)
     }
 
     fn copy(&self) -> MutexGuard<'_, Result<Contents, Error>> {
-        lock(&self.shared.copy)
+        let mut copy = lock(&self.shared.copy);
+        // The task owns the sender, so a closed channel means that nothing updates the copy.
+        if copy.is_ok() && self.changes.has_changed().is_err() {
+            *copy = Err(super::task_lost());
+        }
+        copy
     }
 }
 
@@ -243,6 +251,25 @@ impl<T> Live<T> {
     /// As for [`Mirror::changed`].
     pub async fn changed(&mut self) -> Result<(), Error> {
         self.mirror.changed().await
+    }
+
+    /// Returns the current value, and then the value after each change. A slow reader skips states. The
+    /// stream ends after an error.
+    pub fn stream(self) -> BoxStream<'static, Result<Option<T>, Error>>
+    where
+        T: 'static,
+    {
+        Box::pin(stream::try_unfold(
+            (self, true),
+            |(mut live, is_first)| async move {
+                if is_first {
+                    live.mirror.changes.mark_unchanged();
+                } else {
+                    live.changed().await?;
+                }
+                Ok(Some((live.get()?, (live, false))))
+            },
+        ))
     }
 }
 

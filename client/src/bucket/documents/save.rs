@@ -1,0 +1,172 @@
+//! The write of a document's changes.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::answers::{ReadAnswer, Written};
+use crate::context::Context;
+use crate::error::Error;
+use crate::key_target::{KeyTarget, OperationFuture};
+use crate::operations::{
+    Draft, Plain, Query, Ttl, Write, WriteOptions, quorum_and_ttl_options, ttl_ms,
+};
+use wire::{Edit, Expiry, Kind, Mutation, Outcome};
+
+/// The changes of a [`Document`](super::Document). Await it to send them. After an error,
+/// [`resend`](super::Documents::resend) returns the same write.
+///
+/// Removing a counter that has changed since the read fails with
+/// [`NotCurrent`](crate::ErrorKind::NotCurrent). A time to live needs a bucket with
+/// [`key_expiry`](crate::NewBucket::key_expiry).
+#[must_use = "nothing is saved until this is awaited"]
+pub struct Save {
+    target: KeyTarget,
+    edits: Result<Vec<Edit>, Error>,
+    context: Context,
+    pub(super) options: WriteOptions,
+    pub(super) is_conditional: bool,
+    /// When an attempt began that may have been applied.
+    first_try: Option<Duration>,
+}
+
+impl Save {
+    pub(super) fn new(
+        target: KeyTarget,
+        edits: Result<Vec<Edit>, Error>,
+        context: Context,
+    ) -> Self {
+        Self {
+            options: WriteOptions::new(target.client.profile()),
+            target,
+            edits,
+            context,
+            is_conditional: false,
+            first_try: None,
+        }
+    }
+
+    quorum_and_ttl_options!(options, target);
+
+    /// Saves only if the document is as it was read: see [`Write::only_if_unchanged`].
+    pub fn only_if_unchanged(mut self) -> Self {
+        self.is_conditional = true;
+        self
+    }
+
+    /// Not `Clone`: before the first attempt there is no operation id, so two copies would both count.
+    pub(super) fn duplicate(&self) -> Self {
+        Self {
+            target: self.target.clone(),
+            edits: self.edits.clone(),
+            context: self.context.clone(),
+            options: self.options.clone(),
+            ..*self
+        }
+    }
+
+    /// `time_left` replaces the timeout for this attempt, but not for a resent write.
+    pub(super) async fn run(mut self, time_left: Option<Duration>) -> Result<Written, Error> {
+        let client = Arc::clone(&self.target.client);
+        let began = client.clock().uptime();
+        let timeout = time_left
+            .or(self.options.timeout)
+            .unwrap_or_else(|| client.profile().default_timeout());
+        let error = match self.send(self.edits.clone()?, began, timeout).await {
+            Ok(written) => return Ok(written),
+            Err(error) => error,
+        };
+        if error.outcome() == Outcome::NotApplied {
+            self.options
+                .operation
+                .get_or_insert_with(|| client.next_operation());
+        } else {
+            self.options.operation = self.options.operation.or_else(|| error.operation());
+            self.first_try.get_or_insert(began);
+        }
+        // Without its id, a write that may have been applied must not be sent again.
+        Err(if self.options.operation.is_some() {
+            error.with_attachment(Arc::new(self))
+        } else {
+            error
+        })
+    }
+
+    async fn send(
+        &self,
+        mut edits: Vec<Edit>,
+        began: Duration,
+        timeout: Duration,
+    ) -> Result<Written, Error> {
+        let mut options = self.options.clone();
+        if let Some(first_try) = self.first_try {
+            options.tried_before = began
+                .saturating_sub(first_try)
+                .max(Duration::from_millis(1));
+        }
+        if edits.is_empty() {
+            self.confirm(timeout).await?;
+            // Conditions and expiry need a write, so this one deletes a field that cannot exist.
+            edits.push(Edit {
+                path: vec![NOT_UTF8.to_vec().into()],
+                kind: Kind::Map,
+                mutation: Mutation::Delete,
+            });
+        }
+        if let Ttl::Set(ttl) = options.ttl {
+            // Without key expiry, a plain time to live would expire only the changed fields. Nodes
+            // refuse this explicit form there.
+            edits.push(Edit::of_expiry(Expiry::After(ttl_ms(ttl)?)));
+            options.ttl = Ttl::Default;
+        }
+        options.timeout =
+            Some(timeout.saturating_sub(self.target.client.clock().uptime().saturating_sub(began)));
+        let write = Write::<Plain>::of_draft(self.target.clone(), Draft::new(edits))
+            .with_options(options)
+            .context(&self.context);
+        if self.is_conditional {
+            write.only_if_unchanged()
+        } else {
+            write
+        }
+        .await
+    }
+
+    /// Brings w owners to the state that was read, which perhaps only one owner has.
+    async fn confirm(&self, timeout: Duration) -> Result<(), Error> {
+        let KeyTarget { client, bucket, .. } = &self.target;
+        let w = self
+            .options
+            .w
+            .or_else(|| Some(client.map().bucket(bucket)?.w))
+            .unwrap_or(1);
+        if w > 1 {
+            Query::whole(&self.target, Kind::Map, ReadAnswer::any)
+                .monotonic()
+                .r(w)
+                .timeout(timeout)
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+impl IntoFuture for Save {
+    type Output = Result<Written, Error>;
+    type IntoFuture = OperationFuture<Written>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run(None))
+    }
+}
+
+impl fmt::Debug for Save {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Save")
+            .field("bucket", &self.target.bucket)
+            .field("key", &self.target.key)
+            .finish_non_exhaustive()
+    }
+}
+
+const NOT_UTF8: &[u8] = b"\xff\xfeunchanged";

@@ -1,0 +1,184 @@
+//! Types that choose how a field of a [document](crate::Documents) merges.
+//!
+//! | type | concurrent edits |
+//! |---|---|
+//! | [`Counter`] | both changes count |
+//! | [`Set`] | both apply, and an insertion wins over a removal |
+//! | [`Max`], [`Min`] | the larger or smaller number wins |
+//! | a struct or a map | each field merges separately |
+//! | [`Whole`], and every other type | the later write wins |
+//!
+//! In other formats, such as JSON, these types look like their contents.
+
+use std::collections::{BTreeSet, btree_set};
+use std::fmt;
+use std::ops::{AddAssign, Deref, DerefMut, SubAssign};
+
+use serde::{Deserialize, Serialize};
+
+/// A number whose concurrent changes add up. Saving sends the difference from the number that was
+/// read, even if you assign a new counter. Arithmetic saturates at the limits of `i64`.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(rename = "StarlingCounter")]
+pub struct Counter(pub i64);
+
+/// A set whose elements are inserted and removed separately. It dereferences to a [`BTreeSet`].
+/// Elements are identified by their encoding, so do not add fields to the element type later.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(
+    rename = "StarlingSet",
+    bound(deserialize = "T: Deserialize<'de> + Ord")
+)]
+pub struct Set<T>(pub BTreeSet<T>);
+
+/// The largest number that was offered. Assign `Max::default()` to remove it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename = "StarlingMax")]
+pub struct Max(Option<i64>);
+
+/// The smallest number that was offered. Assign `Min::default()` to remove it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename = "StarlingMin")]
+pub struct Min(Option<i64>);
+
+/// Stores a value in one register, as JSON. Use it for fields that must agree, such as an amount
+/// and its currency: concurrent edits then never mix.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(rename = "StarlingWhole")]
+pub struct Whole<T>(pub T);
+
+// The encoder and the decoder recognise the types above by these names.
+pub(crate) const COUNTER: &str = "StarlingCounter";
+pub(crate) const SET: &str = "StarlingSet";
+pub(crate) const MAX: &str = "StarlingMax";
+pub(crate) const MIN: &str = "StarlingMin";
+pub(crate) const WHOLE: &str = "StarlingWhole";
+
+impl Counter {
+    /// Returns the number.
+    pub fn get(self) -> i64 {
+        self.0
+    }
+}
+
+impl AddAssign<i64> for Counter {
+    fn add_assign(&mut self, amount: i64) {
+        self.0 = self.0.saturating_add(amount);
+    }
+}
+
+impl SubAssign<i64> for Counter {
+    fn sub_assign(&mut self, amount: i64) {
+        self.0 = self.0.saturating_sub(amount);
+    }
+}
+
+impl PartialEq<i64> for Counter {
+    fn eq(&self, other: &i64) -> bool {
+        self.0 == *other
+    }
+}
+
+impl From<i64> for Counter {
+    fn from(number: i64) -> Self {
+        Self(number)
+    }
+}
+
+impl fmt::Display for Counter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Max {
+    /// Raises the maximum to at least this number.
+    pub fn offer(&mut self, number: i64) {
+        self.0 = self.0.max(Some(number));
+    }
+
+    /// Returns the maximum, or `None` if no number was offered.
+    pub fn get(self) -> Option<i64> {
+        self.0
+    }
+}
+
+impl Min {
+    /// Lowers the minimum to at most this number.
+    pub fn offer(&mut self, number: i64) {
+        self.0 = Some(self.0.map_or(number, |least| least.min(number)));
+    }
+
+    /// Returns the minimum, or `None` if no number was offered.
+    pub fn get(self) -> Option<i64> {
+        self.0
+    }
+}
+
+impl<T> Default for Set<T> {
+    fn default() -> Self {
+        Self(BTreeSet::new())
+    }
+}
+
+impl<T> Deref for Set<T> {
+    type Target = BTreeSet<T>;
+
+    fn deref(&self) -> &BTreeSet<T> {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for Set<T> {
+    fn deref_mut(&mut self) -> &mut BTreeSet<T> {
+        &mut self.0
+    }
+}
+
+impl<T: Ord> FromIterator<T> for Set<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Self {
+        Self(elements.into_iter().collect())
+    }
+}
+
+impl<T> IntoIterator for Set<T> {
+    type Item = T;
+    type IntoIter = btree_set::IntoIter<T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<'a, T> IntoIterator for &'a Set<T> {
+    type Item = &'a T;
+    type IntoIter = btree_set::Iter<'a, T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter()
+    }
+}
+
+impl<T> From<T> for Whole<T> {
+    fn from(value: T) -> Self {
+        Self(value)
+    }
+}
+
+impl<T> Deref for Whole<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for Whole<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
