@@ -3,10 +3,12 @@
 
 mod access;
 mod backups;
+mod documents;
 mod fronts;
 mod import;
 mod key_expiry;
 mod merges;
 mod regions;
+mod services;
 mod strong_keys;
 mod watches;
