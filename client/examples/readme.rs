@@ -3,15 +3,25 @@
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    use starling::field::{Counter, Set};
     use starling::prelude::*;
 
-    let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
-    client.create_bucket("carts").kind(Kind::Map).await?;
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    #[serde(default)]
+    struct Customer {
+        name: String,
+        emails: Set<String>,
+        visits: Counter,
+    }
 
-    // If a phone and a laptop add milk at the same time, both additions count.
-    let cart = client.bucket("carts").map("ada");
-    cart.counter("milk").add(2).await?;
-    let items = cart.read().await?.into_value();
-    println!("{} milk", items.counter("milk"));
+    let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
+    client.create_bucket("customers").kind(Kind::Map).await?;
+    let customers = client.documents::<Customer>("customers");
+
+    // Concurrent edits merge, even across a network partition: every visit counts.
+    customers.edit("ada", |ada| ada.visits += 1).w(3).await?;
+    // Each request chooses its consistency. After a write to three replicas, one is enough.
+    let ada = customers.get_or_default("ada").r(1).await?;
+    println!("{} visits", ada.visits);
     Ok(())
 }

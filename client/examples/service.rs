@@ -48,10 +48,11 @@ async fn count_in_time(client: &Client) -> Result<(), Error> {
 
     let id = client.next_operation();
     let add = home.add(1).operation_id(id).into_future();
-    match tokio::time::timeout(Duration::from_millis(500), add).await {
+    let limit = Duration::from_millis(500);
+    match tokio::time::timeout(limit, add).await {
         Ok(written) => written?,
         // The cancelled write may have been applied. With the same id, it counts once.
-        Err(_elapsed) => home.add(1).operation_id(id).await?,
+        Err(_elapsed) => home.add(1).operation_id(id).tried_before(limit).await?,
     };
     println!("{} visits", home.read().await?.value());
     Ok(())

@@ -47,7 +47,7 @@ async fn the_tutorial_works_as_printed() -> anyhow::Result<()> {
     }
     let program = format!(". ./demo.env; {}", example("tutorial")?.display());
     let out = run(&program, &directory).await?;
-    ensure!(out == "5 visits\n", "{out}");
+    ensure!(out == "Eve: 5 visits\n", "{out}");
     terminal.quit().await
 }
 

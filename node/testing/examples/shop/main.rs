@@ -22,7 +22,10 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use tokio::net::TcpListener;
 
-use starling::{Client, Error, ErrorKind, Kind, Outcome, Session};
+use starling::field::Counter;
+use starling::{Client, Document, Error, ErrorKind, Kind, Outcome, Session};
+
+type Cart = BTreeMap<String, Counter>;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -82,8 +85,8 @@ async fn reserve(
 ) -> Result<(), Failure> {
     let stock = session.bucket("shop-stock").bounded_counter(item.as_str());
     stock.spend(count.into()).await?;
-    let cart = session.bucket("shop-carts").map(user);
-    let Err(error) = cart.counter(&item).add(count.into()).await else {
+    let add = |cart: &mut Cart| *cart.entry(item.clone()).or_default() += count.into();
+    let Err(error) = session.documents("shop-carts").edit(user, add).await else {
         return Ok(());
     };
     // After any other outcome, the item may be in the cart.
@@ -96,17 +99,9 @@ async fn reserve(
 async fn show_cart(
     Extension(session): Extension<Session>,
     Path(user): Path<String>,
-) -> Result<Json<BTreeMap<String, i64>>, Failure> {
-    let cart = session
-        .bucket("shop-carts")
-        .map(user)
-        .read()
-        .await?
-        .into_value();
-    let items = cart
-        .iter()
-        .map(|(item, ..)| (String::from_utf8_lossy(item).into(), cart.counter(item)));
-    Ok(Json(items.collect()))
+) -> Result<Json<Document<Cart>>, Failure> {
+    let carts = session.documents("shop-carts");
+    Ok(Json(carts.get_or_default(user).await?))
 }
 
 struct Failure(Error);

@@ -1,0 +1,35 @@
+//! The code of `docs/documents.md`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use starling::field::{Counter, Set};
+use starling::prelude::*;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Customer {
+    name: String,
+    emails: Set<String>,
+    cart: BTreeMap<String, Counter>,
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
+    client.create_bucket("customers").kind(Kind::Map).await?;
+    let customers = client.documents::<Customer>("customers");
+    let add_milk = |ada: &mut Customer| *ada.cart.entry("milk".into()).or_default() += 2;
+    customers.edit("ada", add_milk).w(3).await?;
+
+    if let Some(mut ada) = customers.get("ada").r(1).await? {
+        ada.emails.remove("old@example.org");
+        ada.save().await?;
+    }
+
+    if let Err(error) = customers.edit("ada", add_milk).await {
+        customers.resend(&error).ok_or(error)?.await?;
+    }
+    Ok(())
+}
