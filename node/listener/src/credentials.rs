@@ -154,12 +154,12 @@ impl Login {
 
 fn read_file(file: &Path) -> anyhow::Result<Passwords> {
     let read = || {
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         File::open(file)?
             .take(MAX_FILE + 1)
-            .read_to_string(&mut text)?;
-        ensure!(text.len() as u64 <= MAX_FILE, "it has more than 64 KiB");
-        users::parse(&text)
+            .read_to_end(&mut bytes)?;
+        ensure!(bytes.len() as u64 <= MAX_FILE, "it has more than 64 KiB");
+        users::parse(&views::text::of_file(&bytes).context("it is neither UTF-8 nor UTF-16")?)
     };
     read().with_context(|| format!("{} cannot be used", file.display()))
 }
@@ -180,3 +180,41 @@ fn hash(password: &[u8]) -> Hash {
 /// lock a user out.
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_secs(1);
 const MAX_FILE: u64 = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::Credentials;
+    use crate::Access;
+
+    #[test]
+    fn no_prefix_of_a_file_grants_more_than_the_whole_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("users");
+        let user = "[checkout-service-a]\r\npasswords=['0123456789secret']\r\naccess='read'\r\n\
+            databases=[10]";
+        for text in [
+            format!("\u{feff}{user}"),
+            format!("\u{feff}####################\n{user}"),
+        ] {
+            for bytes in [
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                text.as_bytes()[3..].to_vec(),
+                text.into_bytes(),
+            ] {
+                std::fs::write(&file, &bytes).unwrap();
+                let running = Credentials::read(&file).unwrap();
+                for length in 0..bytes.len() {
+                    std::fs::write(&file, &bytes[..length]).unwrap();
+                    assert!(
+                        Credentials::read(&file).is_err() && running.reload().is_err(),
+                        "{length}"
+                    );
+                }
+                let user = running.logins()[0].user().unwrap();
+                assert!(
+                    user.has_database(10, Access::Read) && !user.has_database(10, Access::Write)
+                );
+            }
+        }
+    }
+}

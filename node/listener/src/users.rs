@@ -97,10 +97,13 @@ impl User {
 /// No error quotes the file, because it may end up in a log.
 pub(crate) fn parse(text: &str) -> anyhow::Result<Passwords> {
     let token = text.trim();
-    if is_password(token) {
+    // The first character decides, so that a file of users that is cut off never reads as a token.
+    if !token.starts_with(['[', '#']) {
+        ensure!(
+            is_password(token),
+            "it does not hold a token of 16 or more characters without spaces. {MAKE_ONE}"
+        );
         return Ok([(token.to_owned(), Arc::new(User::unrestricted()))].into());
-    } else if !text.lines().any(|line| line.trim_start().starts_with('[')) {
-        bail!("it does not hold a token of 16 or more characters without spaces. {MAKE_ONE}");
     }
     let tables: BTreeMap<String, Table> = toml::from_str(text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start));
@@ -109,6 +112,10 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Passwords> {
             before.unwrap_or_default().split('\n').count()
         )
     })?;
+    ensure!(
+        !tables.is_empty(),
+        "it names no user, and a token cannot start with # or [. {MAKE_ONE}"
+    );
     let mut passwords = Passwords::new();
     for (name, table) in tables {
         let user = Arc::new(table.user(name)?);

@@ -133,6 +133,30 @@ fn printable(c: char) -> Vec<char> {
     }
 }
 
+/// Decodes a small file as editors save it: UTF-8, or UTF-16 with a byte-order mark, and with any
+/// line ending.
+#[must_use]
+pub fn of_file(bytes: &[u8]) -> Option<String> {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks() else {
+            return None;
+        };
+        char::decode_utf16(pairs.iter().copied().map(unit))
+            .map(Result::ok)
+            .collect()
+    };
+    let text: String = match bytes {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes)?,
+        _ => str::from_utf8(bytes).ok()?.to_owned(),
+    };
+    Some(
+        text.trim_start_matches('\u{feff}')
+            .replace("\r\n", "\n")
+            .replace('\r', "\n"),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::{excerpt, format_age, group_digits, quantity};
