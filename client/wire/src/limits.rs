@@ -22,7 +22,7 @@ pub const MAX_ITEMS: usize = 1_000;
 /// The maximum number of changes to one key in one write: 1,000.
 pub const MAX_EDITS: usize = 1_000;
 /// The same for a write with a fingerprint, which its program cannot split.
-const MAX_CONDITIONAL_EDITS: usize = 20_000;
+const MAX_CONDITIONAL_EDITS: usize = 20_000 + MAX_EDITS;
 /// The maximum number of picks in an excerpt, and of requirements of a write.
 const MAX_PICKS: usize = 1_000;
 /// The bytes of all names and elements in an excerpt.

@@ -109,6 +109,8 @@ pub(crate) struct Planner<'a> {
     places: BTreeMap<RowKey, usize>,
     /// The bytes of the bodies that these other plans keep of their rows.
     rewritten_bytes: usize,
+    /// The most rows that the command may change.
+    max_rows: usize,
     /// The command is one delete without a context or a condition.
     may_take_steps: bool,
     /// The plans are only a part of it.
@@ -191,6 +193,7 @@ impl<'a> Planner<'a> {
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
             rewritten_bytes: 0,
+            max_rows: limits.rows_per_operation,
             may_take_steps: false,
             is_step: false,
             has_changed_counter: false,
@@ -200,6 +203,14 @@ impl<'a> Planner<'a> {
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
     pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Planned> {
         self.now_ms = now_ms;
+        if command
+            .targets
+            .iter()
+            .all(|target| target.fingerprint.is_some())
+        {
+            // Such a write cannot be split, and may replace all rows of a full key by new ones.
+            self.max_rows = self.max_rows.saturating_mul(2);
+        }
         if !self.conditions.certainty.suffices(command.can_hear) && self.needs_time(command)? {
             return Ok(Err(Rejected::TimeUnknown));
         }

@@ -22,7 +22,7 @@ impl Planner<'_> {
 
     /// Refuses the command if the plans so far are over a limit.
     pub(super) fn check_size(&self) -> Result<(), Rejected> {
-        if self.plans.len() > self.limits.rows_per_operation && !self.may_take_steps {
+        if self.plans.len() > self.max_rows && !self.may_take_steps {
             return Err(self.too_many_rows());
         }
         let limit = self.limits.rewritten_bytes;
@@ -35,12 +35,12 @@ impl Planner<'_> {
     /// Does a delete that may take steps have no room for a further row with such a key?
     pub(super) fn is_full(&self, key: &RowKey) -> bool {
         let fitting = wire::MAX_MESSAGE / 2 / (key.as_bytes().len() + BYTES_PER_CHANGE);
-        self.may_take_steps && self.plans.len() >= fitting.min(self.limits.rows_per_operation)
+        self.may_take_steps && self.plans.len() >= fitting.min(self.max_rows)
     }
 
     pub(super) fn too_many_rows(&self) -> Rejected {
         Rejected::TooManyRows {
-            limit: self.limits.rows_per_operation,
+            limit: self.max_rows,
         }
     }
 }
