@@ -62,17 +62,47 @@ pub(super) fn decode_json(lua: &Lua, budget: &Budget, text: &LuaString) -> mlua:
     let decoded = Decoder(lua, budget).deserialize(&mut parser);
     match decoded.and_then(|value| parser.end().map(|()| value)) {
         Ok(value) => Ok(value),
-        // Redis accepts these two, so a script must not take them for bad input.
-        Err(error)
-            if BEYOND_PARSER
-                .iter()
-                .any(|it| error.to_string().starts_with(it)) =>
-        {
-            let message = "cjson decodes only UTF-8, up to 127 levels deep; nothing was written";
+        // A script must not take for bad input what Redis would decode.
+        Err(_) if is_lenient_json(&bytes) => {
+            let message = "cjson decodes only strict JSON in UTF-8, up to 127 levels deep; nothing \
+                was written";
             Err(budget.stop(Reply::unsupported(message)))
         }
         Err(error) => Err(mlua::Error::runtime(format_args!("invalid JSON: {error}"))),
     }
+}
+
+/// Returns whether the text is JSON once strings may hold any byte, and numbers any form of `strtod`.
+fn is_lenient_json(text: &[u8]) -> bool {
+    let mut bytes = text
+        .iter()
+        .copied()
+        .take_while(|&byte| byte != 0)
+        .peekable();
+    let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+    let (mut strict, mut is_string) = (Vec::new(), false);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => {
+                is_string = !is_string;
+                strict.push(byte);
+            }
+            b'\\' => strict.extend([byte].into_iter().chain(bytes.next())),
+            _ if is_string => strict.push(if byte.is_ascii_graphic() { byte } else { b' ' }),
+            _ if is_of_word(&byte) => {
+                let rest = std::iter::from_fn(|| bytes.next_if(is_of_word));
+                let word: String = [byte].into_iter().chain(rest).map(char::from).collect();
+                let is_number = word.parse::<f64>().is_ok()
+                    || word
+                        .trim_start_matches(['+', '-'])
+                        .to_lowercase()
+                        .starts_with("0x");
+                strict.extend(if is_number { "0" } else { &word }.bytes());
+            }
+            _ => strict.push(byte),
+        }
+    }
+    serde_json::from_slice::<serde::de::IgnoredAny>(&strict).is_ok()
 }
 
 #[expect(
@@ -144,5 +174,3 @@ impl<'de> Visitor<'de> for Decoder<'_> {
         Ok(Value::Table(table))
     }
 }
-
-const BEYOND_PARSER: [&str; 2] = ["invalid unicode code point", "recursion limit exceeded"];

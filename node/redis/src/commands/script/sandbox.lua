@@ -8,10 +8,16 @@ local rep, sort, insert, concat = string.rep, table.sort, table.insert, table.co
 local abs, floor, find, sub, gsub = math.abs, math.floor, string.find, string.sub, string.gsub
 
 replace_patterns(native.find)
-string.gfind, string.dump = nil, nil
+local function refused(name) return function() native.refuse(name) end end
+string.gfind, string.dump = string.gmatch, refused("string.dump")
+
+-- Redis skips arguments that are neither strings nor numbers.
+local function as_text(value)
+  return (type(value) == "string" or type(value) == "number") and value or ""
+end
 
 local function check_index(index)
-  if index and not (abs(index) < 2 ^ 20) then error("an index is out of range", 3) end
+  if index and not (abs(index) < 2 ^ 20) then native.refuse("an index beyond 2^20") end
 end
 function string.rep(text, times)
   charge(abs(times) / 10)
@@ -60,6 +66,7 @@ local function handled(handler, has_succeeded, ...)
   return false, (handler(...))
 end
 
+local WRONG_ARGUMENT = "ERR wrong number or type of arguments"
 local redis = {
   call = function(...)
     local reply = command(...)
@@ -68,20 +75,33 @@ local redis = {
   end,
   pcall = command,
   error_reply = function(text)
+    if type(text) ~= "string" then return { err = WRONG_ARGUMENT } end
     if sub(text, 1, 1) == "-" then text = sub(text, 2) end
     return { err = find(text, " ", 1, true) and text or "ERR " .. text }
   end,
-  status_reply = function(text) return { ok = text } end,
-  sha1hex = native.sha1hex,
+  status_reply = function(text)
+    return type(text) == "string" and { ok = text } or { err = WRONG_ARGUMENT }
+  end,
+  sha1hex = function(value) return native.sha1hex(as_text(value)) end,
   log = function(level, ...)
-    if level >= 2 then native.log(concat({ ... }, " ")) end
+    local words = { ... }
+    for index = 1, select("#", ...) do words[index] = as_text(words[index]) end
+    if level + 0 >= 2 then native.log(concat(words, " ")) end
   end,
   setresp = function(version)
+    version = tonumber(version)
     if version ~= 2 and version ~= 3 then error("RESP version must be 2 or 3.", 2) end
     native.set_resp3(version == 3)
   end,
   -- Only the effects of a script are ever replicated.
   replicate_commands = function() return true end,
+  set_repl = function(mode)
+    if mode ~= 3 then native.refuse("writes that are not replicated") end
+  end,
+  breakpoint = function() return false end,
+  debug = function() end,
+  acl_check_cmd = refused("redis.acl_check_cmd"),
+  REPL_NONE = 0, REPL_AOF = 1, REPL_REPLICA = 2, REPL_SLAVE = 2, REPL_ALL = 3,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REDIS_VERSION = "7.2.4", REDIS_VERSION_NUM = 0x070204,
 }
