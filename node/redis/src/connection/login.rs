@@ -48,5 +48,5 @@ pub(super) fn wrong_password() -> Request {
 
 const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
                        redis://:TOKEN@host";
-const WRONG_PASS: &str = "WRONGPASS the password is the front's token, and the user is `default`, \
-                          unless its --token-file names users";
+const WRONG_PASS: &str = "WRONGPASS the password or the user is wrong: use the front's token, or a \
+    user from its --token-file";

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::commands::{Call, Combine, Plan, Writes};
+use crate::commands::{Call, Combine, MAY_BE_APPLIED, Plan, Writes};
 use crate::resp::Reply;
 use crate::store::Answer;
 
@@ -23,6 +23,8 @@ pub(super) struct Request {
     /// For each command, how many calls it has and how their replies are combined.
     commands: Vec<(usize, Combine)>,
     is_transaction: bool,
+    /// The keys whose writes the cluster has carried out.
+    written_keys: usize,
     /// The first command is not the client's, but that of its watch.
     is_watched: bool,
     request_bytes: usize,
@@ -165,6 +167,11 @@ impl Request {
         for (&index, reply) in places.indexes.iter().zip(replies) {
             self.replies[index] = reply;
         }
+        let has_failed = places
+            .indexes
+            .iter()
+            .any(|&index| self.replies[index].is_refusal() || is_uncertain(&self.replies[index]));
+        self.written_keys += usize::from(!places.only_reads && !has_failed);
     }
 
     pub(super) fn is_answered(&self) -> bool {
@@ -176,21 +183,44 @@ impl Request {
         self.request_bytes + self.reply_bytes
     }
 
+    /// Returns the error of a transaction that Starling has failed. Clients take an array for success,
+    /// and nil for a conflict that is worth another try.
+    fn failure(&self) -> Option<Reply> {
+        let uncertain = self.replies.iter().find(|reply| is_uncertain(reply));
+        let failed = uncertain.or_else(|| self.replies.iter().find(|reply| reply.is_refusal()))?;
+        let why = failed.error_text()?;
+        Some(match self.written_keys {
+            0 if uncertain.is_some() => failed.clone(),
+            0 => Reply::Refusal(format!("EXECABORT nothing was done: {why}")),
+            keys => Reply::Error(format!(
+                "INCOMPLETE the transaction has written only {keys} of its keys; for another key: \
+                 {why}"
+            )),
+        })
+    }
+
     pub(super) fn into_reply(self) -> Reply {
+        if self.is_transaction
+            && let Some(failure) = self.failure()
+        {
+            return failure;
+        }
         let mut replies = self.replies.into_iter();
         let mut combined = (self.commands.into_iter())
             .map(|(count, combine)| combine.apply(replies.by_ref().take(count).collect()));
         let verdict = self.is_watched.then(|| combined.next()).flatten();
         match verdict.filter(|verdict| *verdict != Reply::OK) {
             _ if !self.is_transaction => combined.next().unwrap_or(Reply::Nil),
-            // Clients would take nil for a conflict, and try again without end.
-            Some(Reply::Refusal(why)) => {
-                Reply::Refusal(format!("EXECABORT nothing was done: {why}"))
-            }
             Some(verdict) => verdict,
             None => Reply::Array(combined.collect()),
         }
     }
+}
+
+fn is_uncertain(reply: &Reply) -> bool {
+    reply
+        .error_text()
+        .is_some_and(|text| text.starts_with(MAY_BE_APPLIED))
 }
 
 #[cfg(test)]
@@ -226,5 +256,31 @@ mod tests {
         request.handle_answer(&first.places, Ok(vec![Reply::Integer(1)]));
         let expected = "ERR the command has succeeded for only 1 of its 1000 keys";
         assert!(matches!(request.into_reply(), Reply::Error(text) if text.starts_with(expected)));
+    }
+
+    #[test]
+    fn a_transaction_fails_as_a_whole_unless_redis_would_fail_the_command() {
+        let (full, wrong) = (
+            Reply::Refusal("OOM full".to_owned()),
+            Reply::error("as in Redis"),
+        );
+        for (first, second, code) in [
+            (&full, &full, Some("EXECABORT")),
+            (&Reply::Integer(1), &full, Some("INCOMPLETE")),
+            (&wrong, &wrong, None),
+        ] {
+            let mut request = of_keys("DEL", 2).in_transaction();
+            for reply in [first, second] {
+                let part = request.start_part().unwrap();
+                request.handle_answer(&part.places, Ok(vec![reply.clone()]));
+            }
+            assert_eq!(
+                request
+                    .into_reply()
+                    .error_text()
+                    .and_then(|text| text.split(' ').next()),
+                code
+            );
+        }
     }
 }
