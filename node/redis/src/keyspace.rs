@@ -42,7 +42,7 @@ impl Keyspace {
 
     /// Reads a key.
     pub async fn get(&self, database: u8, key: &[u8]) -> anyhow::Result<Option<Record>> {
-        if !self.store.has_database(database) {
+        if !self.store.has_database(database).await? {
             return Ok(None);
         }
         let snapshot = self.store.snapshot(database, Bytes::copy_from_slice(key));
@@ -78,7 +78,7 @@ impl Keyspace {
         cursor: u64,
     ) -> anyhow::Result<(Vec<Bytes>, Option<u64>)> {
         let mut keys = Vec::new();
-        if !self.store.has_database(database) {
+        if !self.store.has_database(database).await? {
             return Ok((keys, None));
         }
         let mut options = ScanOptions::all(None).map_err(Reply::into_error)?;
@@ -94,10 +94,10 @@ impl Keyspace {
         ))
     }
 
-    /// Counts the keys of all databases, but no further than necessary.
+    /// Counts the keys of the visible databases, but no further than necessary.
     pub(crate) async fn has_more_keys_than(&self, limit: u64) -> anyhow::Result<bool> {
         let mut count = 0;
-        for database in 0..DATABASES {
+        for database in (0..DATABASES).filter(|&number| self.store.sees_database(number)) {
             let mut cursor = Some(0);
             while let Some(at) = cursor.filter(|_| count <= limit) {
                 let keys;
@@ -135,10 +135,7 @@ pub fn check_limits(key: &[u8], contents: &Contents) -> anyhow::Result<()> {
             }
             Contents::String(_) | Contents::List(_) => {}
         }
-        ensure!(
-            second.unwrap_or(first).len() <= MAX_VALUE,
-            "a value has more than 1 MiB"
-        );
+        ensure!(second.unwrap_or(first).len() <= MAX_VALUE, LARGE_VALUE);
     }
     ensure!(
         Growth::between((0, 0), contents.size(key)).is_ok(),
@@ -152,5 +149,6 @@ pub(crate) fn is_valid_key(key: &[u8]) -> bool {
 }
 
 pub(crate) const TOO_LARGE: &str = "it has more than 10,000 entries or about 3 MiB";
+pub(crate) const LARGE_VALUE: &str = "a value has more than 1 MiB";
 const ATTEMPTS: usize = 10;
 const PAGE: usize = 1_000;

@@ -25,7 +25,7 @@ mod progress;
 mod record;
 mod run;
 mod source;
-mod text_file;
+pub(crate) mod text_file;
 mod total;
 mod write;
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 
 /// A text file that is being read.
-pub(super) struct TextFile {
+pub(crate) struct TextFile {
     path: PathBuf,
     reader: BufReader<Box<dyn Read + Send>>,
     /// The number of the next line, from 1.
@@ -32,7 +32,7 @@ pub(super) struct TextLine {
 
 impl TextFile {
     /// Opens a file, and skips its byte-order mark.
-    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         let mut file = open(path)?;
         let mut mark = Vec::new();
         let read = file.by_ref().take(4).read_to_end(&mut mark);
@@ -54,6 +54,11 @@ impl TextFile {
             reader: BufReader::with_capacity(64 * 1024, reader),
             line: 1,
         })
+    }
+
+    /// Returns the text as UTF-8, for a caller that allows longer lines.
+    pub(crate) fn into_reader(self) -> impl BufRead {
+        self.reader
     }
 
     /// Returns the next line, or `None` at the end.

@@ -1,7 +1,6 @@
 //! `export --redis` and `import --redis`: a database as JSON, with one [key](Record) on each line.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, Read, Write};
+use std::io::{BufRead, BufWriter, Read, Write};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
@@ -11,6 +10,7 @@ use tempfile::NamedTempFile;
 
 use super::keys::{Database, ttl};
 use crate::exit::Exit;
+use crate::import::text_file::TextFile;
 use crate::output::Output;
 use redis_front::{Existing, Record, check_limits};
 use views::text::{escape, group_digits, quantity};
@@ -141,7 +141,7 @@ fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line
         "{} is not a file; nothing was imported",
         path.display()
     );
-    let mut file = BufReader::new(File::open(path)?);
+    let mut file = TextFile::open(path)?.into_reader();
     let texts = std::iter::from_fn(move || {
         let mut text = String::new();
         let read = (&mut file).take(MAX_LINE).read_line(&mut text);

@@ -6,10 +6,11 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
+use rustix::termios::{QueueSelector, tcflush};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -128,8 +129,6 @@ struct Display {
     output: Output,
     /// When a line was last printed, and whether it was about following.
     printed: Cell<Option<(Stopwatch, bool)>>,
-    /// What to say when all keys are compared.
-    prompt: Cell<Option<&'static str>>,
 }
 
 impl MoveCommand {
@@ -189,17 +188,18 @@ impl FinishArgs {
             rate: self.sides.rate,
             observer: &|progress| display.show(progress),
         };
-        let mut inbound = Inbound::claim(&server, &keyspace, options).await?;
-        display.prompt.set(Some(PROMPT));
-        let verified = inbound.verify(self.wait.then(enter)).await;
-        let exit = display.summarise(inbound.summary())?;
-        verified?;
-        if exit != Exit::Done && !self.accept_data_loss {
-            bail!(
-                "the move is not finished: change or delete those keys, or pass --accept-data-loss"
-            );
-        }
-        inbound.finish().await?;
+        let finish = async |mut inbound: Inbound<'_>| {
+            let verified = inbound
+                .verify(self.wait.then(enter), self.accept_data_loss)
+                .await;
+            display.summarise(inbound.summary())?;
+            verified?;
+            inbound.finish().await
+        };
+        Box::pin(Inbound::claim_to_finish(
+            &server, &keyspace, options, finish,
+        ))
+        .await?;
         display
             .output
             .note("the move is finished: start the application with the URL of a front");
@@ -230,9 +230,10 @@ impl RedisLogin {
             file.as_ref().map(read).transpose()
         };
         let password = read(&self.password_file)?
-            .map(String::from_utf8)
-            .transpose();
-        let password = password.ok().context("the password is not UTF-8")?;
+            .map(|bytes| {
+                views::text::of_file(&bytes).context("the password is neither UTF-8 nor UTF-16")
+            })
+            .transpose()?;
         let password = password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
         let tls = RedisTls {
             authority: read(&self.redis_ca)?,
@@ -250,7 +251,6 @@ impl Display {
             bar: progress_bar::draw(None, "{bar:30} {msg}"),
             output,
             printed: Cell::new(None),
-            prompt: Cell::new(None),
         }
     }
 
@@ -290,6 +290,17 @@ impl Display {
                     "behind_ms": milliseconds(behind),
                 }),
             ),
+            Progress::Waiting => {
+                return self.note("`finish` is running, so this copy waits for its end");
+            }
+            Progress::Ready => {
+                // An Enter from before the prompt is no answer. Only a terminal has such input to discard.
+                tcflush(std::io::stdin(), QueueSelector::IFlush).ok();
+                if self.output.is_json() {
+                    self.output.json(&json!({ "v": 1, "event": "ready" })).ok();
+                }
+                return self.note(PROMPT);
+            }
             Progress::Interrupted(why) => {
                 self.printed.set(None);
                 return self.note(&format!(
@@ -310,9 +321,6 @@ impl Display {
             }
         }
         self.bar.set_message(text);
-        if is_following && let Some(prompt) = self.prompt.take() {
-            self.note(prompt);
-        }
     }
 
     fn is_following(&self) -> bool {

@@ -29,7 +29,7 @@ use crate::entry::{
     picks_of_type, requirements_of_increments,
 };
 use crate::resp::Reply;
-pub(crate) use size::{Growth, MAX_ENTRIES};
+pub(crate) use size::{Growth, MAX_BYTES, MAX_ENTRIES};
 use starling::wire::{Edit, Kind, MAX_EDITS, Mutation, Pick, Requirement, State};
 
 /// One try of some calls on a key that is not strong.

@@ -36,7 +36,7 @@ impl Growth {
 }
 
 pub(crate) const MAX_ENTRIES: usize = 10_000;
-const MAX_BYTES: usize = 3 << 20;
+pub(crate) const MAX_BYTES: usize = 3 << 20;
 const TOO_LARGE: &str = "a hash or a set has at most 10,000 entries and about 3 MiB; nothing was \
                          written: spread it over several keys. The same holds for a sorted set \
                          or a list";

@@ -31,7 +31,11 @@ pub struct Record {
 pub type Pair = (Vec<u8>, Option<Vec<u8>>);
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Line {
+    v: Option<u8>,
+    /// `get --json` prints this beside `expires_ms`.
+    ttl_ms: Option<u64>,
     key: JsonBytes,
     r#type: String,
     value: Value,
@@ -71,6 +75,14 @@ impl Record {
     /// Parses a line of an export, and returns its key too.
     pub fn from_json(line: &str) -> anyhow::Result<(Vec<u8>, Self)> {
         let line: Line = serde_json::from_str(line)?;
+        ensure!(
+            line.v.is_none_or(|version| version == 1),
+            "only version 1 of this format is known"
+        );
+        ensure!(
+            line.ttl_ms.is_none() || line.expires_ms.is_some(),
+            "the expiry must be given as `expires_ms`, in milliseconds since 1970"
+        );
         let decode = |bytes: JsonBytes| {
             let decoded = bytes.decode().ok().context("`hex` is not hexadecimal")?;
             anyhow::Ok(ByteBuf::from(decoded))

@@ -8,5 +8,5 @@ mod reply;
 mod request;
 
 pub(crate) use double::double_text;
-pub(crate) use reply::{Protocol, Reply};
+pub(crate) use reply::{Protocol, Reply, Transient};
 pub use request::{Limits, Parser, ProtocolError};

@@ -92,8 +92,14 @@ impl Reply {
 
     /// Returns an error for a person, without its code.
     pub(crate) fn into_error(self) -> anyhow::Error {
-        let text = self.error_text().unwrap_or_default();
-        anyhow::anyhow!("{}", text.split_once(' ').unwrap_or_default().1)
+        match self
+            .error_text()
+            .and_then(|text| text.split_once(' '))
+            .unwrap_or_default()
+        {
+            ("TRYAGAIN", message) => Transient(message.to_owned()).into(),
+            (_, message) => anyhow::anyhow!("{message}"),
+        }
     }
 
     pub(crate) fn is_refusal(&self) -> bool {
@@ -185,3 +191,8 @@ impl From<Option<Bytes>> for Reply {
         bytes.map_or(Self::Nil, Self::Bulk)
     }
 }
+
+/// The error of a request that may succeed if it is sent again.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Transient(String);

@@ -66,11 +66,27 @@ impl Store {
         .await
     }
 
-    /// Returns whether the buckets of a database exist, so that reading it would create none.
-    pub(crate) fn has_database(&self, number: u8) -> bool {
-        let mut names = self.bucket_names(number);
+    /// Returns whether a database is known to exist. The map hides the buckets without a right.
+    pub(crate) fn sees_database(&self, number: u8) -> bool {
         let is_open = lock(&self.databases).contains_key(&number);
-        is_open || names.any(|name| self.client.topology().bucket(&name).is_some())
+        is_open
+            || self
+                .bucket_names(number)
+                .any(|name| self.client.topology().bucket(&name).is_some())
+    }
+
+    /// Returns whether a database exists, without creating it. Fails if the client may not know.
+    pub(crate) async fn has_database(&self, number: u8) -> Result<bool, Error> {
+        if self.sees_database(number) {
+            return Ok(true);
+        }
+        for name in self.bucket_names(number) {
+            match self.client.bucket_details(&name).await {
+                Err(error) if error.kind() == ErrorKind::UnknownBucket => {}
+                found => return found.map(|_| true),
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) async fn flush(&self, number: u8) -> Outcome {

@@ -81,7 +81,13 @@ impl Store {
 
 impl Batch<'_> {
     async fn commit(&self) -> Result<Vec<Reply>, Failure> {
-        if self.calls.iter().any(|call| call.writes != Writes::Never) {
+        // Even a write without effect ends a move: its key may not be copied yet. Whether a script
+        // writes is known only after its run.
+        if self
+            .calls
+            .iter()
+            .any(|call| call.writes != Writes::Never && !call.is_slow)
+        {
             self.store.before_write().await.map_err(Failure::Cluster)?;
         }
         let began = Stopwatch::start();
@@ -114,6 +120,9 @@ impl Batch<'_> {
         let (mut commit, mut step) =
             Commit::begin(self.name, &self.calls, has_excerpts, self.missing());
         loop {
+            if matches!(step, Step::Write(_) | Step::Delete) {
+                self.store.before_write().await.map_err(Failure::Cluster)?;
+            }
             // Without `monotonic`, a read could see a write in flight, and the next one miss it.
             let next = match step {
                 Step::ReadWhole => {
@@ -129,7 +138,7 @@ impl Batch<'_> {
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))
                 }
                 Step::Write(ref write) => {
-                    let after = self.write(write.clone()).await;
+                    let after = self.write(write).await;
                     after.map(|after| commit.handle_written(write, after, self.missing()))
                 }
                 Step::Delete => bucket.delete(key).await.map(|_| commit.handle_deleted()),
@@ -162,7 +171,24 @@ impl Batch<'_> {
     }
 
     /// Returns the state after the write, if that was asked for and could be read.
-    async fn write(&self, write: Write) -> Result<Option<Stored>, Error> {
+    async fn write(&self, write: &Write) -> Result<Option<Stored>, Error> {
+        let Some(probe) = self.store.near_limit.probe(write) else {
+            return self.send(write.clone()).await;
+        };
+        let is_too_large = |result: &Result<_, Error>| {
+            result.as_ref().err().and_then(refusal_of) == Some(Refusal::TooLarge)
+        };
+        let mut result = self.send(probe).await;
+        if is_too_large(&result) {
+            result = self.send(write.clone()).await;
+            if !is_too_large(&result) {
+                self.store.near_limit.warn(self.database.maps.name());
+            }
+        }
+        result
+    }
+
+    async fn send(&self, write: Write) -> Result<Option<Stored>, Error> {
         let mut request = (self.database.maps.change_all(&self.key, write.edits))
             .excerpt(write.excerpt)
             .only_if_all(write.requirements);
@@ -197,6 +223,7 @@ impl Batch<'_> {
         if after == before || (!after.exists() && version.is_none()) {
             return Ok(Some(replies));
         }
+        self.store.before_write().await.map_err(Failure::Cluster)?;
         let write = || match (after.to_whole(), version) {
             (None, version) => bucket.delete(&self.key).if_version(version.unwrap_or(0)),
             (Some(value), None) => bucket.create(&self.key, value),
@@ -234,7 +261,12 @@ impl Batch<'_> {
             (entry, _) if entry.is_ordered() && !may_be_ordered => {
                 Err(Failure::Refused(Reply::unsupported(NOT_UPGRADED)))
             }
-            ran => Ok(ran),
+            (entry, replies) => {
+                self.store
+                    .near_limit
+                    .handle_size(self.database.maps.name(), entry.size(self.name));
+                Ok((entry, replies))
+            }
         }
     }
 

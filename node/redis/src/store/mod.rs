@@ -8,6 +8,7 @@ mod buckets;
 mod commit;
 mod failure;
 mod move_state;
+mod near_limit;
 mod pages;
 mod scan;
 mod sizes;
@@ -19,6 +20,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::TryFutureExt;
+use near_limit::NearLimit;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::commands::{Call, MAY_BE_APPLIED};
@@ -53,6 +55,7 @@ pub(crate) struct Store {
     /// Another process copies from a Redis into these databases.
     is_moving: AtomicBool,
     sizes: Mutex<Sizes>,
+    near_limit: NearLimit,
     commits: Semaphore,
     script_threads: Semaphore,
 }
@@ -84,6 +87,7 @@ impl Store {
             is_upgraded: AtomicBool::new(false),
             is_moving: AtomicBool::new(false),
             sizes: Mutex::default(),
+            near_limit: NearLimit::default(),
             commits: Semaphore::new(COMMITS_AT_ONCE),
             script_threads: Semaphore::new(SCRIPT_THREADS),
         }

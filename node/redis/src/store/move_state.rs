@@ -2,13 +2,15 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `move` | the number of the run that may copy, and the address and `run_id` of its source |
+//! | `move` | the number of the run that may copy, and the address and identity of its source |
+//! | `move-finishing` | exists while `finish` runs |
 //! | `move-ended` | `finished`, or `written` if an application has written first |
 //!
-//! A front ends the move before its first write. A copy reads its keys, then these two, and writes
+//! A front ends the move before its first write. A copy reads its keys, then the claim, and writes
 //! a key only if it is unchanged. So it never overwrites what an application has written.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -102,6 +104,22 @@ impl Store {
         delete.scope(Scope::Each).await.map(drop)
     }
 
+    pub(crate) async fn is_move_finishing(&self) -> Result<bool, Error> {
+        Ok(!self.setting(FINISHING, Scope::Each).await?.is_empty())
+    }
+
+    pub(crate) async fn mark_move_finishing(&self) -> Result<(), Error> {
+        self.settings_bucket()
+            .update(FINISHING, |_| "yes")
+            .ttl(Duration::from_secs(15))
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn unmark_move_finishing(&self) -> Result<(), Error> {
+        self.settings_bucket().delete(FINISHING).await.map(drop)
+    }
+
     /// The keys are no longer copies, even if an operator deletes the ending.
     pub(crate) async fn finish_move(&self, run: u64) -> Result<(), Error> {
         let put = self.settings_bucket().put(ENDED, FINISHED);
@@ -116,6 +134,7 @@ impl Store {
 }
 
 const MOVE: &str = "move";
+const FINISHING: &str = "move-finishing";
 const ENDED: &str = "move-ended";
 const FINISHED: &str = "finished";
 const WRITTEN: &str = "written";

@@ -1,12 +1,14 @@
 //! Copies the keys of Starling into a Redis.
 
-use anyhow::ensure;
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use super::copier::is_copy;
+use super::copier::{expires_soon, is_copy};
+use super::identity::{Identity, replica_offset};
 use super::redis_server::{Database, Found, RedisServer, now_ms};
 use super::report::{CopyOptions, Mode, Pace, Progress, Summary};
+use super::retry::patiently;
 use crate::entry::Record;
 use crate::keyspace::Keyspace;
 use listener::DATABASES;
@@ -20,84 +22,154 @@ enum Copied {
     Unreadable(anyhow::Error),
 }
 
-/// Copies all databases once.
+/// Copies all databases, and then reads them back until a pass finds no difference.
 pub async fn copy_back(
     source: &Keyspace,
     target: &RedisServer,
     options: CopyOptions<'_>,
 ) -> anyhow::Result<Summary> {
+    let mut databases = Vec::new();
+    for number in 0..DATABASES {
+        let exists = source.store.has_database(number).await.context(HIDDEN)?;
+        databases.extend(exists.then_some(number));
+    }
     ensure!(source.has_more_keys_than(0).await?, NO_KEYS);
+    let server = target.database(0).await?;
+    ensure!(replica_offset(&server).await?.is_none(), IS_REPLICA);
     if source.store.move_ending().await?.is_none() {
-        let runs = source.store.move_runs().await?;
+        let (runs, identity) = (
+            source.store.move_runs().await?,
+            Identity::of(&server).await?,
+        );
         ensure!(
-            runs.iter().all(|run| run.address != target.address()),
+            runs.iter().all(|run| run.address != target.address()
+                && !identity.shares_data_with(&Identity::parse(&run.source_id))),
             IS_SOURCE
         );
     }
-    let sizes = target.database(0).await?.sizes().await?;
+    let sizes = server.sizes().await?;
     ensure!(sizes.is_empty() || options.mode != Mode::Empty, HAS_KEYS);
-    let (mut summary, mut pace) = (Summary::default(), Pace::new(options.rate));
-    let is_used = |&it: &u8| sizes.contains_key(&it.into()) || source.store.has_database(it);
-    for database in (0..DATABASES).filter(is_used) {
-        let target = target.database(database.into()).await?;
-        if options.mode == Mode::Replace {
-            summary.deleted += delete_extra_keys(source, database, &target, &mut pace).await?;
-        }
-        let copy = async |key: &Bytes| {
-            let record = match source.get(database, key).await {
-                Ok(record) => record,
-                Err(error) => return anyhow::Ok(Copied::Unreadable(error)),
-            };
-            match (&record, target.read(key).await?) {
-                (Some(wanted), Found::Record(found)) if is_copy(wanted, &found) => {
-                    Ok(Copied::Unchanged)
-                }
-                (_, Found::Record(_) | Found::Misfit(_)) if options.mode == Mode::Missing => {
-                    Ok(Copied::Kept)
-                }
-                _ => target
-                    .write(key, record.as_ref())
-                    .await
-                    .map(|()| Copied::Written),
-            }
-        };
-        let mut cursor = Some(0);
-        while let Some(at) = cursor {
-            let keys;
-            (keys, cursor) = source.keys(database, at).await?;
-            for batch in keys.chunks(pace.batch_size()) {
-                pace.admit(batch.len()).await;
-                for (key, copied) in batch
-                    .iter()
-                    .zip(try_join_all(batch.iter().map(copy)).await?)
-                {
-                    match copied {
-                        Copied::Written => summary.written += 1,
-                        Copied::Unchanged => summary.unchanged += 1,
-                        Copied::Kept => summary.kept += 1,
-                        Copied::Unreadable(error) if summary.refused.len() >= MAX_FAILURES => {
-                            return Err(error);
-                        }
-                        Copied::Unreadable(error) => {
-                            summary
-                                .refused
-                                .insert((database.into(), Some(key.clone())), error.to_string());
-                        }
-                    }
-                }
-                (options.observer)(Progress::Compared(
-                    summary.written + summary.unchanged + summary.kept,
-                    None,
-                ));
-            }
+
+    let mut deleted = 0;
+    for number in (0..DATABASES)
+        .filter(|&number| options.mode == Mode::Replace && sizes.contains_key(&number.into()))
+    {
+        let database = databases.contains(&number).then_some(number);
+        deleted += delete_extra_keys(
+            source,
+            database,
+            &target.database(number.into()).await?,
+            &mut Pace::new(options.rate),
+        )
+        .await?;
+    }
+    let mut pass = Pass {
+        source,
+        target,
+        databases,
+        options,
+        evicted: server.statistic(EVICTED).await?,
+        is_first: true,
+    };
+    let first = pass.run().await?;
+    pass.is_first = false;
+    for _ in 0..VERIFICATIONS {
+        let Summary {
+            written, refused, ..
+        } = pass.run().await?;
+        if written == 0 {
+            return Ok(Summary {
+                deleted,
+                refused,
+                ..first
+            });
         }
     }
-    Ok(summary)
+    bail!(STILL_DIFFERS)
 }
 
+/// One comparison of all keys, which writes those that differ.
+struct Pass<'a> {
+    source: &'a Keyspace,
+    target: &'a RedisServer,
+    databases: Vec<u8>,
+    options: CopyOptions<'a>,
+    /// How many keys Redis had evicted before the copy.
+    evicted: Option<u64>,
+    is_first: bool,
+}
+
+impl Pass<'_> {
+    async fn run(&self) -> anyhow::Result<Summary> {
+        let (mut summary, mut pace) = (Summary::default(), Pace::new(self.options.rate));
+        for &database in &self.databases {
+            let target = self.target.database(database.into()).await?;
+            let mut cursor = Some(0);
+            while let Some(at) = cursor {
+                let keys;
+                (keys, cursor) = patiently(|| self.source.keys(database, at)).await?;
+                for batch in keys.chunks(pace.batch_size()) {
+                    pace.admit(batch.len()).await;
+                    let copies =
+                        try_join_all(batch.iter().map(|key| self.copy(database, &target, key)))
+                            .await?;
+                    ensure!(target.statistic(EVICTED).await? == self.evicted, EVICTS);
+                    for (key, copied) in batch.iter().zip(copies) {
+                        match copied {
+                            Copied::Written => summary.written += 1,
+                            Copied::Unchanged => summary.unchanged += 1,
+                            Copied::Kept => summary.kept += 1,
+                            Copied::Unreadable(error) if summary.refused.len() >= MAX_FAILURES => {
+                                return Err(error);
+                            }
+                            Copied::Unreadable(error) => {
+                                summary.refused.insert(
+                                    (database.into(), Some(key.clone())),
+                                    error.to_string(),
+                                );
+                            }
+                        }
+                    }
+                    (self.options.observer)(Progress::Compared(
+                        summary.written + summary.unchanged + summary.kept,
+                        None,
+                    ));
+                }
+            }
+        }
+        Ok(summary)
+    }
+
+    async fn copy(&self, database: u8, target: &Database, key: &Bytes) -> anyhow::Result<Copied> {
+        let record = match patiently(|| self.source.get(database, key)).await {
+            Ok(record) => record,
+            Err(error) => return Ok(Copied::Unreadable(error)),
+        };
+        Ok(match (&record, target.read(key).await?) {
+            (Some(wanted), Found::Record(found)) if is_copy(wanted, &found) => Copied::Unchanged,
+            (_, Found::Record(_) | Found::Misfit(_)) if self.options.mode == Mode::Missing => {
+                Copied::Kept
+            }
+            // The first pass has written this key. It is too large to read back, or is just expiring.
+            (Some(_), Found::Misfit(_)) | (None, Found::Missing) if !self.is_first => {
+                Copied::Unchanged
+            }
+            (Some(record), Found::Missing) if !self.is_first && expires_soon(record) => {
+                Copied::Unchanged
+            }
+            (None, Found::Record(record)) if expires_soon(&record) => Copied::Unchanged,
+            _ => {
+                target.write(key, record.as_ref()).await?;
+                Copied::Written
+            }
+        })
+    }
+}
+
+/// `database` is `None` if Starling does not have it.
 async fn delete_extra_keys(
     source: &Keyspace,
-    database: u8,
+    database: Option<u8>,
     target: &Database,
     pace: &mut Pace,
 ) -> anyhow::Result<u64> {
@@ -108,7 +180,10 @@ async fn delete_extra_keys(
         // What Starling cannot hold was never moved, so this is its only copy.
         let found = target.read(key).await?;
         let is_extra = matches!(found, Found::Record(record) if fits(key, &record))
-            && source.get(database, key).await?.is_none();
+            && match database {
+                Some(number) => patiently(|| source.get(number, key)).await?.is_none(),
+                None => true,
+            };
         if is_extra {
             target.write(key, None).await?;
         }
@@ -138,6 +213,15 @@ fn fits_strong_key(record: &Record) -> bool {
 
 /// So many keys that cannot be read mean that the cluster is failing.
 const MAX_FAILURES: usize = 1_000;
+const VERIFICATIONS: usize = 3;
+const EVICTED: &str = "evicted_keys";
+
+const HIDDEN: &str = "a move back must see all 16 databases; nothing was copied";
+const IS_REPLICA: &str = "Redis is a replica; nothing was copied: name its primary";
+const EVICTS: &str = "Redis is evicting keys, so the copy is incomplete; Starling still has all keys: \
+    raise maxmemory, and run this again with --replace";
+const STILL_DIFFERS: &str = "the two sides still differ, so the copy is not verified: stop the writers \
+    of both, and run this again with --replace";
 const NO_KEYS: &str = "Starling has no keys; nothing was copied. To copy from Redis, use --from";
 const IS_SOURCE: &str = "this Redis is the source of a move that is not finished, so its keys are \
                          the newer ones; nothing was copied. To copy from it, use --from";

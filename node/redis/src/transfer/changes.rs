@@ -9,8 +9,10 @@ use anyhow::Context;
 use bytes::Bytes;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, InfoDict, ProtocolVersion, PushInfo, PushKind, Value, cmd};
+use tokio::task::JoinSet;
+use views::clock::Stopwatch;
 
-use super::redis_server::{RedisServer, figure, plain};
+use super::redis_server::{RedisServer, figure, keep_alive, plain};
 use crate::mutex::lock;
 
 pub(super) struct Subscription {
@@ -18,6 +20,7 @@ pub(super) struct Subscription {
     changes: Arc<Mutex<Changes>>,
     /// How often the server has run `SWAPDB`, for which it sends no message.
     swaps: Option<u64>,
+    _keep_alive: JoinSet<()>,
 }
 
 /// What has changed since it was last taken.
@@ -25,6 +28,8 @@ pub(super) struct Subscription {
 pub(super) struct Changes {
     pub(super) names: BTreeSet<Bytes>,
     bytes: usize,
+    /// The time since the first of these changes.
+    pub(super) oldest: Option<Stopwatch>,
     /// A database was flushed or swapped, or the names have become too many.
     pub(super) is_everything: bool,
 }
@@ -46,6 +51,7 @@ impl Subscription {
         subscribed.map_err(plain).context(NO_TRACKING)?;
         Ok(Self {
             swaps: swaps(&mut connection).await,
+            _keep_alive: keep_alive(connection.clone()),
             connection,
             changes,
         })
@@ -57,7 +63,7 @@ impl Subscription {
         // The server sends its messages after a round of commands, so the first reply may overtake
         // them.
         for _ in 0..2 {
-            cmd("PING")
+            cmd("DBSIZE")
                 .exec_async(&mut self.connection)
                 .await
                 .map_err(plain)?;
@@ -67,13 +73,16 @@ impl Subscription {
         Ok(changes)
     }
 
-    pub(super) fn waiting(&self) -> usize {
-        lock(&self.changes).names.len()
+    /// Returns how many changes are not taken yet, and the age of the oldest.
+    pub(super) fn waiting(&self) -> (usize, Option<Stopwatch>) {
+        let changes = lock(&self.changes);
+        (changes.names.len(), changes.oldest)
     }
 }
 
 impl Changes {
     fn add(&mut self, message: Vec<Value>) {
+        self.oldest.get_or_insert_with(Stopwatch::start);
         let Some(Value::Array(names)) = message.into_iter().next() else {
             self.is_everything = true;
             return;
@@ -91,6 +100,7 @@ impl Changes {
         if self.bytes > MAX_BYTES {
             *self = Self {
                 is_everything: true,
+                oldest: self.oldest,
                 ..Self::default()
             };
         }
@@ -110,4 +120,4 @@ async fn swaps(connection: &mut MultiplexedConnection) -> Option<u64> {
 const MAX_BYTES: usize = 256 << 20;
 const NAME_OVERHEAD: usize = 64;
 const NO_TRACKING: &str = "changes cannot be followed without CLIENT TRACKING, which Redis has \
-                           from version 6 on";
+                           from version 6 on. Stop the writers, and run `finish` without --wait";

@@ -79,6 +79,9 @@ pub async fn check(server: &RedisServer, sample: usize) -> anyhow::Result<Fit> {
         fit.unseen
             .push(format!("{left} keys were not read. --sample reads more."));
     }
+    if !server.database(0).await?.has_tracking().await {
+        fit.unseen.push(UNTRACKED.to_owned());
+    }
     fit.unseen.push(LOCKS.to_owned());
     Ok(fit)
 }
@@ -86,7 +89,10 @@ pub async fn check(server: &RedisServer, sample: usize) -> anyhow::Result<Fit> {
 impl Fit {
     fn add_commands(&mut self, statistics: &InfoDict) {
         let calls = |name: &String| {
-            let calls = figure(&statistics.get::<String>(name)?, "calls")?;
+            let line: String = statistics.get(name)?;
+            let probes =
+                figure(&line, "failed_calls").filter(|_| name == "cmdstat_client|tracking");
+            let calls = figure(&line, "calls")?.saturating_sub(probes.unwrap_or(0));
             Some((name.strip_prefix("cmdstat_")?.to_uppercase(), calls))
         };
         let all = BTreeMap::from_iter(statistics.keys().filter_map(calls).filter(|it| it.1 > 0));
@@ -184,6 +190,8 @@ const LIMITED: [(&[&str], &str); 4] = [
         "Options are not counted. MSETNX takes one key, and ZADD has no INCR.",
     ),
 ];
+const UNTRACKED: &str = "CLIENT TRACKING is missing or denied, so changes cannot be followed. Stop \
+    the writers, and then run `finish` without --wait.";
 const EVICTS: &str = "The server may evict keys. Starling does not: give its databases a limit and \
                       a default time to live.";
 const LOCKS: &str = "Which keys are locks cannot be seen. Name them with --strong when you start \

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use futures_util::future::{join_all, try_join_all};
 
+use super::identity::{Identity, replica_offset};
 use super::redis_server::{Database, Found, RedisServer, now_ms};
 use super::report::{CopyOptions, Mode, Pace, Progress, Summary};
+use super::retry::patiently;
 use crate::entry::Record;
 use crate::keyspace::{Keyspace, is_valid_key};
 use crate::resp::Reply;
@@ -23,7 +26,9 @@ pub(super) struct Copier<'a> {
     /// Its number in the [claim](Store::claim_move).
     pub(super) run: u64,
     /// The process of the source from which the target's keys were copied.
-    pub(super) source_id: Option<String>,
+    pub(super) identity: Option<Identity>,
+    /// `--replace` confirms the deletes of the first comparison, but not of later ones.
+    may_delete_most: bool,
     pub(super) summary: Summary,
     pace: Pace,
     connections: BTreeMap<u8, Database>,
@@ -33,6 +38,16 @@ pub(super) struct Copier<'a> {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Stopped(pub(super) &'static str);
+
+/// What a comparison says about writers at the source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Activity {
+    /// The keys are missing or have expired.
+    None,
+    /// A key exists, and equals its copy.
+    Equal,
+    Changed,
+}
 
 /// One key on both sides.
 struct Pair {
@@ -54,7 +69,8 @@ impl<'a> Copier<'a> {
             target,
             options,
             run: fastrand::u64(..),
-            source_id: None,
+            identity: None,
+            may_delete_most: options.mode == Mode::Replace,
             summary: Summary::default(),
             pace: Pace::new(options.rate),
             connections: BTreeMap::new(),
@@ -71,8 +87,13 @@ impl<'a> Copier<'a> {
 
     /// Fails if the move has ended, or another run has taken it over.
     pub(super) async fn check_claim(&self) -> anyhow::Result<()> {
-        let (runs, ending) =
-            tokio::try_join!(self.store().move_runs(), self.store().move_ending())?;
+        let (runs, ending) = patiently(|| async {
+            Ok(tokio::try_join!(
+                self.store().move_runs(),
+                self.store().move_ending()
+            )?)
+        })
+        .await?;
         match ending {
             Some(Ending::Finished) => bail!(Stopped(FINISHED)),
             // It overwrites nothing, so it needs no claim.
@@ -94,54 +115,75 @@ impl<'a> Copier<'a> {
             let why = format!("Starling has the databases 0 to 15, so its {keys} keys are missing");
             self.summary.refused.insert((number, None), why);
         }
-        let is_used = |&it: &u8| sizes.contains_key(&it.into()) || self.store().has_database(it);
+        let is_used = |&it: &u8| sizes.contains_key(&it.into()) || self.store().sees_database(it);
         Ok((
             (0..DATABASES).filter(is_used).collect(),
             sizes.values().sum(),
         ))
     }
 
-    pub(super) async fn compare_everything(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn compare_everything(&mut self) -> anyhow::Result<Activity> {
+        replica_offset(&self.connection(0).await?).await?;
         let (databases, all) = self.databases().await?;
-        self.summary.refused.retain(|(_, key), _| key.is_none());
+        // No listing shows a refused key that has been deleted since.
+        for (database, key) in Vec::from_iter(self.summary.refused.keys().cloned()) {
+            if let (Ok(database), Some(key)) = (u8::try_from(database), key)
+                && !self.connection(database).await?.has(&key).await?
+            {
+                self.note_misfit(database, &key, None)?;
+            }
+        }
         let mut done = 0;
         (self.options.observer)(Progress::Compared(done, Some(all)));
+        let mut activity = Activity::None;
+        // Deletes come first, while the target may still be empty.
+        if self.options.mode != Mode::Missing {
+            activity = self.delete_extra_keys(&databases).await?;
+        }
         for database in databases {
-            // First, while the target may still be empty.
-            if self.options.mode != Mode::Missing {
-                self.delete_extra_keys(database).await?;
-            }
             let mut cursor = Some(0);
             while let Some(at) = cursor {
                 let keys;
                 (keys, cursor) = self.connection(database).await?.keys(at).await?;
                 for batch in keys.chunks(self.batch_size()) {
-                    self.copy(database, batch).await?;
+                    activity = activity.max(self.copy(database, batch).await?);
                     done += batch.len() as u64;
                     (self.options.observer)(Progress::Compared(done, Some(all.max(done))));
                 }
             }
         }
-        Ok(())
+        replica_offset(&self.connection(0).await?).await?;
+        Ok(activity)
     }
 
     pub(super) fn batch_size(&self) -> usize {
         self.pace.batch_size()
     }
 
-    /// Returns whether one of the keys shows that somebody writes to the source, as opposed to one
-    /// that has only expired.
-    pub(super) async fn copy(&mut self, database: u8, keys: &[Bytes]) -> anyhow::Result<bool> {
+    pub(super) async fn copy(&mut self, database: u8, keys: &[Bytes]) -> anyhow::Result<Activity> {
         self.pace.admit(keys.len()).await;
         let source = self.connection(database).await?;
         let mut left = keys.to_vec();
-        let (mut is_written_to, mut failures) = (false, 0);
+        let (mut activity, mut failures) = (Activity::None, 0);
         while !left.is_empty() {
             let pairs = left
                 .iter()
                 .map(|key| self.read(&source, database, key.clone()));
             let mut pairs = try_join_all(pairs).await?;
-            is_written_to |= pairs.iter().any(Pair::shows_writer);
+            // A key that Starling has refused differs from its copy without any writer.
+            let is_refused = |pair: &Pair| {
+                self.summary
+                    .refused
+                    .contains_key(&(database.into(), Some(pair.key.clone())))
+            };
+            let of_pair = |pair| {
+                if is_refused(pair) {
+                    Activity::Equal.min(pair.activity())
+                } else {
+                    pair.activity()
+                }
+            };
+            activity = pairs.iter().map(of_pair).fold(activity, Ord::max);
             for pair in &mut pairs {
                 self.note_misfit(database, &pair.key, pair.misfit.take())?;
             }
@@ -166,24 +208,72 @@ impl<'a> Copier<'a> {
             }
             tokio::time::sleep(PAUSE * failures).await;
         }
-        Ok(is_written_to)
+        Ok(activity)
     }
 
-    async fn delete_extra_keys(&mut self, database: u8) -> anyhow::Result<()> {
-        let source = self.connection(database).await?;
-        let mut cursor = Some(0);
-        while let Some(at) = cursor {
-            let keys;
-            (keys, cursor) = self.target.keys(database, at).await?;
-            for batch in keys.chunks(self.batch_size()) {
-                self.pace.admit(batch.len()).await;
-                let found = try_join_all(batch.iter().map(|key| source.has(key))).await?;
-                let extra = batch.iter().zip(found).filter(|(_, is_found)| !is_found);
-                self.copy(database, &Vec::from_iter(extra.map(|it| it.0.clone())))
-                    .await?;
+    /// Counts the keys that the source lacks before it deletes any: they may be the only copy.
+    async fn delete_extra_keys(&mut self, databases: &[u8]) -> anyhow::Result<Activity> {
+        let source = self.connection(0).await?;
+        let at_start = Identity::of(&source).await?;
+        let (mut all, mut gone, mut pages) = (0, 0, Vec::new());
+        for &database in databases {
+            let mut cursor = Some(0);
+            while let Some(at) = cursor {
+                let keys;
+                (keys, cursor) = patiently(|| self.target.keys(database, at)).await?;
+                let extra = self.lacking_at_source(database, &keys).await?.len();
+                (all, gone) = (all + keys.len(), gone + extra);
+                pages.extend((extra > 0).then_some((database, at, cursor)));
             }
         }
-        Ok(())
+        let now = Identity::of(&source).await?;
+        let is_flushed = self
+            .identity
+            .as_ref()
+            .is_some_and(|known| now.has_flushed_since(known));
+        ensure!(
+            self.may_delete_most || is_flushed || gone < FEW_KEYS || 2 * gone <= all,
+            Stopped(MOSTLY_GONE)
+        );
+
+        let mut activity = Activity::None;
+        for (database, first, end) in pages {
+            let mut cursor = Some(first);
+            while let Some(at) = cursor.filter(|&at| end.is_none_or(|end| at < end)) {
+                let keys;
+                (keys, cursor) = patiently(|| self.target.keys(database, at)).await?;
+                for batch in self
+                    .lacking_at_source(database, &keys)
+                    .await?
+                    .chunks(self.batch_size())
+                {
+                    activity = activity.max(self.copy(database, batch).await?);
+                }
+            }
+        }
+        (self.identity, self.may_delete_most) = (Some(at_start), false);
+        Ok(activity)
+    }
+
+    async fn lacking_at_source(
+        &mut self,
+        database: u8,
+        keys: &[Bytes],
+    ) -> anyhow::Result<Vec<Bytes>> {
+        let source = self.connection(database).await?;
+        let mut lacking = Vec::new();
+        for batch in keys.chunks(self.batch_size()) {
+            self.pace.admit(batch.len()).await;
+            let found = try_join_all(batch.iter().map(|key| source.has(key))).await?;
+            lacking.extend(
+                batch
+                    .iter()
+                    .zip(found)
+                    .filter(|(_, is_found)| !is_found)
+                    .map(|(key, _)| key.clone()),
+            );
+        }
+        Ok(lacking)
     }
 
     async fn read(&self, source: &Database, database: u8, key: Bytes) -> anyhow::Result<Pair> {
@@ -194,10 +284,17 @@ impl<'a> Copier<'a> {
             Found::Misfit(why) => (None, Some(why)),
         };
         let found = match is_valid_key(&key) {
-            true => Some(self.store().snapshot(database, key.clone()).await),
+            true => Some(
+                patiently(|| {
+                    self.store()
+                        .snapshot(database, key.clone())
+                        .map_err(Reply::into_error)
+                })
+                .await?,
+            ),
             false => None,
         };
-        let found = found.transpose().map_err(Reply::into_error)?;
+
         Ok(Pair {
             key,
             wanted,
@@ -276,15 +373,24 @@ impl<'a> Copier<'a> {
             return Ok(open.clone());
         }
         let new = self.source.database(database.into()).await?;
-        let id = new.process_id().await?;
-        if self.source_id.as_ref().is_some_and(|known| *known != id) {
+        let identity = Identity::of(&new).await?;
+        if self
+            .identity
+            .as_ref()
+            .is_some_and(|known| known.run_id != identity.run_id)
+        {
+            ensure!(
+                self.connections.is_empty(),
+                "the address of Redis now leads to another server"
+            );
             // This fails while the server still loads its keys.
             new.has(b"").await?;
             let left: u64 = new.sizes().await?.values().sum();
             let has_lost_keys = self.target.has_more_keys_than(left * 2).await?;
             ensure!(!has_lost_keys, Stopped(RESTARTED));
+            self.identity = None;
         }
-        self.source_id = Some(id);
+        self.identity.get_or_insert(identity);
         self.connections.insert(database, new.clone());
         Ok(new)
     }
@@ -303,11 +409,22 @@ impl Pair {
         }
     }
 
-    fn shows_writer(&self) -> bool {
-        let soon_ms = now_ms() + CLAIM_MS.cast_signed();
-        let would_last = |found: &Record| found.expires_ms.is_none_or(|at_ms| at_ms > soon_ms);
-        self.wanted.is_some() || self.misfit.is_some() || self.found().is_some_and(would_last)
+    fn activity(&self) -> Activity {
+        match (&self.wanted, self.found()) {
+            (Some(_), _) if self.is_equal() => Activity::Equal,
+            (Some(_), Some(_)) => Activity::Changed,
+            (Some(record), _) | (None, Some(record)) if !expires_soon(record) => Activity::Changed,
+            (None, _) if self.misfit.is_none() => Activity::None,
+            _ => Activity::Equal,
+        }
     }
+}
+
+/// Returns whether the key may have expired on the other side already.
+pub(super) fn expires_soon(record: &Record) -> bool {
+    record
+        .expires_ms
+        .is_some_and(|at_ms| at_ms <= now_ms() + CLAIM_MS.cast_signed())
 }
 
 pub(super) fn is_copy(wanted: &Record, found: &Record) -> bool {
@@ -328,6 +445,8 @@ fn is_limit(error: &Reply) -> bool {
 pub(super) const CLAIM_MS: u64 = 5_000;
 /// A copy of a key ends later than the key, by the time that its write takes.
 const TOLERANCE_MS: u64 = 1_000;
+/// In a tiny database, a few logouts are already most of the keys.
+const FEW_KEYS: usize = 10;
 const ATTEMPTS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(250);
 const MAX_MISFITS: usize = 100_000;
@@ -340,6 +459,9 @@ pub(super) const WRITTEN: &str = "an application has written to Starling, which 
 const RESTARTED: &str = "Redis has restarted with fewer than half of the keys; the copy has \
     stopped, and Starling still has them. To keep them, start the application with the URL of a \
     front. To delete them, run `copy --replace`";
+const MOSTLY_GONE: &str = "Redis lacks most of the keys in Starling, although no command has flushed \
+    it; the copy has stopped, and nothing was deleted. Check that this is the right server. To \
+    delete those keys, run `copy --replace`";
 const TAKEN_OVER: &str = "another `starling redis-move` has taken over; this one has stopped";
 const TOO_MANY: &str = "more than 100,000 keys do not fit, so the copy has stopped: see `starling \
                         redis-move check`";

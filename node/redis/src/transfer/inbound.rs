@@ -9,8 +9,9 @@ use futures_util::FutureExt;
 use tokio::time::sleep;
 
 use super::changes::Subscription;
-use super::copier::{CLAIM_MS, Copier, FINISHED, Stopped, WRITTEN};
-use super::redis_server::RedisServer;
+use super::copier::{Activity, CLAIM_MS, Copier, FINISHED, Stopped, WRITTEN};
+use super::identity::{CUT_OFF, Identity, replica_offset};
+use super::redis_server::{Database, RedisServer};
 use super::report::{CopyOptions, Mode, Progress, Summary};
 use crate::keyspace::Keyspace;
 use crate::store::Ending;
@@ -21,8 +22,47 @@ use views::clock::Stopwatch;
 pub struct Inbound<'a>(Copier<'a>);
 
 impl<'a> Inbound<'a> {
-    /// Checks the target, and takes the move over from any other run.
+    /// Checks the target, and takes the move over from any other copy. Waits for a running `finish`, so
+    /// that a supervisor which restarts the copy does not disturb the last step.
     pub async fn claim(
+        source: &'a RedisServer,
+        target: &'a Keyspace,
+        options: CopyOptions<'a>,
+    ) -> anyhow::Result<Self> {
+        if target.store.is_move_finishing().await? {
+            (options.observer)(Progress::Waiting);
+            while target.store.is_move_finishing().await? {
+                sleep(RETRY_AFTER).await;
+            }
+        }
+        Self::take_over(source, target, options).await
+    }
+
+    /// Takes the move over for its last step, and keeps copies away until `finish` returns.
+    pub async fn claim_to_finish<T>(
+        source: &'a RedisServer,
+        target: &'a Keyspace,
+        options: CopyOptions<'a>,
+        finish: impl AsyncFnOnce(Self) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        target.store.mark_move_finishing().await?;
+        // If the mark expires, a copy may take over. This run then fails, and nothing is lost.
+        let renew = async {
+            loop {
+                sleep(RETRY_AFTER).await;
+                target.store.mark_move_finishing().await.ok();
+            }
+        };
+        let work = async { finish(Self::take_over(source, target, options).await?).await };
+        let result = tokio::select! {
+            result = work => result,
+            never = renew => never,
+        };
+        target.store.unmark_move_finishing().await.ok();
+        result
+    }
+
+    async fn take_over(
         source: &'a RedisServer,
         target: &'a Keyspace,
         options: CopyOptions<'a>,
@@ -39,12 +79,19 @@ impl<'a> Inbound<'a> {
             _ => {}
         }
         let runs = store.move_runs().await?;
-        let is_continued = !runs.is_empty() && runs.iter().all(|run| run.address == address);
+        let server = source.database(0).await?;
+        replica_offset(&server).await?;
+        let identity = Identity::of(&server).await?;
+        let is_continued = !runs.is_empty()
+            && runs.iter().all(|run| {
+                run.address == address
+                    || identity.shares_data_with(&Identity::parse(&run.source_id))
+            });
         if is_continued && options.mode == Mode::Empty {
-            copier.source_id = runs.first().map(|run| run.source_id.clone());
+            copier.identity = runs.first().map(|run| Identity::parse(&run.source_id));
         }
         copier.connection(0).await?;
-        let origin = (&*address, copier.source_id.as_deref().unwrap_or_default());
+        let origin = (&*address, &*identity.to_text());
         let must_be_empty = options.mode == Mode::Empty && !is_continued;
         if must_be_empty {
             ensure!(!target.has_more_keys_than(0).await?, HAS_KEYS);
@@ -73,7 +120,7 @@ impl<'a> Inbound<'a> {
 
     /// Compares all keys once.
     pub async fn copy(&mut self) -> anyhow::Result<()> {
-        self.0.compare_everything().await
+        self.0.compare_everything().await.map(drop)
     }
 
     /// Copies all keys, and then their changes. It outlasts failures of both sides.
@@ -86,8 +133,7 @@ impl<'a> Inbound<'a> {
                     None => Subscription::open(self.0.source).await?,
                 };
                 self.0.compare_everything().await?;
-                self.follow_until(&mut changes, std::future::pending())
-                    .await
+                self.follow_until(&mut changes, |_| Ok(false)).await
             };
             match followed.await {
                 Err(error) if error.is::<Stopped>() => return Err(error),
@@ -106,21 +152,51 @@ impl<'a> Inbound<'a> {
         }
     }
 
-    /// Compares all keys, and fails if the source still changes. With `writers_stopped`, it follows
-    /// the source until that completes, so the writers need not wait for the comparison.
+    /// Compares all keys, and fails if the source still changes. With `writers_stopped`, the writers
+    /// need not wait for the comparison: that future is first polled when the backlog is copied.
     pub async fn verify(
         &mut self,
         writers_stopped: Option<impl Future<Output = anyhow::Result<()>>>,
+        accepts_loss: bool,
     ) -> anyhow::Result<()> {
-        let mut changes = Subscription::open(self.0.source).await?;
+        let mut changes = match Subscription::open(self.0.source).await {
+            Err(error) if writers_stopped.is_some() => return Err(error),
+            opened => opened.ok(),
+        };
+        let source = self.0.connection(0).await?;
+        let mut expired = source.statistic("expired_keys").await?;
         self.0.compare_everything().await?;
-        if let Some(writers_stopped) = writers_stopped {
-            self.follow_until(&mut changes, writers_stopped).await?;
+        if let Some((changes, writers_stopped)) = changes.as_mut().zip(writers_stopped) {
+            self.follow_until(changes, Ok).await?;
+            ensure!(
+                accepts_loss || self.0.summary.refused.is_empty(),
+                HAS_MISFITS
+            );
+            self.0.check_claim().await?;
+            (self.0.options.observer)(Progress::Ready);
+            let mut writers_stopped = pin!(writers_stopped);
+            self.follow_until(changes, |_| {
+                Ok((&mut writers_stopped).now_or_never().transpose()?.is_some())
+            })
+            .await?;
+            expired = source.statistic("expired_keys").await?;
+            self.catch_up(changes).await?;
         }
-        sleep(QUIET).await;
+
+        wait_for_late_writes(&source).await?;
+        let is_quiet = match &mut changes {
+            // Messages name no database, so an equal key may be the namesake of one that has expired.
+            Some(changes) => match self.catch_up(changes).await? {
+                Activity::None => true,
+                Activity::Equal => source.statistic("expired_keys").await? > expired,
+                Activity::Changed => false,
+            },
+            None => self.0.compare_everything().await? < Activity::Changed,
+        };
+        ensure!(is_quiet, STILL_CHANGES);
         ensure!(
-            !self.catch_up(&mut changes, Stopwatch::start()).await?,
-            STILL_CHANGES
+            accepts_loss || self.0.summary.refused.is_empty(),
+            HAS_MISFITS
         );
         self.0.check_claim().await
     }
@@ -130,71 +206,88 @@ impl<'a> Inbound<'a> {
         Ok(self.0.store().finish_move(self.0.run).await?)
     }
 
-    /// Its last round begins after `end` has completed.
+    /// Copies changes in rounds. After each round, `is_done` hears whether the backlog is small.
     async fn follow_until(
         &mut self,
         changes: &mut Subscription,
-        end: impl Future<Output = anyhow::Result<()>>,
+        mut is_done: impl FnMut(bool) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let mut end = pin!(end);
-        let (mut complete_at, mut checked) = (Stopwatch::start(), Stopwatch::start());
-        let mut has_ended = false;
+        let mut checked = Stopwatch::start();
         loop {
-            let began = Stopwatch::start();
-            self.catch_up(changes, complete_at).await?;
-            complete_at = began;
-            self.report(changes.waiting(), began.elapsed());
-            if has_ended {
+            let (began, (before, _)) = (Stopwatch::start(), changes.waiting());
+            self.catch_up(changes).await?;
+            let (waiting, oldest) = changes.waiting();
+            self.report(waiting, oldest);
+            if is_done(began.elapsed() < SHORT_ROUND && waiting <= before.max(self.0.batch_size()))?
+            {
                 return Ok(());
             } else if checked.elapsed() > RETRY_AFTER {
                 self.0.check_claim().await?;
+                replica_offset(&self.0.connection(0).await?).await?;
                 checked = Stopwatch::start();
             }
             sleep(ROUND).await;
-            has_ended = (&mut end).now_or_never().transpose()?.is_some();
         }
     }
 
-    /// Copies the changes up to now. Returns whether somebody has written to the source.
-    async fn catch_up(
-        &mut self,
-        changes: &mut Subscription,
-        complete_at: Stopwatch,
-    ) -> anyhow::Result<bool> {
+    /// Copies the changes up to now.
+    async fn catch_up(&mut self, changes: &mut Subscription) -> anyhow::Result<Activity> {
         let taken = changes.take().await?;
         if taken.is_everything {
-            return self.0.compare_everything().await.map(|()| true);
+            return self.0.compare_everything().await.map(|_| Activity::Changed);
         } else if taken.names.is_empty() {
-            return Ok(false);
+            return Ok(Activity::None);
         }
         let (databases, _) = self.0.databases().await?;
         let names = Vec::from_iter(taken.names);
-        let (mut left, mut is_written_to) = (names.len(), false);
+        let (mut left, mut activity) = (names.len(), Activity::None);
         for batch in names.chunks(self.0.batch_size()) {
             for &database in &databases {
-                is_written_to |= self.0.copy(database, batch).await?;
+                activity = activity.max(self.0.copy(database, batch).await?);
             }
             left -= batch.len();
             if left > 0 {
-                self.report(left + changes.waiting(), complete_at.elapsed());
+                self.report(left + changes.waiting().0, taken.oldest);
             }
         }
-        Ok(is_written_to)
+        Ok(activity)
     }
 
-    fn report(&self, waiting: usize, behind: Duration) {
+    fn report(&self, waiting: usize, oldest: Option<Stopwatch>) {
         (self.0.options.observer)(Progress::Following {
             waiting,
-            behind,
+            behind: oldest.map_or(Duration::ZERO, |oldest| oldest.elapsed()),
             refused: self.0.summary.refused.len(),
         });
     }
+}
+
+/// Gives a forgotten writer time to show. A replica must also hear from its primary meanwhile, since
+/// a broken link counts as up for a minute.
+async fn wait_for_late_writes(source: &Database) -> anyhow::Result<()> {
+    let (began, before) = (Stopwatch::start(), replica_offset(source).await?);
+    sleep(QUIET).await;
+    while replica_offset(source)
+        .await?
+        .is_some_and(|offset| Some(offset) == before)
+    {
+        ensure!(began.elapsed() < LONGEST_SILENCE, CUT_OFF);
+        sleep(ROUND).await;
+    }
+    Ok(())
 }
 
 const ROUND: Duration = Duration::from_millis(100);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long the source must not change before a move is finished.
 const QUIET: Duration = Duration::from_secs(2);
+/// The writers' pause includes up to two rounds.
+const SHORT_ROUND: Duration = Duration::from_secs(1);
+/// By default, an idle primary pings its replicas every ten seconds.
+const LONGEST_SILENCE: Duration = Duration::from_secs(15);
+
+const HAS_MISFITS: &str =
+    "the move is not finished: change or delete those keys, or pass --accept-data-loss";
 const NOT_UPGRADED: &str = "fronts of version 0.2.0 may still run, and would not protect their \
     writes from a copy; nothing was copied: restart a front with --finish-upgrade";
 const HAS_KEYS: &str = "Starling has keys that are not from this Redis; nothing was copied. `copy \

@@ -7,9 +7,12 @@ mod back;
 mod changes;
 mod check;
 mod copier;
+mod identity;
 mod inbound;
 mod redis_server;
+mod reply_budget;
 mod report;
+mod retry;
 
 pub use back::copy_back;
 pub use check::{Fit, Misfit, check};

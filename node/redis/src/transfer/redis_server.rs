@@ -1,6 +1,7 @@
 //! A Redis or Valkey server, and how a whole key is read from it or written to it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -8,13 +9,17 @@ use bytes::Bytes;
 use redis::aio::MultiplexedConnection;
 use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, FromRedisValue, InfoDict,
-    IntoConnectionInfo, ProtocolVersion, RedisResult, TlsCertificates, Value, cmd, pipe,
+    IntoConnectionInfo, ProtocolVersion, RedisError, RedisResult, TlsCertificates, Value, cmd,
+    pipe,
 };
 use serde_bytes::ByteBuf;
+use starling::wire::MAX_VALUE;
+use tokio::task::JoinSet;
 
+use super::reply_budget::ReplyBudget;
 use crate::commit::MAX_ENTRIES;
 use crate::entry::{Contents, Record};
-use crate::keyspace::{TOO_LARGE, check_limits};
+use crate::keyspace::{LARGE_VALUE, TOO_LARGE, check_limits};
 use views::clock::wall;
 use views::text::{excerpt, milliseconds};
 
@@ -33,7 +38,13 @@ pub struct RedisTls {
 
 /// A connection to one database.
 #[derive(Clone)]
-pub(super) struct Database(pub(super) MultiplexedConnection);
+pub(super) struct Database {
+    connection: MultiplexedConnection,
+    budget: Arc<ReplyBudget>,
+    has_memory_usage: bool,
+    has_field_expiry: bool,
+    _keep_alive: Arc<JoinSet<()>>,
+}
 
 /// What a server has under a name.
 pub(super) enum Found {
@@ -76,11 +87,21 @@ impl RedisServer {
             Client::open(info)?
         };
         let server = Self(client);
-        let cluster = server
-            .info("cluster")
+        let general = server
+            .info("default")
             .await
             .with_context(|| format!("{} cannot be used, so nothing was done", server.address()))?;
-        if cluster
+        let is_sentinel = ["redis_mode", "server_mode"].iter().any(|name| {
+            general
+                .get::<String>(name)
+                .is_some_and(|mode| mode == "sentinel")
+        });
+        ensure!(
+            !is_sentinel,
+            "{} is a Sentinel, which has no keys; nothing was done: name the primary",
+            server.address()
+        );
+        if general
             .get::<String>("cluster_enabled")
             .is_some_and(|it| it == "1")
         {
@@ -100,9 +121,24 @@ impl RedisServer {
 
     pub(super) async fn database(&self, number: u32) -> anyhow::Result<Database> {
         let config = AsyncConnectionConfig::new();
-        Ok(Database(
-            self.connect(number, ProtocolVersion::RESP2, config).await?,
-        ))
+        let mut connection = self.connect(number, ProtocolVersion::RESP2, config).await?;
+        // The error for an unknown command quotes the arguments, and the client drops a connection
+        // whose error is not UTF-8. So optional commands are tried once, with plain arguments.
+        let usage = cmd("MEMORY")
+            .arg(&["USAGE", ""])
+            .exec_async(&mut connection)
+            .await;
+        let expiry = cmd("HPTTL")
+            .arg(&["", "FIELDS", "1", "a"])
+            .exec_async(&mut connection)
+            .await;
+        Ok(Database {
+            budget: Arc::new(ReplyBudget::new()),
+            has_memory_usage: usage.is_ok(),
+            has_field_expiry: !expiry.is_err_and(|error| error.code() == Some("ERR")),
+            _keep_alive: Arc::new(keep_alive(connection.clone())),
+            connection,
+        })
     }
 
     pub(super) async fn connect(
@@ -143,9 +179,18 @@ impl Database {
         self.ask(cmd("INFO").arg(section)).await
     }
 
-    /// Returns what changes at every start of the server.
-    pub(super) async fn process_id(&self) -> anyhow::Result<String> {
-        Ok(self.info("server").await?.get("run_id").unwrap_or_default())
+    /// Returns a counter of `INFO stats`.
+    pub(super) async fn statistic(&self, name: &str) -> anyhow::Result<Option<u64>> {
+        Ok(self.info("stats").await?.get(name))
+    }
+
+    /// Returns whether this user may follow changes. The call fails on purpose, so that `check` can tell
+    /// it from an application's calls in the statistics.
+    pub(super) async fn has_tracking(&self) -> bool {
+        let reply = self
+            .ask::<()>(cmd("CLIENT").arg(&["TRACKING", "PROBE"]))
+            .await;
+        reply.is_err_and(|error| error.to_string().ends_with("syntax error"))
     }
 
     /// Returns the number of keys in each database of its server that has some.
@@ -178,9 +223,17 @@ impl Database {
         loop {
             attempts += 1;
             match self.read_once(key).await {
-                // Its type has changed between two commands.
-                Err(error) if error.code() == Some("WRONGTYPE") && attempts < 10 => {}
-                found => return found.map_err(plain),
+                // The key's type has changed between two commands.
+                Err(error)
+                    if error.downcast_ref().and_then(RedisError::code) == Some("WRONGTYPE")
+                        && attempts < 10 => {}
+                found => {
+                    return found.map_err(|error| {
+                        error
+                            .downcast::<RedisError>()
+                            .map_or_else(|other| other, plain)
+                    });
+                }
             }
         }
     }
@@ -213,18 +266,18 @@ impl Database {
             }
         }
         commands
-            .exec_async(&mut self.0.clone())
+            .exec_async(&mut self.connection.clone())
             .await
             .map_err(plain)
     }
 
-    /// It asks for the size first, because reading a large key would stall the server.
-    async fn read_once(&self, key: &[u8]) -> RedisResult<Found> {
-        let connection = &mut self.0.clone();
+    /// Asks for the size first, because reading a large key would stall the server.
+    async fn read_once(&self, key: &[u8]) -> anyhow::Result<Found> {
+        let connection = &mut self.connection.clone();
         let type_name: String = cmd("TYPE").arg(key).query_async(connection).await?;
         let (count, read, arguments): (_, _, &[&str]) = match &*type_name {
             "none" => return Ok(Found::Missing),
-            "string" => ("EXISTS", "GET", &[]),
+            "string" => ("STRLEN", "GET", &[]),
             "hash" => ("HLEN", "HGETALL", &[]),
             "set" => ("SCARD", "SMEMBERS", &[]),
             "zset" => ("ZCARD", "ZRANGE", &["0", "-1", "WITHSCORES"]),
@@ -236,16 +289,26 @@ impl Database {
                 )));
             }
         };
-        let entries: usize = cmd(count).arg(key).query_async(connection).await?;
-        // Hosted servers may deny this.
-        let memory = cmd("MEMORY")
-            .arg("USAGE")
-            .arg(key)
-            .query_async(connection)
-            .await;
-        if entries > MAX_ENTRIES || memory.is_ok_and(|bytes: usize| bytes > MAX_MEMORY) {
+        let length: usize = cmd(count).arg(key).query_async(connection).await?;
+        let bytes = match &*type_name {
+            "string" if length > MAX_VALUE => return Ok(Found::Misfit(LARGE_VALUE.to_owned())),
+            "string" => Some(length),
+            _ if length > MAX_ENTRIES => return Ok(Found::Misfit(TOO_LARGE.to_owned())),
+            // By default, the server extrapolates from five entries.
+            _ if self.has_memory_usage => {
+                cmd("MEMORY")
+                    .arg("USAGE")
+                    .arg(key)
+                    .arg(&["SAMPLES", "0"])
+                    .query_async(connection)
+                    .await?
+            }
+            _ => None,
+        };
+        if bytes > Some(MAX_MEMORY) {
             return Ok(Found::Misfit(TOO_LARGE.to_owned()));
         }
+        let _reserved = self.budget.reserve(self, bytes).await?;
         let value: Value = cmd(read)
             .arg(key)
             .arg(arguments)
@@ -258,6 +321,7 @@ impl Database {
         }
         let contents = contents_of(&type_name, value)?;
         if let Contents::Hash(hash) = &contents
+            && self.has_field_expiry
             && has_expiring_field(connection, key, hash).await?
         {
             return Ok(Found::Misfit(
@@ -275,10 +339,20 @@ impl Database {
 
     async fn ask<T: FromRedisValue>(&self, command: &redis::Cmd) -> anyhow::Result<T> {
         command
-            .query_async(&mut self.0.clone())
+            .query_async(&mut self.connection.clone())
             .await
             .map_err(plain)
     }
+}
+
+/// Uses a connection until the result is dropped, because servers and proxies close idle ones.
+pub(super) fn keep_alive(mut connection: MultiplexedConnection) -> JoinSet<()> {
+    JoinSet::from_iter([async move {
+        loop {
+            tokio::time::sleep(KEEP_ALIVE).await;
+            cmd("DBSIZE").exec_async(&mut connection).await.ok();
+        }
+    }])
 }
 
 /// Returns one number of a line such as `keys=3,expires=0`.
@@ -334,13 +408,11 @@ async fn has_expiring_field(
     let names = Vec::from_iter(hash.keys().map(|name| &name[..]));
     let mut command = cmd("HPTTL");
     command.arg(key).arg("FIELDS").arg(names.len()).arg(names);
-    match command.query_async::<Vec<i64>>(connection).await {
-        // Only newer servers have the command, or such fields.
-        Err(error) if error.code() == Some("ERR") => Ok(false),
-        all => Ok(all?.iter().any(|&ttl_ms| ttl_ms >= 0)),
-    }
+    let all: Vec<i64> = command.query_async(connection).await?;
+    Ok(all.iter().any(|&ttl_ms| ttl_ms >= 0))
 }
 
+const KEEP_ALIVE: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A key that takes more memory in Redis cannot fit, and is not read.
 const MAX_MEMORY: usize = 8 << 20;

@@ -40,13 +40,17 @@ pub enum Progress {
     Following {
         /// How many keys have changed since.
         waiting: usize,
-        /// How far the target is behind.
+        /// The age of the oldest change that is not copied yet.
         behind: Duration,
         /// How many keys or databases cannot be taken.
         refused: usize,
     },
     /// It has failed, and will compare everything again.
     Interrupted(String),
+    /// A `finish` is running, and this copy waits for its end.
+    Waiting,
+    /// The backlog is copied, so the writers can be stopped.
+    Ready,
 }
 
 /// What a copy has done.
