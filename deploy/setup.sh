@@ -33,7 +33,7 @@ main() {
         tests)
             install_test_programs
             install_test_servers
-            install_redis
+            for version in "" 6.2 7.2; do install_redis "$version"; done
             install_promtool
             return
             ;;
@@ -188,12 +188,13 @@ install_test_servers() {
 
 # Valkey's package has a program named redis-server too, so Redis gets its own prefix and name.
 install_redis() {
-    local link="$cache/programs/bin/real-redis-server"
+    local suffix="${1:+-$1}"
+    local link="$cache/programs/bin/real-redis-server$suffix" prefix="$cache/redis$suffix"
     if [ -x "$link" ]; then return 0; fi
-    say "installing redis-server with micromamba, for the tests"
-    micromamba create --yes --prefix "$cache/redis" --override-channels --channel conda-forge \
-        redis-server >"$cache/micromamba.log" 2>&1 && mkdir -p "${link%/*}" &&
-        ln -sf "$cache/redis/bin/redis-server" "$link" ||
+    say "installing redis-server$suffix with micromamba, for the tests"
+    micromamba create --yes --prefix "$prefix" --override-channels --channel conda-forge \
+        "redis-server${1:+=$1}" >"$cache/micromamba.log" 2>&1 && mkdir -p "${link%/*}" &&
+        ln -sf "$prefix/bin/redis-server" "$link" ||
         say "note: that failed (see the logs in $cache), so some tests will not run."
 }
 

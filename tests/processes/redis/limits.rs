@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::transactions::run;
-use super::{Connection, Front, start};
+use super::{Connection, Front, Reply, start};
 use starling_tests::cluster::{Cluster, Options, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -321,5 +321,67 @@ async fn a_sorted_set_and_a_list_take_10_000_entries_and_no_more() -> anyhow::Re
     for key in ["many", "lock:many"] {
         run(&mut redis, key, &dialogue).await?;
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_key_is_logged_and_can_be_replaced_and_scanned_in_slices() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options {
+        partition_bits: 0,
+        ..Options::default()
+    })
+    .await?;
+    let front = Front::start(&cluster).await?;
+    let mut redis = front.connect().await?;
+    let pairs = |numbers: std::ops::Range<u32>| {
+        numbers
+            .map(|number| format!(" {number} {number}"))
+            .collect::<String>()
+    };
+    redis
+        .expect(&format!("ZADD window{}", pairs(0..10_000)), ":10000")
+        .await?;
+    ensure!(std::fs::read_to_string(&front.log)?.contains("nears its limit"));
+    for line in [
+        "MULTI",
+        "ZREMRANGEBYSCORE window 0 20000",
+        &format!("ZADD window{}", pairs(10_000..20_000)),
+        "EXPIRE window 900",
+    ] {
+        redis.ask(line).await?;
+    }
+    redis.expect("EXEC", "[:10000 :10000 :1]").await?;
+
+    let script = "redis.call('DEL', KEYS[1]) return pcall(cjson.decode, '[NaN]')";
+    ensure!(
+        redis
+            .call(&["EVAL", script, "1", "window"])
+            .await?
+            .text()
+            .starts_with("-UNSUPPORTED")
+    );
+    redis
+        .expect(&format!("MSET{}", pairs(0..999)), "+OK")
+        .await?;
+    let (mut cursor, mut count) = (0, 0);
+    loop {
+        let Reply::Many(_, reply) = redis
+            .call(&["SCAN", &cursor.to_string(), "COUNT", "10"])
+            .await?
+        else {
+            anyhow::bail!("SCAN has failed");
+        };
+        let Reply::Many(_, keys) = &reply[1] else {
+            anyhow::bail!("SCAN has no keys");
+        };
+        cursor = reply[0].text().parse::<u64>()?;
+        count += keys.len();
+        ensure!(keys.len() < 300);
+        if cursor == 0 {
+            break;
+        }
+        ensure!((1 << 32..1 << 53).contains(&cursor));
+    }
+    ensure!(count == 1_000);
     cluster.finish()
 }

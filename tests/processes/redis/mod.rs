@@ -5,6 +5,7 @@ mod connection;
 mod histories;
 mod libraries;
 mod limits;
+mod move_faults;
 mod moving;
 mod neighbours;
 mod oracle;

@@ -14,8 +14,8 @@ use super::{Connection, Front, Reply, TOKEN, start};
 use starling_tests::cluster::{Cluster, PATIENCE, Port, Signal, starling, until};
 
 /// A command that goes on, and prints its progress as JSON.
-struct Running {
-    process: Child,
+pub(super) struct Running {
+    pub(super) process: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
@@ -70,7 +70,7 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
         let id = follower.process.id().context("it has ended")?;
         Signal::Stop.send(id)?;
         let mut finisher = Running::start(&cluster, finish)?;
-        finisher.until("following").await?;
+        finisher.until("ready").await?;
         is_stopped.store(true, SeqCst);
         anyhow::Ok((follower, finisher, id))
     };
@@ -342,7 +342,7 @@ async fn cluster_mode_and_wrong_logins_are_refused_without_showing_the_password(
 }
 
 impl Running {
-    fn start(cluster: &Cluster, line: &str) -> anyhow::Result<Self> {
+    pub(super) fn start(cluster: &Cluster, line: &str) -> anyhow::Result<Self> {
         let mut process = Command::new(starling()?)
             .args(line.split(' '))
             .args(["--json", "--seed", &cluster.url()])
@@ -355,7 +355,7 @@ impl Running {
         Ok(Self { process, lines })
     }
 
-    async fn until(&mut self, event: &str) -> anyhow::Result<()> {
+    pub(super) async fn until(&mut self, event: &str) -> anyhow::Result<()> {
         let next = async {
             while !self
                 .lines

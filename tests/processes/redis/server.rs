@@ -13,7 +13,7 @@ pub(super) const VALKEY: &str = "valkey-server";
 pub(super) const REDIS: &str = "real-redis-server";
 
 pub(super) struct Server {
-    plain: Port,
+    pub(super) plain: Port,
     pub(super) tls: Port,
     command: Command,
     process: Child,

@@ -36,7 +36,7 @@ public final class Checks {
             passes("Lettuce", Checks::lettuce),
             passes("Lettuce WATCH", Checks::lettuceWatch),
             passes("Spring Session", Checks::springSession),
-            passes("Redisson's lock is refused", Checks::redissonLockIsRefused));
+            passes("Redisson's getLock is refused", Checks::redissonLockIsRefused));
         System.exit(results.contains(false) ? 1 : 0);
     }
 
