@@ -9,17 +9,21 @@ use axum::{Extension, Json};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use starling::{Error, ErrorKind, Outcome};
+use starling::{Error, ErrorKind, FailureCode, Outcome};
 
 /// What has failed, what still holds, and what to do.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub(crate) struct Problem {
     /// `urn:starling:` and a name for programs, such as `quorum_not_reached`.
-    r#type: String,
+    r#type: Box<str>,
     /// The same in words.
     title: String,
     status: u16,
     pub(crate) detail: String,
+    /// The exact cause, if a node has named one, such as `bucket_full` or `over_quota`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    code: Option<Box<str>>,
     /// For a change: whether it was applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -41,10 +45,11 @@ pub(crate) enum Applied {
 impl Problem {
     pub(crate) fn new(status: StatusCode, kind: &str, detail: impl Display) -> Self {
         Self {
-            r#type: format!("urn:starling:{kind}"),
+            r#type: format!("urn:starling:{kind}").into(),
             title: kind.replace('_', " "),
             status: status.as_u16(),
             detail: detail.to_string(),
+            code: None,
             applied: Some(Applied::No),
             retry_after: matches!(status.as_u16(), 429 | 503 | 504).then_some(1),
         }
@@ -162,6 +167,11 @@ impl From<Error> for Problem {
             _ => (StatusCode::BAD_GATEWAY, "node_failed"),
         };
         let mut problem = Self::new(status, kind, &error);
+        problem.code = error.code().map(|code| code.as_str().into());
+        if error.code() == Some(&FailureCode::BUCKET_FULL) {
+            // The type stays, because programs match on it.
+            "bucket full".clone_into(&mut problem.title);
+        }
         problem.applied = Some(match error.outcome() {
             Outcome::NotApplied => Applied::No,
             Outcome::MaybeApplied => Applied::Maybe,

@@ -91,9 +91,15 @@ impl Readiness {
     /// # Errors
     /// If the server is not ready.
     pub fn check(&self, query: Option<&str>) -> Result<(), NotReady> {
-        let mut parameters = query.unwrap_or_default().split('&');
-        let asks_for_quorums = parameters.any(|it| it.split('=').next() == Some("quorum"));
-        if self.is_stopping.load(Relaxed) {
+        let parameters = query
+            .unwrap_or_default()
+            .split('&')
+            .filter(|parameter| !parameter.is_empty());
+        let names = Vec::from_iter(parameters.filter_map(|parameter| parameter.split('=').next()));
+        let asks_for_quorums = !names.is_empty();
+        if names.iter().any(|&name| name != "quorum") {
+            Err("not checked: the only parameter of /readyz is `quorum`\n")
+        } else if self.is_stopping.load(Relaxed) {
             Err("not ready: the server is stopping\n")
         } else if !self.reaches_node.load(Relaxed) {
             Err(NO_NODE)
@@ -114,3 +120,13 @@ const NO_NODE: &str = "not ready: no node answers. Next: check the nodes, and wh
                        server's certificate has expired or was revoked\n";
 const NO_QUORUMS: &str = "not ready: most keys have too few owners within reach to be read and \
                           written. Next: use a server in another zone, and see `starling status`\n";
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_misspelt_parameter_is_not_ready() {
+        let readiness = super::Readiness::new(true);
+        assert!(readiness.check(Some("quorum=1")).is_ok() && readiness.check(Some("")).is_ok());
+        assert!(readiness.check(Some("qourum")).is_err());
+    }
+}

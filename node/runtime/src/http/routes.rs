@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -28,7 +28,13 @@ pub(crate) async fn serve(listener: TcpListener, health: Arc<SharedHealth>, metr
     }
 }
 
-async fn readiness(State((health, _)): Shared) -> impl IntoResponse {
+async fn readiness(State((health, _)): Shared, RawQuery(query): RawQuery) -> impl IntoResponse {
+    if query.is_some_and(|query| !query.is_empty()) {
+        return (
+            StatusCode::BAD_REQUEST,
+            "not checked: a node's /readyz takes no parameter\n".to_owned(),
+        );
+    }
     let readiness = health.readiness();
     let status = if readiness.is_ready {
         StatusCode::OK
