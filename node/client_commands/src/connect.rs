@@ -44,7 +44,6 @@ pub struct GlobalOptions {
         value_name = "FILE"
     )]
     pub key: Option<PathBuf>,
-    #[expect(missing_docs, reason = "what is flattened has its own help")]
     #[command(flatten)]
     pub request: RequestOptions,
     /// The regions in which reads and writes need their quorum: the client's, or each one.
@@ -67,7 +66,6 @@ pub struct GlobalOptions {
 
 /// The values of `--scope`.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-#[expect(missing_docs, reason = "the option explains them")]
 pub enum ScopeOption {
     Local,
     Each,

@@ -287,7 +287,7 @@ const HEADINGS: [&str; 9] = [
     "HEARD",
     "MEAN",
     "SIGMA",
-    "HEALTH",
+    "OBSERVER'S HEALTH",
     "SUSPECTED BY",
 ];
 /// Heartbeat intervals that are printed for each node. JSON has all.

@@ -127,11 +127,12 @@ impl FromStr for FieldChange {
             Ok(line) => Ok(Self(line.command)),
             Err(error) => {
                 let why = error.to_string();
-                let why = why
+                // The first paragraph has the reason, and the usage follows.
+                let reason = why
                     .trim_start_matches("error: ")
                     .lines()
-                    .next()
-                    .unwrap_or_default();
+                    .take_while(|line| !line.is_empty());
+                let why = Vec::from_iter(reason.map(str::trim)).join(" ");
                 Err(UsageError(format!(
                     "{text:?} is not a valid field change: {why}"
                 )))

@@ -56,7 +56,6 @@ use value::ValueCommand;
 
 /// Commands that read and write data.
 #[derive(Debug, Clone, Subcommand)]
-#[expect(missing_docs, reason = "what is flattened has its own help")]
 pub enum DataCommand {
     #[command(flatten)]
     Value(ValueCommand),

@@ -40,7 +40,6 @@ pub enum MoveCommand {
         /// How many keys of each database to read.
         #[arg(long, value_name = "COUNT", default_value = "1000")]
         sample: NonZeroU32,
-        #[expect(missing_docs, reason = "what is flattened has its own help")]
         #[command(flatten)]
         login: RedisLogin,
     },

@@ -28,7 +28,6 @@ use views::ring_view::RingView;
 
 /// Show and change which nodes own data.
 #[derive(Debug, Clone, Subcommand)]
-#[expect(missing_docs, reason = "what is flattened has its own help")]
 pub enum RingCommand {
     /// List the owners of a key, in the order in which they are asked.
     Owners {

@@ -1,6 +1,7 @@
 //! Writes the files of a new cluster.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use toml::Value;
@@ -72,7 +73,7 @@ impl ClusterFiles<'_> {
             self.nodes.len(),
             self.options.partition_bits,
             node.machine.listen_address(),
-            self.options.http,
+            self.http_address(node),
             quoted(node.machine.address.as_str()),
         )
     }
@@ -118,9 +119,31 @@ impl ClusterFiles<'_> {
         write_public(&directory.join("environment"), &environment)
     }
 
+    /// Nodes on one machine get consecutive ports.
+    fn http_address(&self, node: &PlannedNode) -> SocketAddr {
+        let is_local = |node: &PlannedNode| node.machine.listen_address().ip().is_loopback();
+        let earlier = self
+            .nodes
+            .iter()
+            .take_while(|other| other.name != node.name);
+        let neighbours = earlier.filter(|other| {
+            other.machine.without_port() == node.machine.without_port()
+                || (is_local(node) && is_local(other))
+        });
+        let port = neighbours.fold(self.options.http.port(), |port, _| {
+            port.saturating_add(u16::from(port != 0))
+        });
+        SocketAddr::new(self.options.http.ip(), port)
+    }
+
     fn prometheus_config(&self) -> String {
-        let port = self.options.http.port();
-        let target = |node: &PlannedNode| format!("\"{}:{port}\"", node.machine.without_port());
+        let target = |node: &PlannedNode| {
+            format!(
+                "\"{}:{}\"",
+                node.machine.without_port(),
+                self.http_address(node).port()
+            )
+        };
         let targets: Vec<String> = self.nodes.iter().map(target).collect();
         format!(
             "rule_files: [alerts.yaml]\nscrape_configs:\n  - job_name: starling\n    \
