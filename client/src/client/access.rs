@@ -132,8 +132,7 @@ fn grant(client: &str, rights: &[Right], buckets: &[&str]) -> Result<Grant, Erro
 
 fn revocation(certificate: &Pem, accepts_outage: bool) -> Result<AccessChange, Error> {
     let key = certified_key(certificate).map_err(|error| {
-        // The advice of these errors is meant for a program that cannot start.
-        let message = error.to_string().replace("was started", "was changed");
+        let message = format!("{error}; nothing was changed");
         Error::local(ErrorKind::Setup, message).caused_by(error)
     })?;
     Ok(AccessChange::RevokeKey {

@@ -70,7 +70,7 @@ impl Client {
         })
     }
 
-    /// Asks a node what it knows about a member, including the heartbeats it receives from it.
+    /// Returns one node's view of a member, including the received heartbeats.
     /// [`AdminRequest::on_node`] chooses the node.
     pub fn member_info(&self, member: NodeId) -> AdminRequest<MemberInfo> {
         let request = Request::MemberInfo { node: member.0 };
@@ -143,7 +143,7 @@ impl Client {
     }
 }
 
-/// A request about the cluster. Await it to send it.
+/// A request about the cluster, which is sent when awaited.
 #[derive(Debug)]
 #[must_use = "the request is not sent until it is awaited"]
 pub struct AdminRequest<T> {

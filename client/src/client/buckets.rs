@@ -45,15 +45,15 @@ pub struct BucketSize {
 pub struct BucketTtl {
     /// The default time to live. `None` if writes do not expire unless they say so.
     pub default: Option<Duration>,
-    /// How its keys expire as a whole. `None` if only values and elements do.
+    /// How whole keys expire. `None` if only values and elements can expire.
     pub key_expiry: Option<KeyExpiry>,
 }
 
 /// Every change of a bucket needs the right `manage`, and a majority of the nodes that own data.
 impl Client {
-    /// Creates a bucket, or confirms that it exists with the same properties. Once its defaults
-    /// were changed with [`Client::set_bucket`], only its kind and n must be the same. A node that
-    /// knows the bucket confirms it also without a majority.
+    /// Creates a bucket, or confirms an existing bucket with the same properties. After
+    /// [`Client::set_bucket`] has changed the defaults, only kind and n must match. Confirming
+    /// needs neither a majority nor the right to manage the bucket.
     pub fn create_bucket(&self, name: impl Into<String>) -> NewBucket {
         let bucket = CreateBucket {
             name: name.into(),
@@ -195,7 +195,8 @@ impl NewBucket {
         self
     }
 
-    /// Makes it a bucket of [strong keys and leases](crate::StrongBucket). Only its n can be set.
+    /// Creates a bucket of [strong keys and leases](crate::StrongBucket). The only other option of
+    /// such a bucket is n.
     pub fn strong(mut self) -> Self {
         self.is_strong = true;
         self
@@ -208,15 +209,14 @@ impl NewBucket {
         self
     }
 
-    /// Sets what happens to values that are written concurrently. By default all of them are kept
-    /// as siblings.
+    /// Sets the policy for concurrently written values. By default, all are kept as siblings.
     pub fn siblings(mut self, siblings: Siblings) -> Self {
         self.bucket.siblings = siblings;
         self
     }
 
-    /// Lets its keys expire as a whole, whatever their kind. A time to live is then that of the
-    /// key, and can be [extended](crate::Bucket::extend). This cannot be changed later.
+    /// Lets whole keys expire, whatever their kind. A time to live then applies to the key, and can
+    /// be [extended](crate::Bucket::extend). This setting cannot be changed later.
     ///
     /// ```no_run
     /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {

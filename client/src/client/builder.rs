@@ -125,7 +125,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets a function that is called with each [`Notice`]. It should return quickly.
+    /// Sets a callback for each [`Notice`]. The callback should return quickly.
     pub fn on_notice(mut self, listener: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
         self.listener = NoticeListener(Some(Arc::new(listener)));
         self

@@ -86,8 +86,8 @@ impl Client {
         self.bucket(bucket).documents()
     }
 
-    /// Starts a bulk write: many writes to any keys and buckets, each with its own result. It is
-    /// not atomic.
+    /// Starts a bulk write: many independent writes to any keys and buckets, each with a separate
+    /// result. A bulk write is not atomic.
     ///
     /// ```no_run
     /// # async fn run(client: starling::Client) {
@@ -179,18 +179,15 @@ impl Client {
         self.core.next_operation()
     }
 
-    /// Reads the files of the certificates again, and uses them for new connections. Returns
-    /// whether they have changed. A program that runs for longer than its certificate is valid
-    /// calls this regularly. It blocks while it reads.
+    /// Reloads the certificate files for new connections, and returns whether the files have
+    /// changed. Call this regularly in a program that outlives its certificate. This function does
+    /// blocking file I/O.
     ///
     /// # Errors
     /// If the files are unusable, or name another client. The previous certificates stay in use.
     pub fn reload_certificates(&self) -> Result<bool, Error> {
         let unusable = |error: &dyn fmt::Display| {
-            let error = error.to_string();
-            // Its advice is meant for a program that could not start.
-            let cause = error.split("; nothing was").next().unwrap_or_default();
-            let message = format!("{cause}; the previous certificates stay in use: fix the files");
+            let message = format!("{error}; the previous certificates stay in use");
             Error::local(ErrorKind::Setup, message)
         };
         let identity = self.tls.identity().map_err(|error| unusable(&error))?;

@@ -17,8 +17,8 @@ impl Client {
     /// Returns whether this client can read and write most keys of the buckets that `is_used`
     /// accepts, at the quorums and the scope that it uses by default.
     ///
-    /// It asks each node which others it reaches, and waits at most two seconds. It reads no key,
-    /// and needs no right on a bucket.
+    /// The client asks each node which peers are reachable, and waits at most two seconds. The
+    /// check reads no key, and needs no right on a bucket.
     pub async fn has_quorums(&self, is_used: impl Fn(&str) -> bool) -> bool {
         let map = self.topology();
         let ring = match self.core.fails_over() {

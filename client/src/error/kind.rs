@@ -1,10 +1,10 @@
-//! What went wrong. The reference of errors in the documentation has the same texts.
+//! The kinds of errors. The manual's error reference has the same texts.
 
 use std::fmt;
 
 use wire::FailureKind;
 
-/// What went wrong, grouped by what the caller can do about it.
+/// The kind of an error. Errors of one kind have the same remedy.
 ///
 /// "Nothing was done" is true of the attempt that failed in this way. An earlier attempt of the
 /// same write may have been applied, and the outcome of the error covers all of them.

@@ -1,4 +1,4 @@
-//! Errors: what failed, whether the operation was applied, and what to do.
+//! Errors, and the outcomes of failed writes.
 
 mod kind;
 mod names;
@@ -18,9 +18,9 @@ use wire::{FailureCode, LimitError, OperationId, Outcome};
 /// was applied ([`outcome`](Error::outcome)), and whether the same operation can succeed later
 /// ([`is_retryable`](Error::is_retryable)).
 ///
-/// If the outcome of a write is not [`Outcome::NotApplied`], send it again with the same operation
-/// id: pass what [`operation`](Error::operation) returns to `.operation_id(..)`. It then counts
-/// once, however often it arrives.
+/// If the outcome of a write is not [`Outcome::NotApplied`], resend the write with the id from
+/// [`operation`](Error::operation), through `.operation_id(..)`. All attempts with one id count
+/// once.
 #[derive(Debug, Clone)]
 pub struct Error {
     details: Box<Details>,
@@ -49,7 +49,7 @@ pub(crate) struct Details {
 pub struct FailedAttempt {
     /// The node that was asked.
     pub node: NodeId,
-    /// What went wrong.
+    /// The kind of the failure.
     pub kind: ErrorKind,
     /// The message of the node or of the transport.
     pub message: String,
@@ -150,7 +150,7 @@ impl Error {
             .with(|details| details.outcome = Outcome::MaybeApplied)
     }
 
-    /// What went wrong.
+    /// Returns the kind of the error.
     pub fn kind(&self) -> ErrorKind {
         self.details.kind
     }
@@ -226,13 +226,11 @@ impl fmt::Display for Error {
             tried,
             ..
         } = &*self.details;
-        match outcome {
-            Outcome::NotApplied => f.write_str(message)?,
-            // The message is that of the last attempt, and an earlier one may have had an effect.
-            _ => f.write_str(
-                &message.replace("; nothing was ", "; in the last attempt, nothing was "),
-            )?,
+        // The message describes one attempt, and another attempt may have had an effect.
+        if *outcome != Outcome::NotApplied && (*attempts > 1 || !self.is_retryable()) {
+            f.write_str("in one attempt, ")?;
         }
+        f.write_str(message)?;
         match (outcome, operation) {
             (Outcome::NotApplied, _) => {}
             (Outcome::MaybeApplied, None) => write!(f, " [it may have been applied]")?,

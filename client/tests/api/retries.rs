@@ -304,10 +304,7 @@ async fn an_error_does_not_say_that_nothing_was_done_after_an_attempt_that_was_a
         .await
         .unwrap_err()
         .to_string();
-    assert!(
-        error.contains("owners; in the last attempt, nothing was done"),
-        "{error}"
-    );
+    assert!(error.starts_with("in one attempt, "), "{error}");
 }
 
 #[tokio::test]

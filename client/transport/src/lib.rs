@@ -33,6 +33,7 @@
 //! | `config`, `error` | limits and errors |
 //! | `congestion` | the congestion window |
 
+#![deny(missing_docs)]
 #![deny(clippy::expect_used)]
 
 mod acceptor;

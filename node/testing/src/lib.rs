@@ -20,6 +20,7 @@
 //! keep their data in memory, so nothing has to be installed, and none outlives the test. Each
 //! cluster has its own ports and certificates, so tests can run at the same time.
 
+#![deny(missing_docs)]
 #![deny(clippy::expect_used)]
 
 mod node;

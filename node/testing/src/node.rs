@@ -107,8 +107,12 @@ impl TestNode {
         let Some(node) = &self.running else {
             return Ok(false);
         };
-        let (status, body) = fetch(node.http_address(), "/readyz").await?;
-        Ok(status == 200 && body.contains(", 0 of them catching up"))
+        let (status, _) = fetch(node.http_address(), "/readyz").await?;
+        let (_, metrics) = fetch(node.http_address(), "/metrics").await?;
+        Ok(status == 200
+            && metrics
+                .lines()
+                .any(|line| line == "starling_vnodes_catching_up 0"))
     }
 }
 

@@ -144,12 +144,14 @@ impl CertificateWatch {
     async fn renew(&mut self) -> Result<bool, String> {
         let config = Arc::clone(&self.config);
         let read = tokio::task::spawn_blocking(move || Certified::read(&config)).await;
-        let read = read.map_err(|error| cause(&error))?;
-        let read = read.map_err(|error| cause(&error))?.endpoint;
+        let read = read.map_err(|error| error.to_string())?;
+        let read = read.map_err(|error| error.to_string())?.endpoint;
         if read.identity == self.settings.identity && read.roots == self.settings.roots {
             return Ok(false);
         }
-        self.endpoint.renew(&read).map_err(|error| cause(&error))?;
+        self.endpoint
+            .renew(&read)
+            .map_err(|error| error.to_string())?;
         self.settings = read;
         Ok(true)
     }
@@ -169,15 +171,6 @@ fn pause(state: &CertificateState) -> Duration {
         RETRY_EVERY
     } else {
         LOOK_EVERY
-    }
-}
-
-/// Returns an error without its advice, which is meant for a node that could not start.
-fn cause(error: &dyn std::error::Error) -> String {
-    let text = error.to_string();
-    match text.split_once("; nothing was started") {
-        Some((cause, _advice)) => cause.to_owned(),
-        None => text,
     }
 }
 

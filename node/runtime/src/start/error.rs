@@ -89,7 +89,7 @@ impl fmt::Display for StartError {
             Self::Identity(error) => error.fmt(f),
             Self::NotANode { found, file } => write!(
                 f,
-                "the certificate {} belongs to {found}, not to a node; nothing was started: \
+                "the certificate {} belongs to {found}, not to a node:  \
                  create one with `starling cert node`",
                 file.display()
             ),
