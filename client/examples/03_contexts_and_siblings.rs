@@ -58,7 +58,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// Returns the items of all carts without duplicates, sorted.
-fn union(carts: &[bytes::Bytes]) -> Vec<u8> {
+fn union(carts: &[Bytes]) -> Vec<u8> {
     let items = carts
         .iter()
         .flat_map(|cart| cart.split(|byte| *byte == b','));

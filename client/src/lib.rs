@@ -130,10 +130,10 @@
 //! ```
 //!
 //! An operation starts when its future is first polled, and is cancelled when the future is
-//! dropped, for example by `select!` or a timeout. A cancelled write is neither sent again nor
-//! rolled back. If it was sent before, it may have been applied, and then reaches all replicas. To
-//! find out, give it an [`operation_id`](Write::operation_id) and send it again with the same one:
-//! it counts once. To finish a write even if its caller is cancelled, spawn it.
+//! dropped, for example by `select!` or a timeout. A cancelled write is neither resent nor rolled
+//! back, so the write may still reach all replicas. To be sure, set an
+//! [`operation_id`](Write::operation_id), and resend the write with that id. Spawn a write that
+//! must finish even if the caller is cancelled.
 //!
 //! # Traces and metrics
 //!
@@ -212,6 +212,7 @@
 //! Programs use [`Client`] and [`Bucket`]. Below them, [`wire`] defines the messages and
 //! [`transport`] moves bytes. The nodes use the same two modules.
 
+#![deny(missing_docs)]
 #![deny(clippy::expect_used)]
 
 mod admission;

@@ -1,12 +1,12 @@
-//! What a client does on its own accord that its operator should know of.
+//! Decisions of the client that an operator should know about.
 
 use std::fmt;
 use std::sync::Arc;
 
 use ring::{FormingId, Region};
 
-/// Something that fails no operation, and may not be what was intended. The client logs it as a
-/// warning, and hands it to [`ClientBuilder::on_notice`](crate::ClientBuilder::on_notice).
+/// An event that fails no operation, but may be unintended. The client logs a warning, and calls
+/// [`ClientBuilder::on_notice`](crate::ClientBuilder::on_notice).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
@@ -15,7 +15,7 @@ pub enum Notice {
     FormedAgain {
         /// The forming that the client used before.
         old: FormingId,
-        /// The one that it uses now.
+        /// The cluster instance that the client uses now.
         new: FormingId,
     },
     /// A seed leads to another forming than most seeds do. The client does not use it.
@@ -28,11 +28,11 @@ pub enum Notice {
     RegionOfSeed {
         /// The seed.
         seed: String,
-        /// Its region.
+        /// The seed's region.
         region: Region,
     },
-    /// The client's region does not have all data, because it is joining or has left. Requests go
-    /// to another one.
+    /// The client's region is joining or has left, and so lacks data. Another region serves the
+    /// requests.
     OtherRegion {
         /// The client's region.
         home: Region,

@@ -76,7 +76,7 @@ pub enum OperationEnd<'a> {
     Succeeded(NodeId),
     /// The operation failed.
     Failed(&'a Error),
-    /// Its future was dropped before it was ready.
+    /// The operation's future was dropped before completion.
     Cancelled,
 }
 

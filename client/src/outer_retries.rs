@@ -37,7 +37,7 @@ impl OuterRetries {
         Self::resume(Duration::ZERO)
     }
 
-    /// Does the same for a write that an earlier run may have sent so long ago.
+    /// Continues the retries of a write that an earlier run may have sent `tried_before` ago.
     pub fn resume(tried_before: Duration) -> Self {
         Self {
             clock: Clock::new(),
@@ -46,8 +46,8 @@ impl OuterRetries {
         }
     }
 
-    /// Returns what the next attempt of a write passes to `tried_before`: the time since the first
-    /// one, or zero if none was applied.
+    /// Returns the next attempt's `tried_before`: the time since the first attempt, or zero if no
+    /// attempt was applied.
     pub fn age(&self) -> Duration {
         if self.may_be_applied {
             self.tried_before + self.clock.now()

@@ -81,7 +81,7 @@ impl Applications {
         })
     }
 
-    /// Returns the offset of a dot in its span; `None` if it is in no span.
+    /// Returns a dot's offset within its span, or `None` if no span contains the dot.
     #[must_use]
     pub fn offset_of(&self, dot: Dot) -> Option<u64> {
         self.span_of(dot).map(|(first, _)| dot.counter - first)

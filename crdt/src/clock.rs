@@ -10,9 +10,9 @@ use crate::dots::{Archive, DotSet};
 /// The events that a vnode's rows reflect. Each actor has a contiguous base and, where events are
 /// missing, single dots above it.
 ///
-/// *Invariant I1*: a dot is in the clock only if the rows reflect its event, that is the version it
-/// wrote and everything it overwrote. So the clock grows in the same batch as the rows, and never
-/// by what a client's [`Context`](crate::Context) claims.
+/// *Invariant I1*: a dot is in the clock only if the rows reflect the dot's event, both the new
+/// version and the overwritten versions. So the clock grows in the same batch as the rows, and
+/// never from a client's [`Context`](crate::Context).
 ///
 /// ```
 /// use crdt::{Actor, Clock, Dot};
@@ -47,7 +47,8 @@ impl Clock {
         self.dots.join(dots);
     }
 
-    /// Shares an archive if it has seen all of its events. The clock stays the same.
+    /// Saves memory by referring to an archive, if the clock covers the archive. The clock's events
+    /// do not change.
     pub fn share(&mut self, archive: &Arc<Archive>) {
         self.dots.share(archive);
     }

@@ -1,4 +1,5 @@
-//! Causal contexts: what a client has seen of a key, and therefore what its next write overwrites.
+//! Causal contexts: the events that a client has seen of a key, which the client's next write
+//! overwrites.
 
 use crate::clock::Clock;
 use crate::codec::{DecodeError, Decoder, Encoder};

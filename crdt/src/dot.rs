@@ -13,7 +13,7 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 pub struct Dot {
     /// The actor that made the event.
     pub actor: Actor,
-    /// The number of the event among those of its actor, from 1.
+    /// The actor's sequence number for the event, starting at 1.
     pub counter: u64,
 }
 

@@ -22,6 +22,7 @@
 //! This crate does no I/O, reads no clock and draws no random numbers. Every encoding is canonical:
 //! equal values have equal bytes.
 
+#![deny(missing_docs)]
 #![deny(clippy::expect_used)]
 
 pub mod actor;

@@ -10,7 +10,7 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 pub struct OpId {
     /// The client: a random number, drawn when it started.
     pub client: u128,
-    /// The number of the operation among those of its client.
+    /// The client's sequence number for the operation.
     pub sequence: u64,
 }
 

@@ -17,15 +17,15 @@ use std::num::NonZeroU64;
 
 use crate::codec::{DecodeError, Decoder, Encoder};
 
-/// The name of a window, which is unique among those of its key.
+/// Identifies a window among the windows of one key.
 pub type WindowId = NonZeroU64;
 
 /// The window of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
-    /// Its name.
+    /// Identifies the window within a key.
     pub id: WindowId,
-    /// Its end, as far as it is known.
+    /// The latest known end of the window.
     pub end: End,
 }
 
@@ -60,7 +60,7 @@ impl End {
         self.time_ms().map_or(self, |_| Self(self.0 & !1))
     }
 
-    /// Returns whether it is [closed](Self::closed).
+    /// Returns whether the window is [closed](Self::closed).
     #[must_use]
     pub fn is_closed(self) -> bool {
         self.time_ms().is_some() && self == self.closed()
@@ -72,7 +72,7 @@ impl End {
         self == Self::UNSET || self == Self::UNSET_AGAIN
     }
 
-    /// Returns its time in milliseconds since the Unix epoch; `None` if it has none.
+    /// Returns the end in milliseconds since the Unix epoch, or `None` for an end without a time.
     #[must_use]
     pub fn time_ms(self) -> Option<u64> {
         (!self.is_unset() && self != Self::NEVER).then_some(self.0.unsigned_abs() / 2)

@@ -11,8 +11,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::hex;
 
-/// The id of a node: a random number, drawn once. The node's certificate contains it and its data
-/// directory stores it.
+/// The id of a node: a random number that is drawn once, and stored in the node's certificate and
+/// data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(#[serde(with = "hex::bits64")] pub u64);

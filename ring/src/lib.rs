@@ -12,6 +12,7 @@
 //! hidden randomness, and maps are ordered. Nodes with equal inputs compute equal tables, byte for
 //! byte, without asking each other.
 
+#![deny(missing_docs)]
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
 
 mod canonical;

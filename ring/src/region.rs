@@ -37,7 +37,7 @@ impl Region {
         self.0.as_deref().unwrap_or(DEFAULT_NAME)
     }
 
-    /// Returns whether it is the region of the nodes that name none.
+    /// Returns whether this is the region of nodes without a configured region.
     pub fn is_default(&self) -> bool {
         self.0.is_none()
     }

@@ -215,7 +215,7 @@ impl Ring {
         self.stand_ins_in(None, n, token, count)
     }
 
-    /// Does the same as [`Ring::stand_ins`], but with a region it returns only nodes of that one.
+    /// Works like [`Ring::stand_ins`], but can be limited to one region.
     pub fn stand_ins_in(
         &self,
         region: Option<&Region>,

@@ -38,7 +38,7 @@ impl NodeRole {
         chosen && self.weight > 0
     }
 
-    /// Returns whether the node has passed its place and its weight on to a new one.
+    /// Returns whether a new node has taken over this node's place and weight.
     pub fn is_replaced(&self) -> bool {
         matches!(self.state, NodeState::Draining | NodeState::Removed) && self.weight == 0
     }

@@ -12,7 +12,7 @@ use crate::region::Region;
 /// The owners of a partition are spread over as many zones as possible. A zone lies in a
 /// [`Region`], and zones of the same name in two regions are different.
 ///
-/// It is serialized as `region/zone`, or as its name alone in the default region.
+/// A zone is serialized as `region/zone`, or as the bare name in the default region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "ZoneRecord", into = "ZoneRecord")]
 pub struct Zone {
@@ -126,7 +126,7 @@ impl fmt::Display for Zone {
 pub enum InvalidZone {
     /// The text is empty or longer than 64 bytes.
     Length {
-        /// Its length.
+        /// The length of the name in bytes.
         bytes: usize,
     },
     /// The text contains a character that is not allowed.

@@ -37,7 +37,7 @@ impl ReadInfo {
 /// Defines the accessors of a type with a field `info` of type [`ReadInfo`].
 macro_rules! read_info {
     () => {
-        /// The context of the read. Pass it to a write that is based on this read.
+        /// The causal context of the read, to pass to a write that builds on this read.
         pub fn context(&self) -> &$crate::context::Context {
             &self.info.context
         }

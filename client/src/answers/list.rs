@@ -1,4 +1,4 @@
-//! A list as it was read: its items and the gaps between them.
+//! The result of reading a list: items, and the gaps between items.
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;

@@ -1,4 +1,4 @@
-//! A map as it was read: a tree of fields.
+//! The result of reading a map: a tree of fields.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ pub struct MapState {
     pub(super) fields: BTreeMap<Bytes, FieldsOfName>,
 }
 
-/// A name in a map with its fields. There is only one field, unless writers disagree about its
-/// kind.
+/// The fields of a map that share one name. There is only one field, unless writers disagree about
+/// the kind.
 ///
 /// ```no_run
 /// # async fn run(carts: starling::Bucket) -> Result<(), starling::Error> {

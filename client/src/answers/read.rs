@@ -1,4 +1,4 @@
-//! A value as it was read, with its siblings.
+//! The result of reading a value, with siblings.
 
 use bytes::Bytes;
 use thiserror::Error as ThisError;
@@ -7,7 +7,7 @@ use super::{ReadAnswer, ReadInfo, all_owned, read_info};
 use crate::error::{Error, ErrorKind};
 use wire::State;
 
-/// A value as it was read: none, one, or several siblings that were written concurrently.
+/// The result of reading a value: no value, one value, or several concurrently written siblings.
 ///
 /// If there are siblings, [`single`](Read::single) fails and [`resolve`](Read::resolve) merges
 /// them; neither drops one silently. Write the result with [`Read::context`].

@@ -209,7 +209,7 @@ impl Bucket {
         Batch::new(self.target(Key::new(partition_key, "")), edits)
     }
 
-    /// Reads several values, a few at a time, and returns them in the order in which they arrive.
+    /// Reads several values, a few at a time, and returns the results in order of arrival.
     pub fn multi_get<K: Into<Key> + 'static, I: IntoIterator<Item = K>>(
         &self,
         keys: I,

@@ -50,7 +50,7 @@ pub struct Keys {
     /// Where the next page starts.
     next_page: ListPosition,
     has_paged: bool,
-    /// It lists the leases of a strong bucket.
+    /// Whether to list the leases of a strong bucket instead of the keys.
     lists_leases: bool,
     /// The first partition that is not listed.
     end: u32,

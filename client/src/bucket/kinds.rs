@@ -78,8 +78,8 @@ impl Value {
         Query::whole(&self.target, Kind::Value, Read::new)
     }
 
-    /// Writes the value in place of those that the context covers. Without a context it becomes a
-    /// sibling of existing values.
+    /// Replaces the values that the context covers. Without a context, the new value becomes a
+    /// sibling of the existing values.
     pub fn put(&self, value: impl IntoBytes) -> Write<Plain> {
         let mutation = Mutation::Put(buffer(value));
         Write::new(self.target.clone(), Kind::Value, mutation)
@@ -105,7 +105,7 @@ impl Counter {
         )
     }
 
-    /// Reads the counter. It is 0 if it was never written.
+    /// Reads the counter. A missing counter reads as 0.
     pub fn read(&self) -> Query<Count> {
         Query::whole(&self.target, Kind::Counter, Count::new)
     }

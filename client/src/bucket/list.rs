@@ -70,7 +70,8 @@ impl List {
         Write::new(self.target.clone(), Kind::List, insertion(gap, items))
     }
 
-    /// Reads the last item, and inserts another item after it.
+    /// Reads the last item, and inserts another item after it. A repeat with the same operation id
+    /// counts once, unless two owners that cannot reach each other see different last items.
     pub fn append(&self, item: impl IntoBytes) -> Write<Plain> {
         self.insert(&Gap::between(None, None), [item])
             .at_end(ListEnd::Back)
@@ -98,7 +99,7 @@ impl List {
         self.prepend(item).await
     }
 
-    /// Removes what the context covers of an item, or without a context what the owners have.
+    /// Removes an item. With a context, the item is removed only if that read has seen it.
     pub fn remove(&self, position: &Position) -> Write<Plain> {
         self.remove_all([position])
     }

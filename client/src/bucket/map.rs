@@ -10,8 +10,8 @@ use crate::operations::{
 };
 use wire::{Kind, Mutation, Part, State};
 
-/// A map with named fields of any kind. A field exists once something was written to it. Its name
-/// and its kind together identify it.
+/// A map with named fields of any kind. The first write creates a field. Name and kind together
+/// identify a field.
 ///
 /// The handle of a field works like that of a key, but reads and writes only that field:
 ///

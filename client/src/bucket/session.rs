@@ -22,9 +22,9 @@ use crate::key_target::SessionState;
 ///   in the key's partition (*writes follow reads*, *monotonic writes*), so it removes or counts
 ///   from that state. A put still replaces only what its context covers.
 ///
-/// Otherwise it fails: with [`SessionBehind`](crate::ErrorKind::SessionBehind) if no owner with
-/// this state answers in time, or with [`SessionLost`](crate::ErrorKind::SessionLost) if the state
-/// is lost.
+/// Otherwise the operation fails: with [`SessionBehind`](crate::ErrorKind::SessionBehind) if no
+/// owner with this state answers in time, or with [`SessionLost`](crate::ErrorKind::SessionLost) if
+/// the state is lost.
 ///
 /// Operations in flight at the same time do not see each other. Failed writes are not guaranteed to
 /// be seen. Lists of a bucket's keys are not part of sessions. A reader outside of the session may

@@ -1,4 +1,4 @@
-//! What every operation starts from: the key or field that it concerns, and its session.
+//! The target of an operation: a key or a field, and an optional session.
 
 pub(crate) mod cursor;
 mod into_bytes;

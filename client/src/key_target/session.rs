@@ -1,4 +1,4 @@
-//! The tokens that a session sends with its operations, and replaces by those of the answers.
+//! The causal tokens of a session. Each request carries tokens, and each answer replaces them.
 
 use std::collections::BTreeMap;
 use std::fmt;

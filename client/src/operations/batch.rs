@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
 use wire::{Edit, Kind, Mutation};
 
-/// An atomic write of several keys with the same partition key. Await it to send it.
+/// An atomic write of several keys with the same partition key, which is sent when awaited.
 #[derive(Debug)]
 #[must_use = "a batch does nothing until it is awaited"]
 pub struct Batch {

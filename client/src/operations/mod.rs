@@ -1,4 +1,4 @@
-//! Operations on a target: each is a builder of options, and sends its requests when it is awaited.
+//! Operations on a target. Each is a builder of options that sends requests when awaited.
 
 mod batch;
 mod bulk;

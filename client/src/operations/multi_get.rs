@@ -11,8 +11,8 @@ use crate::error::Error;
 use crate::key_target::OperationFuture;
 use wire::Key;
 
-/// Reads of many keys. [`next`](MultiGet::next) returns them as they arrive, each with its own
-/// result. Keys are taken from the iterator only as needed, so there can be any number of them.
+/// Reads of many keys. [`next`](MultiGet::next) returns each key's result on arrival. The iterator
+/// of keys is consumed lazily, and so may be of any length.
 ///
 /// ```no_run
 /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {

@@ -33,17 +33,16 @@ macro_rules! quorum_and_ttl_options {
         /// Sets a time to live of 1 ms to ten years. It starts when the coordinator accepts the
         /// write, and ends at the same time at all replicas.
         ///
-        /// In a bucket with [`key_expiry`](crate::NewBucket::key_expiry) it is that of the whole
-        /// key. In other buckets it is that of the written values, elements or items; counters,
-        /// maps and the other kinds refuse it there.
+        /// In a bucket with [`key_expiry`](crate::NewBucket::key_expiry), the whole key expires. In
+        /// other buckets, only the written values, elements or items expire; counters, maps and the
+        /// other kinds refuse a time to live there.
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
             self.$($options).+.ttl = $crate::operations::Ttl::Set(ttl);
             self
         }
 
-        /// Sets the time to live of the key unless it has one, as the first request does in the
-        /// window of a rate limit. It needs a bucket with
-        /// [`key_expiry`](crate::NewBucket::key_expiry).
+        /// Sets the time to live only if the key has none, as the first request of a rate limit's
+        /// window does. Needs a bucket with [`key_expiry`](crate::NewBucket::key_expiry).
         pub fn ttl_if_none(mut self, ttl: std::time::Duration) -> Self {
             self.$($options).+.ttl = $crate::operations::Ttl::IfNone(ttl);
             self
@@ -64,8 +63,7 @@ macro_rules! quorum_and_ttl_options {
             self
         }
 
-        /// Sets how many replicas must have the write before it succeeds. It reaches the others
-        /// too.
+        /// Sets how many replicas must acknowledge the write. The other replicas get the write too.
         pub fn w(mut self, w: u8) -> Self {
             self.$($options).+.w = Some(w);
             self

@@ -11,7 +11,7 @@ use crate::key_target::{KeyTarget, OperationFuture};
 use ring::NodeId;
 use wire::{Kind, Outcome, Part, ReadRequest, Request, Response};
 
-/// A read. Await it to send it.
+/// A read, which is sent when awaited.
 #[must_use = "a read does nothing until it is awaited"]
 pub struct Query<T> {
     target: KeyTarget,
@@ -73,8 +73,8 @@ impl<T> Query<T> {
         self
     }
 
-    /// Sets the regions in which the read needs those replicas. With
-    /// [`Scope::Each`](crate::Scope::Each) it sees the successful writes of all regions.
+    /// Sets the regions in which the read needs a quorum. With [`Scope::Each`](crate::Scope::Each),
+    /// the read sees the acknowledged writes of all regions.
     pub fn scope(mut self, scope: wire::Scope) -> Self {
         self.target.scope = scope;
         self

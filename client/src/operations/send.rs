@@ -35,15 +35,15 @@ pub(crate) struct Draft {
     pub(crate) error: Option<Error>,
 }
 
-/// What must hold of a key for it to be written.
+/// The precondition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
     None,
     /// The context covers all that it has.
     Current,
-    /// It shows what the read of the context has shown.
+    /// The key is exactly as the context's read has seen it.
     Unchanged,
-    /// It has this fingerprint.
+    /// The key has this fingerprint.
     Fingerprint(u64),
 }
 
@@ -181,6 +181,8 @@ pub(crate) async fn send(
     }
     let mut request = request(target, drafts, options)?;
     let sorts: Vec<ByteBuf> = request.items.iter().map(|item| item.sort.clone()).collect();
+    // No other caller knows such an id, so the nodes may forget the write once this
+    // call has ended.
     let own = (options.operation.is_none()).then(|| target.client.begin_own_operation());
     if let Some(own) = &own {
         request.operation = own.id();
@@ -238,8 +240,8 @@ fn is_first_owner(target: &KeyTarget, node: NodeId) -> bool {
     map.owners(&target.bucket, &target.key).first() == node
 }
 
-/// Checks drafts as far as the client can, and returns the request for them. It has no id yet,
-/// unless the program has given one.
+/// Validates drafts, and builds the request. The request has no operation id yet, unless the
+/// program has given one.
 fn request(
     target: &KeyTarget,
     drafts: Vec<(ByteBuf, Draft)>,

@@ -8,7 +8,7 @@ use wire::{Expiry, NO_TTL};
 /// The time to live of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ttl {
-    /// That of the bucket.
+    /// The bucket's default.
     Default,
     Set(Duration),
     IfNone(Duration),

@@ -16,8 +16,8 @@ use crate::error::Error;
 use crate::key_target::{IntoBytes, KeyTarget, OperationFuture};
 use wire::{Edit, Kind, Mutation, Outcome, Page, Part, Pick, Requirement};
 
-/// A write. Await it to send it. It has an operation id, so automatic retries count once. Several
-/// changes in one write are one atomic batch: a reader sees either all of them or none.
+/// A write, which is sent when awaited. An operation id lets automatic retries count once. The
+/// changes of one write are atomic: a reader sees all or none.
 #[must_use = "a write does nothing until it is awaited"]
 pub struct Write<M> {
     target: KeyTarget,
@@ -119,9 +119,9 @@ impl<M> Write<M> {
     /// A change of the key's time to live does not count. The context must come from a read of the
     /// whole key.
     ///
-    /// It sees every write that was acknowledged before, if the two quorums overlap. Of concurrent
-    /// writes at one coordinator only one succeeds. At different ones, as in a failover or in two
-    /// regions, several can.
+    /// The condition sees every earlier acknowledged write, if the two quorums overlap. At one
+    /// coordinator, only one of several concurrent writes succeeds. At different coordinators, as
+    /// in a failover or in two regions, several can succeed.
     pub fn only_if_unchanged(mut self) -> Self {
         self.draft.condition = Condition::Unchanged;
         self

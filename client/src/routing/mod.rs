@@ -24,11 +24,11 @@ pub struct NodeInfo {
     pub node: NodeId,
     /// The node's name.
     pub name: String,
-    /// The addresses of its QUIC endpoint as `host:port`, the best one first.
+    /// The node's QUIC addresses as `host:port`, in order of preference.
     pub addresses: Vec<String>,
 }
 
-/// A snapshot of the cluster. The client replaces it as it learns more.
+/// An immutable snapshot of the cluster's nodes, ring and buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterMap {
     /// The ring of the region that this client uses.
@@ -269,7 +269,7 @@ impl ClusterMap {
         self.nodes.values()
     }
 
-    /// A node by its id.
+    /// Returns the node with this id.
     pub fn node(&self, node: NodeId) -> Option<&NodeInfo> {
         self.nodes.get(&node)
     }
@@ -280,7 +280,8 @@ impl ClusterMap {
         self.buckets.values()
     }
 
-    /// A bucket by its name. `None` also if it was created after this snapshot.
+    /// Returns the bucket with this name. `None` also for a bucket that is newer than this
+    /// snapshot.
     pub fn bucket(&self, name: &str) -> Option<&BucketProperties> {
         self.buckets.get(name)
     }

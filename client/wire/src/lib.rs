@@ -13,6 +13,7 @@
 //! A node refuses fields of a request that it does not know. A client takes an unknown code of a
 //! failure for none.
 
+#![deny(missing_docs)]
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)

@@ -46,7 +46,7 @@ impl Archive {
         }
     }
 
-    /// Returns its name.
+    /// Returns the name by which tokens and messages refer to the archive.
     #[must_use]
     pub fn name(&self) -> u64 {
         self.name
@@ -58,7 +58,7 @@ impl Archive {
         self.events
     }
 
-    /// Returns whether it has dots of an actor.
+    /// Returns whether the archive has any dot of an actor.
     #[must_use]
     pub fn has_actor(&self, actor: Actor) -> bool {
         self.ranges_of(actor).is_some()

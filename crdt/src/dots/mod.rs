@@ -28,7 +28,7 @@ pub struct DotSet {
     /// Sorted by actor. Most sets have one actor with one range, and need no allocation. An actor
     /// of the archive is listed only if it has further dots, and then with all of them.
     actors: SmallVec<[(Actor, Ranges); 1]>,
-    /// Its dots are in the set too.
+    /// The archive's dots belong to the set too.
     archive: Option<Arc<Archive>>,
 }
 
@@ -54,7 +54,8 @@ impl DotSet {
         self.join_entries(&other.actors);
     }
 
-    /// Adds every dot of an archive. The set shares it from now on, unless it has a larger one.
+    /// Adds every dot of an archive. The set keeps a reference to the larger of this archive and
+    /// the previous archive.
     pub fn join_archive(&mut self, archive: &Arc<Archive>) {
         match &self.archive {
             Some(own) if own.name() == archive.name() => {}
@@ -63,7 +64,8 @@ impl DotSet {
         }
     }
 
-    /// Shares an archive if the set has all of its dots. The set stays the same.
+    /// Saves memory by referring to an archive, if the set covers the archive. The set's dots do
+    /// not change.
     pub fn share(&mut self, archive: &Arc<Archive>) {
         let is_shared = self
             .archive()
@@ -80,8 +82,8 @@ impl DotSet {
         self.archive.as_ref()
     }
 
-    /// Returns the dots of the actors that differ from the archive. Joined with it, they give this
-    /// set again.
+    /// Returns the dots of the actors that differ from the archive. Joining the result with the
+    /// archive restores this set.
     #[must_use]
     pub fn without_archive(&self) -> Self {
         Self::of(self.actors.clone())

@@ -33,8 +33,8 @@ use crate::kinds::rules::{Description, Duplicates, RowLayout, Rules};
 use crate::kinds::{Edit, Leaf};
 use crate::row::Row;
 
-/// No [`Update`](super::rules::Update) makes a clear: it lists the dots of the writer's clock, not
-/// only of its row.
+/// No [`Update`](super::rules::Update) creates a clear, because a clear needs the writer's whole
+/// clock and not only one row.
 pub const RULES: Rules = Rules {
     describe_part: Some(describe_part),
     describe_row: Some(|row| {
@@ -65,7 +65,7 @@ impl ClearScope {
         }
     }
 
-    /// Returns the scope that a part stands for, if it is one.
+    /// Decodes the scope from the last part of a row key.
     #[must_use]
     pub fn of(part: &[u8]) -> Option<Self> {
         match part {

@@ -144,7 +144,7 @@ pub fn opened_ms(row: &Row) -> Option<u64> {
     times.min().flatten()
 }
 
-/// Does the same as [`encode_end`], and adds when the window was opened.
+/// Encodes the end like [`encode_end`], followed by the time when the window was opened.
 #[must_use]
 pub fn encode_window(end: End, opened_ms: Option<u64>) -> Bytes {
     let Some(opened_ms) = opened_ms else {

@@ -18,8 +18,8 @@
 //! has the same row keys as the root of a map. The rows of a field are adjacent: first its own,
 //! then those of the fields below it. Fields are in the byte order of their names.
 //!
-//! A field is identified by its name *and* its row type: "x" as a counter and "x" as a set are two
-//! fields. Two clients that disagree on a field's kind lose nothing, and each reads what it wrote.
+//! A field is identified by name *and* row type: "x" as a counter and "x" as a set are two fields.
+//! So two clients that disagree on a field's kind lose no data.
 //!
 //! | concurrent | result |
 //! |---|---|
@@ -119,7 +119,7 @@ pub enum PathError {
     },
     /// A name is empty or too long.
     Name {
-        /// Its length in bytes.
+        /// The length of the name in bytes.
         length: usize,
     },
 }
@@ -221,14 +221,14 @@ pub fn leaf_range(path: &Path, leaf: Leaf) -> (Vec<u8>, Vec<u8>) {
     (from, to)
 }
 
-/// Returns what the removal of a field or key writes into one of its rows; `None` for nothing.
+/// Returns the edit that removes one row of a field or key; `None` if the row needs no change.
 ///
 /// The share of a counter is reset, not deleted. It stays until its own actor deletes it. Only that
 /// actor knows all of its increments: another replica could still receive an older running total,
 /// which would bring the old increments back. All other rows lose the versions in `row`.
 ///
-/// Do not remove a bounded counter while nodes spend from it. An amount that a node spends
-/// concurrently stays as its debt, which its next additions pay first.
+/// Do not remove a bounded counter during spends. A concurrent spend remains as a debt, which that
+/// node's next additions pay first.
 ///
 /// # Errors
 /// When a body cannot be decoded.

@@ -143,7 +143,7 @@ impl Leaf {
     }
 }
 
-/// What one operation writes into one row.
+/// One operation's change to one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Edit {
     /// The body of the new version. `None` writes no version and only removes what `context`

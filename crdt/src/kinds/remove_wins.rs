@@ -1,8 +1,8 @@
 //! `remove-set`: remove-wins set with one row for each element.
 //!
-//! Adding an element writes a version with body 1, removing it one with body 0. Each replaces the
-//! versions that its coordinator has. An element is in the set if its row has versions and all of
-//! them say 1.
+//! An addition writes a version with body 1, and a removal writes body 0. Both replace the versions
+//! at the coordinator. An element is in the set if the row has at least one version, and no version
+//! with body 0.
 //!
 //! ```text
 //!   row of e                 {A·1 -> 1}

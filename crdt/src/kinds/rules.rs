@@ -1,4 +1,4 @@
-//! The rules of a kind: what replicas must know about its rows.
+//! The rules by which replicas handle the rows of a kind.
 //!
 //! Replicas plan changes, recognise retries, count elements, apply clears and show rows to people
 //! by these rules, without knowing the kind itself. Each kind defines its rules as a constant,
@@ -11,14 +11,14 @@ use crate::kinds::Edit;
 use crate::kinds::hll::RankOffer;
 use crate::row::Row;
 
-/// What replicas must know about the rows of a kind.
+/// The rules by which replicas handle the rows of a kind.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {
     /// The name of the row type for people, in lower case.
     pub name: &'static str,
     /// Which rows a key or field has.
     pub rows: RowLayout,
-    /// What happens if an operation was applied twice.
+    /// How an operation that was applied twice counts once.
     pub duplicates: Duplicates,
     /// Whether a version can suppress a concurrent one, as a removal does in a remove-wins set. A
     /// write then takes effect only if it overwrites all versions that are present.
@@ -47,7 +47,7 @@ pub enum RowLayout {
 /// Returns whether the element or item of a joined row is present.
 pub type IsPresent = fn(&Row) -> bool;
 
-/// What happens if two coordinators have applied the same operation, each under a dot of its own.
+/// How an operation counts once after two coordinators have applied it under different dots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Duplicates {
     /// Both have written the same version into the same row: aliases, of which readers show one.
@@ -79,7 +79,7 @@ pub enum Update {
     Observe(Vec<RankOffer>),
 }
 
-/// What an update changes in a row: an edit, or `None` if the row says all of it already.
+/// The edit that an update makes to a row, or `None` if the update changes nothing.
 pub type UpdateResult = Result<Option<Edit>, UpdateError>;
 
 /// Why an update was not applied. Nothing was changed.

@@ -23,8 +23,8 @@ use crate::hlc::Hlc;
 use crate::kinds::rules::{Duplicates, RowLayout, Rules};
 use crate::row::Row;
 
-/// No [`Update`](super::rules::Update) writes a value: what a put overwrites also depends on the
-/// policy of its bucket.
+/// No [`Update`](super::rules::Update) writes a value, because the bucket's sibling policy also
+/// decides which versions a put overwrites.
 pub const RULES: Rules = Rules::new("value", RowLayout::One, Duplicates::Aliases);
 
 /// One of the concurrent values of a key.
@@ -32,7 +32,7 @@ pub const RULES: Rules = Rules::new("value", RowLayout::One, Duplicates::Aliases
 pub struct Sibling {
     /// The event that wrote it.
     pub dot: Dot,
-    /// The timestamp of its coordinator.
+    /// The coordinator's timestamp of the write.
     pub hlc: Hlc,
     /// The bytes.
     pub value: Bytes,

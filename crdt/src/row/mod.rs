@@ -10,7 +10,8 @@
 //!   join(x, z)  {B·2 -> "c"}  context {A·1}    "a" is overwritten
 //! ```
 //!
-//! The join keeps a version if both rows have it, or if the row without it has not seen its dot.
+//! The join keeps a version that is in both rows. A version in only one row stays if the other row
+//! has not seen the version's dot.
 //!
 //! A write is a *delta*, which is itself a row: one version (none for a delete) and the context of
 //! the client that wrote it. The coordinator and every other replica join it into the stored row.
@@ -44,7 +45,7 @@ use crate::window::{End, Window, WindowId};
 use versions::Entry;
 pub use versions::{Iter, Versions};
 
-/// What one event wrote into a row.
+/// The data that one event wrote into a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version {
     /// The coordinator's timestamp. Only kinds and policies that say so order versions by it.

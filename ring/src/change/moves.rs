@@ -1,5 +1,5 @@
-//! What a change of the layout moves, and what the cluster loses with a zone. For operators who
-//! decide whether to apply a plan.
+//! The data that a layout change moves, and the effect of losing a zone. Operators use both to
+//! judge a plan.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::count::ReplicaCount;
 use crate::id::NodeId;
 use crate::layout::Layout;
 
-/// What moves between two layouts of one ring.
+/// The vnodes that move between two layouts of one ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
     nodes: BTreeMap<NodeId, Share>,
@@ -16,15 +16,15 @@ pub struct Moves {
 /// The copies of partitions that a node has before and after a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Share {
-    /// How many it has before.
+    /// The node's vnodes before the change.
     pub before: usize,
-    /// How many it has after.
+    /// The node's vnodes after the change.
     pub after: usize,
     /// How many of these it gets from others.
     pub received: usize,
 }
 
-/// What is left of the ring without some nodes.
+/// The effect on the ring of losing some nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
     /// How many partitions have less than a majority of their owners in some region, but at least
@@ -93,7 +93,7 @@ impl Moves {
 }
 
 impl Loss {
-    /// Returns what is left of a layout without the `lost` nodes.
+    /// Computes the effect on a layout of losing the `lost` nodes.
     pub fn without(layout: &Layout, n: ReplicaCount, lost: impl Fn(NodeId) -> bool) -> Self {
         let mut loss = Self::default();
         for partition in layout.q_bits().partitions() {

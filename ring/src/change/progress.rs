@@ -1,4 +1,4 @@
-//! How far a node is with the newest layout, and what it does next.
+//! A node's progress towards the newest layout, and the node's next action.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,17 @@ use crate::mutants::{self, Mutant};
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Stage {
-    /// Each of its writes goes to the owners of every live layout.
+    /// The node sends each write to the owners of every live layout.
     Writing,
-    /// Its new vnodes hold what the other owners had.
+    /// The node's new vnodes have copied the other owners' data.
     Filled,
-    /// It reads by the layout alone, and the new owners hold durably what it leaves.
+    /// The node reads by the new layout alone, and the new owners durably hold the data of the
+    /// node's old vnodes.
     #[default]
     Reading,
 }
 
-/// What a node says of itself: how far it is with the newest layout that it follows.
+/// The progress that a node announces for the newest layout it follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Mark {
     /// The layout.
@@ -32,54 +33,53 @@ pub struct Mark {
     pub stage: Stage,
 }
 
-/// The mark of a node, and what only the node itself has to know. It is on the disk before anybody
-/// hears of it.
+/// A node's mark and private progress. Both are stored before the mark is announced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// What the node says of itself. `None` for a node that has just joined, or has lost its disk.
+    /// The announced progress. `None` for a node that has just joined, or has lost its disk.
     pub mark: Option<Mark>,
-    /// The layout by which the node reads and coordinates. `None` if it does not know one.
+    /// The layout by which the node reads and coordinates, if any is known.
     pub reads: Option<LayoutId>,
 }
 
-/// What a node knows of its own operations and vnodes.
+/// The state of a node's own operations and vnodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     /// Every operation in flight was begun with the ring as it is now.
     pub are_operations_current: bool,
-    /// The vnodes have done what the present [`Phase`] asks of them.
+    /// Whether the vnodes have completed the current [`Phase`].
     pub is_phase_done: bool,
 }
 
-/// What a ring change asks of the vnodes of a node.
+/// The work that a ring change requires of a node's vnodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     /// Nothing.
     #[default]
     Idle,
-    /// New vnodes hear every other owner, and pull what they lack.
+    /// New vnodes contact every other owner, and pull the missing events.
     Fill(LayoutId),
-    /// Vnodes that the node leaves wait until the new owners hold durably what they have.
+    /// Departing vnodes wait until the new owners hold their data durably.
     Leave(LayoutId),
 }
 
-/// What a node does next.
+/// A node's next action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Nothing changes at present.
     Rest,
-    /// It waits.
+    /// Wait for a condition.
     Wait(Waiting),
-    /// It stores this, then tells it.
+    /// Store this progress, and then announce the mark.
     Advance(Progress),
     /// All nodes read by this layout: the older ones are forgotten.
     Forget(LayoutId),
 }
 
-/// What a node waits for.
+/// The condition that a node waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Waiting {
-    /// For its own operations that were begun with an earlier ring.
+    /// Operations that began with an earlier ring must end.
     Operations,
     /// For these nodes to come to a stage.
     Nodes {
@@ -88,9 +88,9 @@ pub enum Waiting {
         /// The stage.
         stage: Stage,
     },
-    /// For its new vnodes to hold what the other owners have.
+    /// The new vnodes must copy the other owners' data.
     Filling,
-    /// For the new owners to hold durably what its other vnodes have.
+    /// The new owners must durably hold the data of the departing vnodes.
     Leaving,
 }
 
@@ -116,8 +116,8 @@ impl RingState {
         known.or_else(|| self.is_single().then_some(oldest))
     }
 
-    /// Returns what the vnodes of a node have to do. They leave only when nothing is in flight that
-    /// was begun with an earlier ring.
+    /// Returns the current work of a node's vnodes. Vnodes depart only when no operation from an
+    /// earlier ring is in flight.
     pub fn phase(
         &self,
         own: &Progress,
@@ -142,7 +142,7 @@ impl RingState {
         }
     }
 
-    /// Returns what a node does next. `mark_of` returns what each node has said of itself.
+    /// Returns a node's next action. `mark_of` returns the announced progress of each node.
     pub fn next(
         &self,
         own: &Progress,

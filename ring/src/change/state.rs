@@ -1,4 +1,4 @@
-//! What the nodes agree on about the ring: the roles that operators want, and the live layouts.
+//! The agreed state of the ring: the roles that operators want, and the live layouts.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,7 @@ impl RingState {
         self.roles.join(roles)
     }
 
-    /// Forgets all layouts that are older than this one, if it is live.
+    /// Forgets the layouts before `layout`, provided that `layout` is live.
     pub fn forget_before(&mut self, layout: LayoutId) {
         if self.layout(layout).is_some() {
             self.older.retain(|id, _| *id >= layout);

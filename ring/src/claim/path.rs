@@ -1,6 +1,6 @@
 //! The cheapest way to find an owner for a copy that no node below its quota may take.
 //!
-//! It is an augmenting path in this flow network:
+//! The search finds an augmenting path in this flow network:
 //!
 //! ```text
 //! partition p -> (p, zone z) -> node -> its quota

@@ -22,8 +22,8 @@ pub struct DetectorConfig {
     pub phi_probe: f64,
     /// The phi at which a suspicion is spread. Default 8: one silence in 10^8.
     pub phi_suspect: f64,
-    /// How long a suspicion must last before the verdict if all observers share it, so that a live
-    /// node can refute it. Default 1 s. It adds to the detection time.
+    /// How long a unanimous suspicion lasts before the verdict, so that a live node has time for a
+    /// refutation. This delays detection. The default is 1 s.
     pub suspicion_min: Duration,
     /// How long a suspicion would have to last if only one observer had it. Default 6 s.
     pub suspicion_max: Duration,

@@ -1,5 +1,4 @@
-//! An edge: what one observer knows of the heartbeats of one node, and how suspicious its silence
-//! is.
+//! An edge: one observer's history of one node's heartbeats, and the resulting suspicion level.
 //!
 //! ```text
 //!   heartbeats   |    |    |     |    |                        now

@@ -15,7 +15,7 @@ use crate::membership::Incarnation;
 pub struct Suspicion {
     /// The suspected node.
     pub subject: NodeId,
-    /// Its incarnation. With a higher incarnation the node refutes the suspicion.
+    /// The suspect's incarnation. The suspect refutes the suspicion with a higher incarnation.
     pub incarnation: Incarnation,
     /// The observer.
     pub observer: NodeId,
@@ -24,8 +24,7 @@ pub struct Suspicion {
     pub sequence: u64,
     /// How suspicious the silence was.
     pub level: Level,
-    /// The time since the observer's report. Each node that forwards it adds the time for which it
-    /// has kept it.
+    /// The time since the observer's report. Each forwarding node adds its own delay.
     pub age: Duration,
 }
 

@@ -1,8 +1,8 @@
 //! Joining: a new node requests all records from another node, in pages.
 //!
-//! At its start a node knows no other node, or the members of its previous incarnation. It sends
-//! its own record to a seed or to one of these members and asks for everything that this node
-//! knows. The other node spreads the new record. All later updates arrive by push and pull.
+//! A starting node knows at most the members from its previous run. The node sends its record to a
+//! seed or a known member, and asks for all records in return. The receiver spreads the new record.
+//! Later updates arrive by push and pull.
 
 use std::time::Duration;
 

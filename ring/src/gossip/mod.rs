@@ -1,7 +1,7 @@
 //! Gossip: how nodes learn about other members and their failures.
 //!
-//! Each node has one [`Gossip`] state machine. Its input is messages and time, its output is
-//! messages to send:
+//! Each node has one [`Gossip`] state machine, which turns received messages and time into messages
+//! to send:
 //!
 //! ```text
 //!   message      interval          receivers                  purpose
@@ -175,7 +175,7 @@ impl Gossip {
         Ok(gossip)
     }
 
-    /// Publishes a new record of this node: its name, addresses, zone and so on. It reaches all
+    /// Publishes a new record of this node: name, addresses, zone and so on. The record reaches all
     /// members within seconds.
     ///
     /// The state machine sets incarnation and version itself: it raises the version if anything has

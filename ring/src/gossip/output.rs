@@ -11,11 +11,11 @@ use crate::membership::{Incarnation, MemberMapError};
 /// A message to send to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipTransmit {
-    /// The receiver. If it cannot be reached, drop the message.
+    /// The receiver. A message to an unreachable receiver may be dropped.
     pub to: NodeId,
     /// The encoded message.
     pub bytes: Vec<u8>,
-    /// How to send it.
+    /// How to send the message.
     pub delivery: Delivery,
 }
 
@@ -25,15 +25,16 @@ pub enum Delivery {
     /// As a datagram of at most [`MAX_DATAGRAM`](super::MAX_DATAGRAM) bytes. It can be lost,
     /// duplicated or reordered.
     Datagram,
-    /// By stream, with at most [`MAX_PAGE`](super::MAX_PAGE) bytes. It can be lost with its
-    /// connection.
+    /// By stream, with at most [`MAX_PAGE`](super::MAX_PAGE) bytes. A lost connection can lose the
+    /// message.
     Stream,
 }
 
 /// Something that the driver of the state machine should know.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum GossipEvent {
-    /// The record of a member is new or has changed: store it, and use its addresses.
+    /// A member's record is new or has changed. The driver stores the record, and uses the new
+    /// addresses.
     Changed(NodeId),
     /// A member is suspect: an observer has not heard from it for too long.
     Suspected {

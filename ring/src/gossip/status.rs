@@ -1,4 +1,4 @@
-//! What a node knows about the other members: for status output, metrics and routing.
+//! A node's view of the other members, for status output, metrics and routing.
 
 use std::time::Duration;
 

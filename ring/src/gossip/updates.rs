@@ -1,4 +1,4 @@
-//! Applies records and suspicions to what this node knows, and publishes its own record.
+//! Applies received records and suspicions, and publishes this node's record.
 
 use std::time::Duration;
 

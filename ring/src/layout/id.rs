@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::hex;
 
-/// The id of a layout: its position in the order of layouts, and a hash of its content.
+/// The id of a layout: a position in the order of layouts, and a hash of the content.
 ///
 /// The epoch counts the changes that led to the layout. If two operators change the ring at the
 /// same time, there are two layouts with the same epoch. The digest then decides which of them is

@@ -14,9 +14,9 @@
 //! relies on the other members of the cluster. The size is limited by the frame or file that the
 //! bytes came in.
 //!
-//! Format 2 is that of a layout on the way to another one. Its owners need not follow from its
-//! roles: they may include nodes that leave, and be more crowded in a zone. The first release does
-//! not read it. A region that joins may lack owners there.
+//! Format 2 encodes an intermediate layout of a ring change. The owners need not follow from the
+//! roles: leaving nodes may still own, a zone may be more crowded, and a joining region may lack
+//! owners. The first release cannot read this format.
 
 use std::fmt;
 
@@ -140,7 +140,7 @@ pub enum MalformedLayout {
     Length {
         /// The number of owners for each partition in that table.
         width: usize,
-        /// The number of its entries.
+        /// The actual number of entries.
         found: usize,
     },
     /// An owner of a partition is unknown, may not own partitions or is repeated, or too many

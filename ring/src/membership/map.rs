@@ -157,7 +157,7 @@ pub enum MemberMapError {
     },
     /// The records are not sorted by ascending, distinct ids.
     Order,
-    /// A record exceeds its own limits.
+    /// A single record is invalid.
     Member(InvalidMember),
 }
 

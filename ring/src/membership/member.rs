@@ -20,8 +20,8 @@ use crate::zone::Zone;
 /// version. Removal wins over everything: a removed node stays removed, whatever it publishes
 /// afterwards.
 ///
-/// A node writes its own record with the state `Alive` and raises `version` with every change. When
-/// it learns that it is suspected, it refutes that with a new [`Incarnation`].
+/// A node writes its own record with the state `Alive`, and raises `version` with every change. A
+/// suspected node refutes the suspicion with a new [`Incarnation`].
 ///
 /// A serialized record is a sequence that starts with the format number 1, followed by the fields
 /// below. A node refuses records with other format numbers. Later versions add fields to
@@ -58,8 +58,7 @@ pub struct Member {
     /// The difference between the node's clock and the median of its peers' clocks, in
     /// milliseconds, as the node measures it.
     pub hlc_offset_ms: i64,
-    /// What later versions have added to the record, in their encoding. This version keeps it and
-    /// sends it on.
+    /// Encoded fields from later versions, which this version keeps and forwards unchanged.
     pub extension: Vec<u8>,
 }
 
@@ -248,7 +247,7 @@ pub enum MemberState {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Load {
-    /// The number of its vnodes.
+    /// The number of the member's vnodes.
     pub vnodes: u64,
     /// The approximate number of their rows.
     pub rows: u64,
@@ -273,7 +272,7 @@ pub enum InvalidMember {
     Addresses {
         /// The node that the record is about.
         id: NodeId,
-        /// The number of its addresses.
+        /// The actual number of addresses.
         found: usize,
     },
 }
@@ -320,7 +319,7 @@ struct MemberRecord {
     layout: Option<LayoutId>,
     load: Load,
     hlc_offset_ms: i64,
-    /// Left out if it is empty: the first release knows no extension.
+    /// Omitted when empty, because the first release knows no extension.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     extension: Vec<u8>,
 }

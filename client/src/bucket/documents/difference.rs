@@ -1,4 +1,4 @@
-//! Finds the edits that turn a document as it was read into the document as it is now.
+//! Finds the map edits that save a program's changes to a document.
 //!
 //! serde attributes can make almost any edit read back differently. So the edits are tried on a
 //! local copy of the map, and are refused unless the copy decodes to the program's value.

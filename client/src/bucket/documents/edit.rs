@@ -13,7 +13,7 @@ use crate::key_target::KeyTarget;
 use crate::operations::{Query, WriteOptions, conflict_pause, quorum_and_ttl_options};
 use wire::{Kind, Outcome};
 
-/// An edit of a document. Await it to run it. The timeout covers the read and the write.
+/// An edit of a document, which runs when awaited. The timeout covers the read and the write.
 ///
 /// If the edit removes a counter that has changed since the read, or its
 /// [condition](Self::only_if_unchanged) fails, it reads again and repeats the closure. The edit

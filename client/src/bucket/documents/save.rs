@@ -13,7 +13,7 @@ use crate::operations::{
 };
 use wire::{Edit, Expiry, Kind, Mutation, Outcome};
 
-/// The changes of a [`Document`](super::Document). Await it to send them. After an error,
+/// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
 ///
 /// Removing a counter that has changed since the read fails with

@@ -15,7 +15,7 @@ use wire::{
     StrongResponse, StrongTtl,
 };
 
-/// A request to a [`StrongBucket`](super::StrongBucket). Await it to send it.
+/// A request to a [`StrongBucket`](super::StrongBucket), which is sent when awaited.
 #[must_use = "the request is not sent until it is awaited"]
 pub struct StrongCall<T> {
     target: KeyTarget,

@@ -1,5 +1,5 @@
-//! Leases: waiting for one, renewing it, and giving it up. [`LeaseWaiter`] and [`LeaseTenure`]
-//! decide, and this module sends their requests.
+//! Acquires, renews and releases leases. [`LeaseWaiter`] and [`LeaseTenure`] decide, and this
+//! module sends their requests.
 
 use std::future::IntoFuture;
 use std::sync::{Arc, Mutex};
@@ -26,8 +26,8 @@ pub struct LeaseRequest {
     note: String,
 }
 
-/// A lease that this program holds. It is renewed in the background until it is released, dropped
-/// or lost.
+/// A lease that this program holds. A background task renews the lease until it is released,
+/// dropped or lost.
 ///
 /// ```no_run
 /// # async fn report(_token: u64) {}
@@ -47,8 +47,8 @@ pub struct LeaseRequest {
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     place: Place,
-    /// Its times are those of [`Clock::uptime`]. That is read under the lock, so that a renewal
-    /// cannot bring back a lease that has looked lost.
+    /// Measured by [`Clock::uptime`]. The clock is read under this lock, so that a renewal cannot
+    /// revive a lease that was reported as lost.
     tenure: Arc<Mutex<LeaseTenure>>,
 }
 
@@ -95,8 +95,8 @@ impl LeaseRequest {
         self
     }
 
-    /// Sets what [`holder`](super::StrongBucket::holder) shows to others, such as the address of a
-    /// leader. At most 256 bytes.
+    /// Sets a note that other clients see through [`holder`](super::StrongBucket::holder), such as
+    /// the leader's address. At most 256 bytes.
     pub fn note(mut self, note: impl Into<String>) -> Self {
         self.note = note.into();
         self
@@ -206,7 +206,7 @@ impl Lease {
         lock(&self.tenure).fencing_token()
     }
 
-    /// Returns whether it is still held. Once this is false, it stays so.
+    /// Returns whether the lease is still held. A lost lease never returns.
     pub fn is_held(&self) -> bool {
         self.time_left().is_some()
     }

@@ -50,7 +50,8 @@ pub struct StrongBucket {
 pub struct Versioned<T = Bytes> {
     /// The value.
     pub value: T,
-    /// Its version. The versions of a key only grow, also across deletes, but not in steps of one.
+    /// The version of the value. A key's versions only grow, also across deletes, but may skip
+    /// numbers.
     pub version: u64,
 }
 
@@ -95,8 +96,8 @@ impl StrongBucket {
         get(self.target(key), |_, value| Ok(value))
     }
 
-    /// Reads a key like [`get`](Self::get), with the time that it has left if it
-    /// [expires](StrongCall::ttl).
+    /// Reads a key like [`get`](Self::get), together with the remaining [time to
+    /// live](StrongCall::ttl).
     pub fn get_with_ttl(&self, key: impl Into<Key>) -> StrongCall<Option<WithTtl>> {
         StrongCall::new(self.target(key), Ok(StrongAction::Get), |_, response| {
             let ttl = response.ttl_ms().map(Duration::from_millis);
@@ -177,15 +178,15 @@ impl StrongBucket {
         )
     }
 
-    /// Asks for a lease. Await it to wait for its turn. A lease and a key of one name are
-    /// independent.
+    /// Requests a lease. Awaiting the request waits until the lease is acquired. A lease is
+    /// independent of a key with the same name.
     pub fn lease(&self, name: impl Into<Key>) -> LeaseRequest {
         LeaseRequest::new(self.target(name))
     }
 
-    /// Renews a [detached](LeaseRequest::detached) lease. Returns its fencing token, or `None` if
-    /// it is lost. It is then held for [`lease_validity`](wire::lease_validity) from before this
-    /// call.
+    /// Renews a [detached](LeaseRequest::detached) lease. Returns the fencing token, or `None` if
+    /// the lease is lost. A renewed lease is valid for [`lease_validity`](wire::lease_validity),
+    /// counted from before this call.
     pub fn renew_lease(&self, name: impl Into<Key>, id: OperationId) -> StrongCall<Option<u64>> {
         lease::ask(self.target(name), id, LeaseAction::Renew)
     }

@@ -17,7 +17,7 @@ use crate::key_target::KeyTarget;
 use crate::operation_id::{of_idempotency_key, of_round};
 use wire::{OperationId, Outcome, Precondition, StrongAction, StrongResponse, StrongTtl};
 
-/// An update of a strong key, with options. Await it to run it.
+/// An update of a strong key with options, which runs when awaited.
 ///
 /// After an error, repeat the update with the error's [operation id](Error::operation) within 15
 /// minutes. The change then counts once, and a repeated update returns the current value.

@@ -1,4 +1,4 @@
-//! What a watch returns: batches of events.
+//! The batches of events that a watch returns.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,7 +17,7 @@ pub struct Changes<T = State> {
     pub(super) is_caught_up: bool,
 }
 
-/// What has become of a key.
+/// A change to a watched key.
 ///
 /// A set, list or map with more than 128 entries or 1 MiB is *large*, and arrives in parts.
 #[derive(Debug, Clone)]
@@ -27,11 +27,11 @@ pub enum Event<T = State> {
     Changed {
         /// The key.
         key: Key,
-        /// Its value.
+        /// The key's new value.
         value: T,
         /// The context for a write that is based on this value. Strong keys have versions instead.
         context: Option<Context>,
-        /// When all of it expires. [`Removed`](Self::Removed) follows a little later.
+        /// When the whole key expires. [`Removed`](Self::Removed) follows a little later.
         expires: Option<SystemTime>,
     },
     /// The key was deleted or has expired. The program may never have seen it.
@@ -64,7 +64,7 @@ pub enum Event<T = State> {
     Unreadable {
         /// The key.
         key: Key,
-        /// Why it cannot be read.
+        /// Why the key cannot be read.
         error: Error,
     },
     /// Forget all keys of this batch's partition. Its snapshot follows.

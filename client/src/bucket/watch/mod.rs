@@ -83,14 +83,14 @@ pub struct Watch<T = State> {
 /// A watch that has begun.
 struct Running {
     batches: mpsc::UnboundedReceiver<Result<Delivery, Error>>,
-    /// They end with the watch.
+    /// Dropping the watch aborts these tasks.
     _followers: JoinSet<()>,
     /// Lets the follower of the last batch continue.
     acknowledge: Option<oneshot::Sender<Saving>>,
     /// The partitions whose last batch was not caught up, or that had none.
     behind: BTreeSet<u32>,
     has_partitions: bool,
-    /// Each follower holds it for reading until it has saved the cursor of an acknowledged batch.
+    /// A follower holds a read guard until the cursor of an acknowledged batch is saved.
     saving: Arc<RwLock<()>>,
 }
 
@@ -120,10 +120,10 @@ impl<T> Watch<T> {
         self
     }
 
-    /// Does the same as [`resume`](Self::resume), for cursors that may have been restored from the
-    /// backup of another cluster. If one of them is not of this watch, each partition that they
-    /// name gets a [reset](Event::Reset), also one that this cluster does not have, and a snapshot
-    /// follows. Forget the cursor of a partition that this cluster does not have after its reset.
+    /// Works like [`resume`](Self::resume), for cursors that may have been restored from another
+    /// cluster's backup. If any cursor is foreign to this watch, every partition named by the
+    /// cursors gets a [reset](Event::Reset), and a snapshot follows. That includes partitions which
+    /// this cluster lacks: discard their cursors after the reset.
     pub fn resume_or_reset(mut self, cursors: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.options.may_have_moved = true;
         self.resume(cursors)

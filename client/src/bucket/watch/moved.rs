@@ -1,7 +1,7 @@
 //! Starts a watch whose cursors or checkpoints were restored from another cluster.
 //!
-//! Its keys lie in other partitions now, and their number may differ. So the program first forgets
-//! every partition that it had. A later reset could make it forget what a snapshot has brought.
+//! The new cluster places keys in other partitions, and may have another number of partitions. So
+//! all old partitions are reset first: a later reset could discard keys from a new snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The options of a watch, and what the followers of its partitions share.
+//! The options of a watch, and the state that all followers share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -46,7 +46,7 @@ pub(super) struct Plan {
 /// A partition whose changes do not arrive. The watch keeps trying.
 #[derive(Debug, Clone)]
 pub struct Outage {
-    /// How long it has lasted.
+    /// How long the outage has lasted.
     pub duration: Duration,
     /// The last error.
     pub error: Error,

@@ -1,4 +1,4 @@
-//! What can be scanned: how each scan requests a page and reads the answer.
+//! The sources of scans: how each kind of scan requests and decodes a page.
 
 use bytes::Bytes;
 

@@ -1,5 +1,4 @@
-//! Updates: read a value, modify it, and write it if nothing has changed meanwhile. Otherwise start
-//! again.
+//! Read-modify-write of a value, which starts again after a conflict.
 
 mod modify;
 mod rounds;

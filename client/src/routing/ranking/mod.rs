@@ -1,5 +1,5 @@
-//! The order in which this client asks nodes: those whose calls fail come last, before them those
-//! with an overdue answer, and the fastest come first.
+//! The order in which this client asks nodes: fast nodes first, then nodes with an overdue answer,
+//! and failing nodes last.
 //!
 //! Failures work like a circuit breaker. A node whose call failed is avoided until a probe
 //! succeeds. The pause before a probe doubles with every failure, from [`FIRST_PROBE`] to
@@ -32,9 +32,9 @@ pub(crate) struct Ranking {
 struct NodeHealth {
     /// When the node last answered any request.
     heard: Duration,
-    /// When it was sent the first request since then.
+    /// When the oldest unanswered request was sent.
     unanswered: Option<Duration>,
-    /// When it was last found silent, unless it has answered since.
+    /// When the node was last found silent. An answer clears this.
     silent: Option<Duration>,
     /// The failed calls and probes since the last successful call.
     failures: u32,

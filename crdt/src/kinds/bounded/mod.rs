@@ -1,9 +1,8 @@
 //! `bounded-counter`: a counter that never falls below 0, without coordination for most operations.
 //!
-//! A node may spend only from *rights* of its own: what it added and what other nodes granted to
-//! it, less what it spent and granted. So it need not ask other nodes, and no two nodes can spend
-//! the same right. Each node has one row, which only it writes, and
-//! one other node after it has left for good.
+//! A node may spend only its own *rights*: additions and received grants, less spends and given
+//! grants. So a spend needs no other node, and no two nodes can spend the same right. Each node is
+//! the only writer of one row; one other node takes that row over after the node has left for good.
 //!
 //! ```text
 //!   node 1   added 10   used 2   granted {2: 5}      rights 10 - 2 - 5     = 3
@@ -11,15 +10,15 @@
 //!   value    10 - 2 - 4 = 4 = the sum of all rights
 //! ```
 //!
-//! All numbers only grow, so two states of a row join by taking the greater of each number. A node
-//! knows its own row completely. It may not know yet all that others granted to it: then it refuses
-//! too early, but it never spends too much.
+//! All numbers only grow, so the join of a row takes the maximum of each number. A node knows its
+//! own row completely, but may not have heard of every grant. The node may therefore refuse too
+//! early, but never overspends.
 //!
 //! A program that needs another bound than 0 adds an offset to the value.
 //!
-//! *The node's own row must be complete.* A node whose row may be older than what it once wrote
-//! (its vnode is catching up after a machine crash, or restarted empty) must not add, spend or
-//! grant until it has caught up. It would spend the same rights again.
+//! *The node's own row must be complete.* After a machine crash or a lost disk, the row may lack
+//! earlier spends. The node must not add, spend or grant until the vnode has caught up, or the same
+//! rights would be spent twice.
 //!
 //! | concurrent | result |
 //! |---|---|
@@ -50,7 +49,7 @@ pub const RULES: Rules = Rules {
     ..Rules::new("rights", RowLayout::Parts, Duplicates::Additive)
 };
 
-/// What one node has done with a bounded counter. All numbers are running totals.
+/// One node's additions, spends and grants in a bounded counter. All numbers are running totals.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rights {
     /// The sum of what the node added.
@@ -190,7 +189,7 @@ impl Ledger {
         all.into_iter()
     }
 
-    /// Returns what is known of a node.
+    /// Returns the known totals of a node.
     #[must_use]
     pub fn rights(&self, node: u64) -> Rights {
         self.nodes.get(&node).cloned().unwrap_or_default()
@@ -228,7 +227,7 @@ impl Ledger {
         granted.copied().unwrap_or(0)
     }
 
-    /// Returns the rights of `node` after it has added `amount`, to be written into its row.
+    /// Returns the new row of `node` after an addition of `amount`.
     ///
     /// # Errors
     /// [`RightsError::Overflow`].
@@ -241,7 +240,7 @@ impl Ledger {
         Ok(rights)
     }
 
-    /// Returns the rights of `node` after it has spent `amount`, to be written into its row.
+    /// Returns the new row of `node` after a spend of `amount`.
     ///
     /// # Errors
     /// [`RightsError::Insufficient`] with the amount that the node could spend, and
@@ -255,8 +254,7 @@ impl Ledger {
         Ok(rights)
     }
 
-    /// Returns the rights of `node` after it has granted `amount` to the node `to`, to be written
-    /// into its row.
+    /// Returns the new row of `node` after a grant of `amount` to the node `to`.
     ///
     /// # Errors
     /// [`RightsError::Insufficient`] with the amount that the node could grant,

@@ -91,7 +91,7 @@ impl Total {
     }
 }
 
-/// What one actor contributes to a counter.
+/// One actor's contribution to a counter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Share {
     added: Total,
@@ -148,7 +148,7 @@ impl Share {
         }
     }
 
-    /// Returns what the share contributes to the counter's value.
+    /// Returns the share's contribution to the counter's value.
     ///
     /// A cancellation that arrives before its increment has no effect until then. The sum saturates
     /// at 128 bits, which no number of 64-bit increments can reach.

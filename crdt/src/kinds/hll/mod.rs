@@ -57,7 +57,7 @@ pub const BLOCKS: usize = 64;
 /// The greatest rank: all bits of the hash after the register are 0.
 pub const MAX_RANK: u8 = 51;
 
-/// What the hash of one thing offers to which register.
+/// The register that an item's hash selects, and the rank for that register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Observation {
     /// The block, below [`BLOCKS`]: the part of the row.

@@ -1,19 +1,20 @@
-//! The round before a write, in which the coordinator hears what other owners have.
+//! A hearing: before a write, the coordinator reads the clocks of w owners and pulls missing
+//! events.
 //!
 //! ```text
 //!   the clocks of w owners ──> this node pulls what it lacks ──> the write
 //! ```
 //!
-//! Quorums overlap, so one of these owners has each write that was acknowledged before, also one of
-//! another attempt of this operation. If the pull fails, the vnode decides whether it can do
-//! without (`vnode/plan/disagreement.rs`).
+//! Quorums overlap, so these owners have every acknowledged write, including other attempts of this
+//! operation. If the pull fails, the vnode decides whether the write is still safe
+//! (`vnode/plan/disagreement.rs`).
 //!
-//! Removals begin with it, and so do writes that depend on the state of their key. For others the
-//! vnode may ask for it: retries, offers that it would discard, and writes over a recent one of
-//! another client (`vnode/plan/late_attempts.rs`).
+//! Removals and writes that depend on the key's state always begin with a hearing. The vnode may
+//! also request a hearing for a retry, for an offer to a full row, and for a write over another
+//! client's recent write (`vnode/plan/late_attempts.rs`).
 //!
-//! The removal of a range with a context asks on until it has found all events of the context,
-//! for at most half of its time: they may be only in a region that is cut off.
+//! The removal of a range searches for all events of its context, but for at most half of the
+//! timeout: the events may exist only in a region that is cut off.
 
 use std::collections::BTreeMap;
 
@@ -44,16 +45,16 @@ pub(crate) struct Hearing {
     required: u8,
     /// The events in the contexts of ranges that no owner has reported yet.
     sought: DotSet,
-    /// When the write goes on without them. `None` if nothing is sought.
+    /// When the write stops searching for those events. `None` if no event is sought.
     sought_until: Option<Time>,
     asked: NodeSet,
     /// The owners that were asked and have not answered.
     outstanding: NodeSet,
-    /// When all other owners are asked too. `None` once they are.
+    /// When to ask all remaining owners. `None` afterwards.
     ask_all_at: Option<Time>,
     replies: BTreeMap<NodeId, RowsRead>,
-    /// The owners that this node is going to pull from; it waits for the last one. `None` until
-    /// enough have answered.
+    /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
+    /// answered.
     pulls: Option<Vec<NodeId>>,
     failed: Option<OperationError>,
 }
@@ -189,6 +190,7 @@ impl Hearing {
                 self.sought = self.sought.difference(reply.clock.dots());
                 self.replies.insert(from, reply);
             }
+            // Without the local clock, the coordinator cannot tell which events to pull.
             Err(error) if from == self.here => return self.fail(error),
             Err(_) => {}
         }
@@ -199,8 +201,8 @@ impl Hearing {
             self.ask_all(now, out);
         }
         if self.outstanding.is_empty() {
-            // Nobody is left to ask. An owner that is catching up counts for a write, but not for
-            // one that depends on what the key holds: it may have lost just that.
+            // No owner is left to ask. An owner that is catching up may have lost this very key,
+            // and so counts only for writes that do not depend on the key's state.
             let command = &self.operation.command;
             let is_read = command.removes_blindly() || command.needs_recent_state();
             match self.count(|reply| !is_read || !reply.catching_up) >= self.required {
@@ -218,7 +220,8 @@ impl Hearing {
     /// Stops asking, and begins to pull.
     fn end_round(&mut self, out: &mut Outbox) {
         if !self.outstanding.is_empty() {
-            // The write would take a call that fails for one of its own.
+            // The write reuses the ticket, and would mistake a late failure for a failed
+            // replication.
             out.ignore_replies(self.ticket);
             self.outstanding = NodeSet::default();
         }
@@ -242,7 +245,7 @@ impl Hearing {
         }
     }
 
-    /// Handles the end of a pull, whether it has brought everything or not.
+    /// Handles the end of a pull, complete or not.
     pub(super) fn handle_pulled(&mut self, out: &mut Outbox) {
         self.pulls.as_mut().and_then(Vec::pop);
         self.pull(out);
@@ -278,7 +281,7 @@ impl Hearing {
         earlier.fold(self.operation.deadline, Time::min)
     }
 
-    /// Returns why the write has failed, if it has. Nothing was written.
+    /// Returns the failure, if any. A failed hearing has written nothing.
     pub(super) fn failure(&self) -> Option<OperationError> {
         self.failed
     }
@@ -288,8 +291,9 @@ impl Hearing {
         self.failed.is_none() && self.pulls.as_ref().is_some_and(Vec::is_empty)
     }
 
-    /// Returns the write with what was heard, its owners, and those that are reachable.
+    /// Returns the write with the owners' clocks, all owners, and the reachable owners.
     pub(super) fn into_write(mut self) -> (WriteOperation, LiveOwners, Vec<NodeId>) {
+        debug_assert!(self.is_over(), "the write begins after the last pull");
         self.operation.command.heard = Some(Box::new(self.heard()));
         (self.operation, self.owners, self.reachable)
     }
@@ -299,7 +303,8 @@ impl Hearing {
         for reply in self.replies.values() {
             by_any.join(reply.clock.dots());
         }
-        // What a new disk lacks does not matter if a quorum has it.
+        // An empty new disk must not make every event look disputed, so a complete quorum overrules
+        // it.
         let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
         let counted = self.replies.values();
         let counted = counted.filter(|reply| !has_quorum || !reply.catching_up);
@@ -376,7 +381,7 @@ impl Hearing {
     }
 }
 
-/// Returns how many owners a write hears. A sloppy one must not depend on any.
+/// Returns how many owners a write must hear. A sloppy write must work without any other owner.
 fn required(operation: &WriteOperation) -> u8 {
     match operation.sloppy {
         true => 0,

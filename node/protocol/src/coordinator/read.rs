@@ -1,9 +1,9 @@
-//! A quorum read. It asks the `r` best owners and joins their rows. An owner that fails or takes
-//! too long is replaced by the next one. Shortly before that, if the budget allows, the read is
-//! hedged: it asks one more owner, and the first answers count.
+//! A quorum read, which asks the `r` best owners and joins their rows. The next owner replaces an
+//! owner that fails or takes too long. Shortly before that, if the budget allows, the read is
+//! hedged: one more owner is asked, and the first answers count.
 //!
-//! With several regions in its scope it asks `r` owners of each, and replaces an owner by one of
-//! the same region.
+//! A read across regions asks `r` owners in each region, and replaces an owner only within its
+//! region.
 //!
 //! Each owner reads the rows and its clock atomically: with a clock newer than the row, a new write
 //! would look deleted. Only one owner sends a value above 4 KiB; the others name its version
@@ -41,7 +41,7 @@ pub(crate) struct Read {
     live: LiveOwners,
     /// The owners that may be asked, best first.
     owners: Vec<NodeId>,
-    /// The owners outside of the scope. They are asked only for what a session has seen.
+    /// The owners outside of the scope, which are asked only for a session's missing events.
     beyond: Vec<NodeId>,
     /// How many of the `owners` have been asked.
     asked: usize,
@@ -50,7 +50,7 @@ pub(crate) struct Read {
     /// The owners that have been asked and have not answered.
     outstanding: NodeSet,
     replies: BTreeMap<NodeId, RowsRead>,
-    /// How many of them count towards `r`.
+    /// How many replies count towards `r`.
     counted: u8,
     /// The owners whose replicas refuse reads.
     refusing: BTreeSet<NodeId>,
@@ -77,7 +77,6 @@ pub(crate) struct Read {
     timed_out: bool,
 }
 
-/// What a read needs beside the operation.
 #[derive(Debug)]
 pub(crate) struct ReadParts {
     pub(crate) live: LiveOwners,
@@ -89,12 +88,11 @@ pub(crate) struct ReadParts {
     pub(crate) bodies_up_to: u32,
 }
 
-/// How long a read waits for the owners that it has asked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadTimeouts {
-    /// The time before it asks one more owner, if the budget allows it.
+    /// The wait before a hedge, which needs budget.
     pub(crate) hedge_after: Duration,
-    /// The time before it asks one more owner in any case, and then another.
+    /// The wait before each further owner is asked, regardless of the budget.
     pub(crate) ask_next_after: Duration,
 }
 
@@ -114,6 +112,8 @@ impl Read {
             confirmed_by,
             bodies_up_to,
         } = parts;
+        // The local replica needs no round trip. The sort is stable, so the other owners
+        // keep their ranking.
         owners.sort_by_key(|&node| node != here);
         if operation.local {
             owners.truncate(1);
@@ -186,9 +186,10 @@ impl Read {
     ) {
         let lacks_values = |rows: &RowsRead| !rows.left_out.is_empty();
         if self.asked_for_values.contains(&from) && rows.as_ref().is_ok_and(lacks_values) {
-            // This is the answer to the first request. The one with all values follows.
+            // This is a late answer to the first request. The answer with all values is still due.
             return;
         }
+        // A duplicate reply must not count twice.
         if !self.outstanding.remove(from) {
             return;
         }
@@ -252,8 +253,8 @@ impl Read {
                 }
             }
             Err(failed) => {
-                // An owner that fails to send the values that it left out counts as one that never
-                // answered. In a session its reply stays, since the session relies on its clock.
+                // An owner that fails to send omitted values counts as silent. A session keeps the
+                // first reply, because the session relies on that reply's clock.
                 if self.session.is_none() {
                     self.replies.remove(&from);
                 }
@@ -355,9 +356,10 @@ impl Read {
         }
     }
 
-    /// Takes the next step against doubts about an answer. Returns whether none are left.
+    /// Makes the owners compare versions that too few replies show. Returns true when no doubt is
+    /// left.
     pub(crate) fn resolve_doubts(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
-        // Regions differ all the time.
+        // Regions always lag behind each other, so a difference says nothing about a late attempt.
         if self.live.spans_regions() {
             return true;
         }
@@ -371,6 +373,7 @@ impl Read {
             return true;
         }
         if self.doubts.is_none() {
+            // Any further owner may hold the write that settles the doubt.
             (self.asked..self.owners.len()).for_each(|_| self.ask_next());
         }
         let patience = self.ask_next_after;
@@ -380,7 +383,8 @@ impl Read {
         if self.timed_out || doubts.is_waiting(!self.outstanding.is_empty()) {
             return false;
         }
-        // A call that fails does not say whether it was a read or a pull.
+        // A failure does not say whether the call was a read or a pull, so the two must not
+        // overlap.
         out.ignore_replies(ticket);
         if doubts.is_pulling() {
             doubts.wait_for_rows(now.time);
@@ -428,8 +432,8 @@ impl Read {
         })
     }
 
-    /// Returns the result, once enough owners have answered or no more can. The result takes the
-    /// replies with it.
+    /// Returns the result, once enough owners have answered or no more can. This consumes the
+    /// replies.
     pub(crate) fn poll_event(&mut self) -> Option<Result<ReadDone, OperationError>> {
         let answered = self.counted;
         let required = self.operation.r;
@@ -527,6 +531,10 @@ impl Read {
     }
 
     fn join_replies(&mut self, answered: u8) -> ReadDone {
+        debug_assert!(
+            answered >= self.operation.r,
+            "an answer needs a read quorum"
+        );
         self.counted = 0;
         answer(&mut self.operation, mem::take(&mut self.replies), answered)
     }

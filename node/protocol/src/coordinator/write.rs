@@ -1,11 +1,11 @@
-//! A quorum write. This node's replica enters the write first. Then every other owner gets it at
-//! once, and the client is answered when enough of them have it as durably as it asked. A write is
-//! never rolled back.
+//! A quorum write. The local replica applies the write first, and assigns the dots. The delta then
+//! goes to all other owners at once. The client is answered when w owners have reached the
+//! requested durability. A write is never rolled back.
 //!
 //! A sloppy write uses stand-ins for the copies that the reachable owners cannot provide. If no
-//! owner can be reached, this node enters the write as a stand-in itself. It sees nothing that the
-//! owners hold. So a put without a context becomes a sibling, and a removal without a context is
-//! refused, as are conditional writes and removals of whole collections.
+//! owner is reachable, this node stands in, without any knowledge of the key. So a put without a
+//! context becomes a sibling. Removals without a context, conditional writes and removals of whole
+//! collections are refused.
 
 use crate::base::messages::{Again, Kept, PeerRequest, Refusal, Replicate, RowsRead};
 use crate::coordinator::join::Joined;
@@ -37,27 +37,28 @@ pub(crate) struct Write {
     /// The owners in all live layouts beside this node.
     other_owners: Vec<NodeId>,
     relays: Option<Box<Relays>>,
-    /// Owners that do not know yet that they are, or lack what the write builds on. `None` if
-    /// they are not asked again.
+    /// Owners to ask again, because they lack the new layout or an earlier event. `None` if this
+    /// write asks no owner twice.
     late_owners: Option<LateOwners>,
     /// This node owns nothing of the key and enters the write as a stand-in.
     stands_in: bool,
     tally: Tally,
     stand_ins: StandIns,
-    /// What stand-ins are asked to keep. `None` in a strict write, and until the write is entered.
+    /// The hint for stand-ins. `None` in a strict write, and until the write is applied locally.
     kept: Option<Kept>,
-    /// The request for owners that lack an archive. `None` if the others got no name.
+    /// The request with the archives spelt out, for owners that lack one. `None` if the request
+    /// names no archive.
     whole: Option<Replicate>,
-    /// Until then a sloppy write waits for owners that have not answered. `None` afterwards.
+    /// When a sloppy write stops waiting for silent owners. `None` afterwards.
     owners_until: Option<Time>,
-    /// Waits until this node holds what the session has seen. `None` once it does.
+    /// Fetches the session's events that this node lacks. `None` once none is missing.
     catch_up: Option<CatchUp>,
     entered: Option<Entered>,
     failed: Option<OperationError>,
     timed_out: bool,
 }
 
-/// What this node's replica answered when it entered the write.
+/// The local replica's result of the write.
 #[derive(Debug)]
 struct Entered {
     contexts: Vec<Context>,
@@ -90,20 +91,25 @@ impl Write {
         let stands_in = !owners.read().contains(here);
         stand_ins.retain(|&node| node != here);
         if changes_bounded_counter(&operation) {
+            // Only owners hold rights, and a spend that was lost with a hint could oversell.
             operation.sloppy = false;
             stand_ins.clear();
         }
+        // Owners count towards both quorums, so pw is also a lower bound of w.
         operation.w = operation.w.max(operation.pw);
         if !operation.sloppy || (stands_in && needs_owner(&operation)) {
             operation.pw = operation.w;
         }
         if stands_in {
+            // A stand-in has no state of the key to return.
             operation.command.read_back = None;
             operation.command.finished = None;
         }
         let mut tally = Tally::new(owners.clone(), operation.pw);
         let all = owners.all();
         let is_lost = |node: &&NodeId| owners.is_removed(**node) || !reachable.contains(node);
+        // Counting these owners as failed lets a hopeless write be refused before it
+        // changes anything.
         for &node in all.iter().filter(is_lost) {
             tally.fail(node);
         }
@@ -135,8 +141,8 @@ impl Write {
         }
     }
 
-    /// Sends the write to this node's replica. In a session it first asks the replica whether it
-    /// holds what the session has seen.
+    /// Sends the write to the local replica. In a session, the replica must first hold all of the
+    /// session's events.
     pub(crate) fn begin(&mut self, out: &mut Outbox) {
         if self.failed.is_some() {
             return;
@@ -148,8 +154,13 @@ impl Write {
         }
     }
 
-    /// Hands the command to this node's replica. That happens once, so it takes the targets along.
+    /// Hands the command to the local replica. This happens once, so the targets are moved and not
+    /// cloned.
     fn enter(&mut self, out: &mut Outbox) {
+        debug_assert!(
+            self.catch_up.is_none(),
+            "a write follows its session's events"
+        );
         let command = &mut self.operation.command;
         out.submit(Input::Write {
             ticket: self.ticket,
@@ -178,8 +189,7 @@ impl Write {
         }
     }
 
-    /// Asks this node's replica to hold what the session has seen, and to pull the rest from a
-    /// peer.
+    /// Asks the local replica for the session's events, and to pull missing events from a peer.
     fn hold(&self, from: Option<NodeId>, out: &mut Outbox) {
         if let Some(catch_up) = &self.catch_up {
             out.submit(Input::Hold {
@@ -191,7 +201,7 @@ impl Write {
         }
     }
 
-    /// Handles the replica's answer whether it holds what the session has seen.
+    /// Handles the local replica's report on the session's events.
     pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
         let Some(catch_up) = &mut self.catch_up else {
             return;
@@ -226,6 +236,10 @@ impl Write {
                 return;
             }
         };
+        debug_assert!(
+            self.entered.is_none(),
+            "the local replica applies a write once"
+        );
         let dots = dots_of(&sending);
         if let Some(seen) = &mut self.operation.session {
             seen.join(&dots);
@@ -283,7 +297,8 @@ impl Write {
                 self.send_to_owners(PeerRequest::Again(again), out);
             }
             Sending::Held(holders) => {
-                // An owner that lacks it has to pull it, which takes too long to wait for.
+                // The event is no longer logged. An owner without the event needs a full sync,
+                // which takes too long to wait for.
                 for &node in &self.other_owners {
                     if holders.contains(&node) {
                         self.tally.ack(node);
@@ -325,7 +340,7 @@ impl Write {
         self.ask_stand_ins(out);
     }
 
-    /// Handles a relay's answer which owners have the write. It names none if it has failed.
+    /// Handles a relay's list of the owners that have the write. A failed relay lists none.
     pub(crate) fn handle_relayed(&mut self, relay: NodeId, acked: &[NodeId], out: &mut Outbox) {
         acked.iter().for_each(|&owner| self.tally.ack(owner));
         let relays = self.relays.as_mut();
@@ -343,7 +358,7 @@ impl Write {
             .is_some_and(|relays| relays.awaits(node))
     }
 
-    /// Handles a node's answer whether it has the write.
+    /// Handles the acknowledgement or the failure of an owner or stand-in.
     pub(crate) fn handle_ack(&mut self, from: NodeId, acked: bool, out: &mut Outbox) {
         if self.awaits_relay(from) {
             return self.handle_relayed(from, &[], out);
@@ -386,13 +401,17 @@ impl Write {
             return catch_up.failed(self.timed_out).map(Err);
         }
         let Some(entered) = &mut self.entered else {
+            // The command is queued at the replica, and may still be applied.
             return self.timed_out.then_some(Err(OperationError::Unknown));
         };
         let WriteOperation { w, pw, .. } = self.operation;
+        debug_assert!(pw <= w, "owners count towards w");
         let owners = self.tally.acks();
         let stand_ins = self.stand_ins.acks();
         let acks = self.tally.acks_towards(w) + stand_ins;
         if owners < pw || acks < w {
+            // The write fails before its deadline if the missing answers cannot complete the
+            // quorum.
             let possible = self.tally.possible_towards(w) + self.stand_ins.possible();
             let is_impossible = self.tally.is_impossible() || possible < w;
             let (acks, required) = if acks < w { (acks, w) } else { (owners, pw) };
@@ -441,8 +460,8 @@ impl Write {
         earlier.fold(self.operation.deadline, Time::min)
     }
 
-    /// Handles an owner's refusal. Returns whether that owner is asked again: it does not know the
-    /// newest layout yet, or lacks an archive or what the write builds on.
+    /// Handles an owner's refusal. Returns true if the owner is asked again, because it only lacks
+    /// the newest layout, an archive or an earlier event.
     pub(crate) fn handle_refused(
         &mut self,
         now: Time,
@@ -470,7 +489,7 @@ impl Write {
         late.is_some_and(|late| late.add(now, from))
     }
 
-    /// Lets late owners pull the write, if it is time for that.
+    /// Tells late owners to pull the write, once their pause is over.
     fn ask_late_owners(&mut self, now: Time, out: &mut Outbox) {
         if let (Some(late), Some(entered)) = (&mut self.late_owners, &self.entered)
             && let Some(owners) = late.take_due(now)

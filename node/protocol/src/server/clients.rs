@@ -14,72 +14,68 @@ use crate::service::api::{Accepted, NodeTask, ResponseFormat, encode_response};
 use common::time::{Moment, Time};
 use wire::{Response, StrongAction};
 
-/// What a driver keeps with the request of a client, to send the response.
+/// The driver's handle for sending a response to a client.
 pub trait Client {
-    /// Returns who has sent it.
+    /// The identity from the client's certificate.
     fn requester(&self) -> &Arc<Requester>;
 
-    /// Returns from where.
+    /// The address of the client's socket.
     fn address(&self) -> SocketAddr;
 
     /// Returns a number that the requests of one connection share.
     fn connection(&self) -> usize;
 
-    /// Sees the result from which the response is made. That is for checks.
+    /// Lets the simulator inspect a result before it is encoded.
     fn observe_result(&mut self, _result: &OperationResult) {}
 }
 
 /// Knows which rows the store has in memory. By default nothing is known.
 pub trait RowCache {
-    /// Returns whether it has nothing of a row.
+    /// Returns true if the row is not cached, so a read may need the disk.
     fn lacks(&self, _row: &RowKey) -> bool {
         false
     }
 
-    /// Returns whether it has a row, which is at most [`SMALL_RESPONSE`](super::SMALL_RESPONSE).
+    /// Returns true if the row is cached, and no larger than
+    /// [`SMALL_RESPONSE`](super::SMALL_RESPONSE).
     fn has_small(&self, _row: &RowKey) -> bool {
         false
     }
 }
 
-/// A request as it has arrived.
 #[derive(Debug)]
 pub struct ClientRequest<'a, C> {
-    /// Its ticket.
+    /// Identifies the request until the response is sent. The driver never reuses a ticket.
     pub ticket: u64,
-    /// Its client.
     pub client: C,
-    /// Its timeout counts from then, so it includes the wait for the server.
+    /// When the request arrived. The deadline counts from here, and so includes queueing time.
     pub arrived: Moment,
-    /// How far the wall clock of that moment can be relied on.
+    /// How reliable the wall clock was at arrival.
     pub certainty: Certainty,
-    /// Any bytes.
+    /// The encoded request, which is untrusted and not yet validated.
     pub bytes: &'a [u8],
 }
 
-/// What has become of a request.
+/// How the server has dispatched a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handled {
-    /// The next effect is its response.
+    /// The response is the next effect.
     Answered,
-    /// It is an operation on keys, with this deadline.
+    /// An operation on keys has begun, with this deadline.
     Operation(Time),
-    /// It concerns the whole node or the cluster.
+    /// The control machine handles the request.
     Task,
 }
 
-/// What a client asked for, as far as the metrics distinguish it.
+/// The label of a request in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
-    /// A read of data.
     Read,
-    /// A write.
     Write,
-    /// A request about a lease. Those of waiters are slow on purpose.
+    /// Waiters are slow on purpose, so leases stay out of the latency of reads and writes.
     Lease,
-    /// The poll of a watch. It is slow on purpose too.
+    /// A long poll, which is also slow on purpose.
     Watch,
-    /// An inspection of replicas.
     Inspect,
     /// A request about the ring, a status or a bucket.
     Cluster,
@@ -95,7 +91,6 @@ pub struct Task<C> {
     waiter: WaitingClient<C>,
 }
 
-/// A client that waits for its response.
 #[derive(Debug)]
 pub(super) struct WaitingClient<C> {
     pub(super) client: C,
@@ -111,7 +106,8 @@ pub(super) struct PendingOperation<C> {
 }
 
 impl<C: Client, P> Server<C, P> {
-    /// Handles a client's request. `observe` sees it if it is well-formed and there is a cluster.
+    /// Handles a client's request. `observe` is called for each well-formed request once the node
+    /// belongs to a cluster.
     pub fn handle_request(
         &mut self,
         now: Moment,
@@ -213,7 +209,7 @@ impl<C: Client, P> Server<C, P> {
         self.expired
     }
 
-    /// Begins an operation or lets it wait, and keeps what is needed to answer its client.
+    /// Begins an operation. A read may first have to wait for memory for its response.
     fn begin_operation(
         &mut self,
         now: Moment,
@@ -228,12 +224,13 @@ impl<C: Client, P> Server<C, P> {
             waiter,
             format,
         };
-        self.operations.insert(ticket, pending);
+        let previous = self.operations.insert(ticket, pending);
+        debug_assert!(previous.is_none(), "tickets are unique");
         let ClientOperation::Read(read) = &mut operation else {
             return self.coordinate(now, ticket, operation);
         };
         let row = row_of(&read.selection);
-        // What is not in memory here is hardly in memory at the other owners.
+        // Owners cache much the same rows, so a miss here predicts disk reads at the other owners.
         read.is_costly |= read.r > 1 && row.is_some_and(|row| cache.lacks(row));
         // Small rows that are in use do not queue behind large ones.
         if self.read_memory.try_begin(ticket) || row.is_some_and(|row| cache.has_small(row)) {
@@ -249,7 +246,6 @@ impl<C: Client, P> Server<C, P> {
         }
     }
 
-    /// Hands an operation to the coordinator.
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         self.expired += u64::from(operation.deadline() <= now.time);
         self.refresh_verdicts(now);
@@ -267,7 +263,7 @@ impl<C: Client, P> Server<C, P> {
         self.respond(now, pending.waiter, pending.kind, response);
     }
 
-    /// Encodes a response, and accounts for it.
+    /// Encodes a response, and charges the client's quota and the memory budget for the bytes.
     pub(super) fn respond(
         &mut self,
         now: Time,

@@ -1,4 +1,4 @@
-//! What a server asks its driver to do.
+//! The I/O that a server requests from its driver.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -10,7 +10,7 @@ use ring::NodeId;
 use ring::gossip::GossipTransmit;
 use wire::Response;
 
-/// What the driver of a [`Server`](super::Server) must do.
+/// An action for the driver of a [`Server`](super::Server).
 #[derive(Debug)]
 #[expect(
     clippy::large_enum_variant,
@@ -18,65 +18,52 @@ use wire::Response;
 )]
 pub enum Effect<C, P> {
     /// Send a request to peers, and call `handle_reply` once for each of them.
-    Call {
-        /// The peers.
-        calls: Calls,
-        /// The request.
-        request: NodeRequest,
-    },
+    Call { calls: Calls, request: NodeRequest },
     /// Send a gossip message, or drop it if there is no connection.
     Gossip(GossipTransmit),
     /// Answer a peer.
     Reply {
-        /// What came with its request.
+        /// The handle that the driver passed with the request.
         to: P,
-        /// The answer.
         reply: NodeReply,
     },
     /// Answer a client.
     Respond {
-        /// What came with its request.
+        /// The handle that the driver passed with the request.
         to: C,
-        /// What it has asked for.
         kind: RequestKind,
-        /// The answer.
         response: Response,
-        /// Its bytes. They count as memory of reads until they are dropped.
+        /// The encoded response, which counts against the memory budget of reads until dropped.
         frame: Bytes,
     },
-    /// Hand this to the replicas, and their outputs to `handle_output`.
+    /// Pass the input to the replicas, and their outputs to `handle_output`.
     Submit(Queued),
     /// Read these rows without the replica, and call `handle_rows`. If that cannot be done now,
     /// submit the input.
     Read(Input),
-    /// Do as for [`control::Effect::Persist`].
-    Persist {
-        /// The number of the state.
-        number: u64,
-        /// The state.
-        bytes: Vec<u8>,
-    },
-    /// Run this where no request waits for it, and call `handle_job`.
+    /// Store the agreed state: see [`control::Effect::Persist`].
+    Persist { number: u64, bytes: Vec<u8> },
+    /// Run the job on a background thread, and then call `handle_job`.
     Run(Job),
     /// Call `handle_measurements` with this at once.
     Measure(Inquiry<P>),
-    /// Hand this to the connections and to the other shards.
+    /// Pass the update to the connections and to the other shards.
     Update(Update),
-    /// Hand this to `handle_task` of the first shard.
+    /// Pass the task to `handle_task` of the first shard.
     Forward(Box<Task<C>>),
-    /// Show this to operators.
+    /// Update the metrics, traces or readiness.
     Notice(Notice),
 }
 
-/// The peers that get one request, each with what to pass with its reply.
+/// The receivers of one request, each with the tag to pass to `handle_reply`.
 pub type Calls = SmallVec<[(NodeId, Caller); 2]>;
 
-/// What operators can see of a server. Nothing else depends on it.
+/// Information for operators. The protocol never depends on a notice.
 #[derive(Debug)]
 pub enum Notice {
-    /// Something for the metrics of gossip.
+    /// An update of the gossip metrics.
     Control(control::Notice),
-    /// What the readiness of the node depends on has changed.
+    /// An input of the node's readiness has changed.
     Health(Health),
     /// The next effect is a repair that a read has caused.
     Repair {
@@ -87,12 +74,11 @@ pub enum Notice {
     },
 }
 
-/// An input for the replicas, and its approximate size.
+/// An input for the replicas.
 #[derive(Debug)]
 pub struct Queued {
-    /// The input.
     pub input: Input,
-    /// Its size, for the cap on one batch.
+    /// The approximate size, which counts towards the cap on one batch.
     pub bytes: usize,
 }
 

@@ -36,12 +36,10 @@ pub enum NodeRequest {
     Replica {
         /// How long the caller waits for the reply, to the millisecond.
         left: Duration,
-        /// The request.
         request: PeerRequest,
     },
     /// A request about the cluster.
     Cluster(ClusterRequest),
-    /// Asks for a report.
     Report,
     /// A gossip message, which has no reply.
     Gossip(Bytes),
@@ -52,13 +50,9 @@ pub enum NodeRequest {
 /// The reply to a [`NodeRequest`].
 #[derive(Clone, Debug)]
 pub enum NodeReply {
-    /// The reply to [`NodeRequest::Replica`].
     Replica(PeerReply),
-    /// The reply to [`NodeRequest::Cluster`].
     Cluster(ClusterReply),
-    /// The reply to [`NodeRequest::Report`].
     Report(NodeReport),
-    /// The reply to [`NodeRequest::Introduce`].
     Introduction(Introduction),
 }
 
@@ -120,7 +114,6 @@ impl NodeRequest {
 }
 
 impl NodeReply {
-    /// Returns the reply of a replica. `None` if it is another one.
     #[must_use]
     pub fn into_replica(self) -> Option<PeerReply> {
         match self {
@@ -129,7 +122,6 @@ impl NodeReply {
         }
     }
 
-    /// Returns the reply about the cluster. `None` if it is another one.
     #[must_use]
     pub fn into_cluster(self) -> Option<ClusterReply> {
         match self {
@@ -138,7 +130,6 @@ impl NodeReply {
         }
     }
 
-    /// Returns the report. `None` if it is another reply.
     #[must_use]
     pub fn into_report(self) -> Option<NodeReport> {
         match self {

@@ -14,7 +14,7 @@
 //! other request to this process has, and with a value of the driver's that says where its answer
 //! goes: a [`Client`], or a `P` for a peer.
 //!
-//! Only the first shard has a [`Control`]. It tells the others its results as [`Update`]s.
+//! Only the first shard has a [`Control`], whose results reach the other shards as [`Update`]s.
 //!
 //! | file | what it decides |
 //! |---|---|
@@ -103,7 +103,6 @@ pub struct Server<C, P> {
     effects: VecDeque<Effect<C, P>>,
 }
 
-/// What the server of a shard starts with.
 #[derive(Debug)]
 pub struct ServerSetup {
     /// The identity of the process.
@@ -112,18 +111,17 @@ pub struct ServerSetup {
     pub shard: Shard,
     /// The control machine of the node, for the first shard.
     pub control: Option<Control>,
-    /// The settings of its coordinator.
     pub coordinator: CoordinatorConfig,
     /// The limits of the node's vnodes.
     pub limits: Limits,
-    /// What all shards count together.
+    /// The counters and quotas that all shards share.
     pub accounts: Arc<SharedAccounts>,
     /// The source of all randomness.
     pub seed: u64,
 }
 
 impl<C: Client, P> Server<C, P> {
-    /// Starts the machine. It refuses everything until it is told the agreed state.
+    /// Creates a server, which refuses all requests until the agreed state arrives.
     #[must_use]
     pub fn new(now: Time, setup: ServerSetup) -> Self {
         let node = setup.here.node;
@@ -148,7 +146,7 @@ impl<C: Client, P> Server<C, P> {
         }
     }
 
-    /// Returns what the driver must do next.
+    /// Returns the driver's next action.
     pub fn poll_effect(&mut self, now: Moment) -> Option<Effect<C, P>> {
         while self.effects.is_empty() {
             // Operations must not go on by a state that the control machine has replaced.
@@ -178,7 +176,7 @@ impl<C: Client, P> Server<C, P> {
         timeouts.into_iter().flatten().min()
     }
 
-    /// Does what is due. Calling it too early does no harm.
+    /// Runs the timers that are due. An early call does no harm.
     pub fn handle_timeout(&mut self, now: Moment) {
         self.coordinator.handle_timeout(now);
         self.handle_control_timeout(now);

@@ -13,7 +13,7 @@ use crate::service::cluster::{Admitted, ClusterRequest};
 use common::time::{Moment, Time};
 use ring::NodeId;
 
-/// What a shard knows of the other nodes.
+/// A shard's view of the other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     /// The processes whose requests the replicas serve.
@@ -27,17 +27,17 @@ pub(super) struct Peers {
 /// A request of a peer as it has arrived.
 #[derive(Debug)]
 pub struct PeerCall<P> {
-    /// Its ticket.
+    /// Identifies the request until the reply is sent.
     pub ticket: u64,
     /// The peer.
     pub from: NodeId,
-    /// Its process, unless that has not sent a hello.
+    /// The peer's process instance; `None` before the peer's hello.
     pub instance: Option<u64>,
     /// The time that the peer waits counts from then.
     pub arrived: Time,
     /// The request.
     pub request: NodeRequest,
-    /// Its size.
+    /// The size of the encoded request.
     pub bytes: usize,
     /// Where the reply goes.
     pub reply_to: P,

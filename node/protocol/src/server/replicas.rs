@@ -1,4 +1,4 @@
-//! What goes to this node's replicas, and where their outputs go.
+//! Routes inputs to this node's replicas, and their outputs back.
 
 use std::sync::Arc;
 
@@ -114,7 +114,7 @@ impl<C: Client, P> Server<C, P> {
 
     fn begin_read(&mut self, now: Moment, input: Input) {
         if input.is_overdue(now.time) {
-            // The replica refuses it, and counts it.
+            // The replica refuses the read, and counts the refusal.
             self.queue(input);
         } else if input.as_read().is_some_and(|read| self.is_dropped(read)) {
             self.answer_read(now, &input, Err(Refusal::Dropped));

@@ -1,4 +1,4 @@
-//! What a command does, as pure functions of one key each.
+//! Redis commands, each as a pure function of one key.
 
 mod collections;
 mod expiry;
@@ -35,21 +35,21 @@ pub(crate) type Outcome = Result<Reply, Reply>;
 /// Takes the words behind the key, as many as the command's arity demands.
 pub(crate) type Function = fn(&mut Entry, &[Bytes]) -> Outcome;
 
-/// What a command reads of its key.
+/// The part of a key that a command reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reads {
     Nothing,
-    /// Whether it exists, its type and its time to live.
+    /// The key's existence, type and time to live.
     Type,
-    /// That, and the fields that its words name.
+    /// The type, and the hash fields that the arguments name.
     Fields,
-    /// The same, but each name has a value behind it.
+    /// Like `Fields`, but a value follows each name.
     Pairs,
-    /// That, and the members that its words name.
+    /// The type, and the set members that the arguments name.
     Members,
-    /// The same in a sorted set.
+    /// Like `Members`, for a sorted set.
     Scores,
-    /// The same, but each member has a score before it, and options may come first.
+    /// Like `Scores`, but a score precedes each member, and options may come first.
     ScoredMembers,
     Everything,
 }
@@ -58,20 +58,19 @@ pub(crate) enum Reads {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Writes {
     Never,
-    /// Its change is right whatever number the key holds.
+    /// The change is correct whatever number the key holds.
     Increment,
-    /// Neither its reply nor its result depends on what the key holds.
+    /// Neither the reply nor the result depends on the old value.
     Overwrite,
-    /// It removes the key, and says whether there was one.
+    /// Removes the key, and reports whether the key existed.
     Delete,
-    /// It removes a range of a sorted set or a list.
+    /// Removes a range of a sorted set or a list.
     Trim,
     Change,
-    /// It writes depending on the value, or returns that.
+    /// The write or the reply depends on the old value.
     Conditional,
 }
 
-/// What a command needs of its key.
 pub(crate) type Access = (Reads, Writes);
 
 /// A command, split by its keys.
@@ -87,7 +86,7 @@ pub(crate) struct Call {
     pub(crate) key: Bytes,
     pub(crate) reads: Reads,
     pub(crate) writes: Writes,
-    /// It may compute for long.
+    /// The call is a script or matches a pattern, and so may compute for long.
     pub(crate) is_slow: bool,
     work: Work,
     words: Vec<Bytes>,
@@ -100,7 +99,7 @@ enum Work {
     Watch(Watch, Look),
 }
 
-/// How the replies for its keys become that of a command.
+/// How the replies for several keys combine into the command's reply.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Combine {
     Only,
@@ -138,7 +137,7 @@ impl Command {
         table::GROUPS.iter().flat_map(|(_, commands)| *commands)
     }
 
-    /// Returns `None` if it has no keys of its own.
+    /// Returns `None` for a command without keys.
     pub(crate) fn plan(&self, words: &[Bytes]) -> Option<Result<Plan, Reply>> {
         let call = |access, function, words: &[Bytes]| Call {
             is_slow: self.name.ends_with("SCAN"),
@@ -222,7 +221,7 @@ impl Call {
         }
     }
 
-    /// Returns the fields or members that it names, if it [reads](Reads) some.
+    /// Returns the fields or members that the call [reads](Reads) by name.
     pub(crate) fn names(&self) -> impl Iterator<Item = &Bytes> {
         let (first, step) = match self.reads {
             Reads::Pairs => (0, 2),
@@ -232,7 +231,7 @@ impl Call {
         self.words.iter().skip(first).step_by(step)
     }
 
-    /// Returns about how much memory it takes until it is answered.
+    /// Estimates the memory that the pending call takes.
     pub(crate) fn size(&self) -> usize {
         let words = self.words.iter().chain([&self.key]);
         CALL_OVERHEAD
@@ -349,7 +348,7 @@ fn indexes(first: i64, last: i64, length: usize) -> Range<usize> {
     start..clamp(last, 1).max(start)
 }
 
-/// Returns the name of a command or an option. It is short and printable, so errors can quote it.
+/// Returns the name of a command or an option, short and printable enough for an error message.
 pub(crate) fn upper_case(word: &[u8]) -> String {
     if word.len() <= LONGEST_NAME && word.iter().all(u8::is_ascii_graphic) {
         return String::from_utf8_lossy(word).to_ascii_uppercase();

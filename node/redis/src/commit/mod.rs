@@ -42,16 +42,16 @@ pub(crate) struct Commit<'a> {
     fields: Fields,
     /// The size of the copy before the calls ran on it.
     size: (usize, usize),
-    /// They hold if the write succeeds.
+    /// The replies to send if the write succeeds.
     replies: Vec<Reply>,
-    /// What follows a [`Step::Delete`].
+    /// The write that follows a [`Step::Delete`].
     after_delete: Option<Write>,
     has_deleted: bool,
     /// The edits of a lone trim, entry by entry.
     trimmed: Vec<Edit>,
 }
 
-/// What the store has to do next.
+/// The store's next action.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Step {
     ReadWhole,
@@ -73,13 +73,14 @@ pub(crate) enum Step {
 pub(crate) struct Write {
     pub(crate) edits: Vec<Edit>,
     pub(crate) fingerprint: Option<u64>,
-    /// What the fingerprint and the returned state cover. Empty for the whole key.
+    /// The part of the key that the fingerprint and the returned state cover. Empty for the whole
+    /// key.
     pub(crate) excerpt: Vec<Pick>,
     pub(crate) requirements: Vec<Requirement>,
     pub(crate) returns_state: bool,
 }
 
-/// What a bucket shows of a key.
+/// A key as read from the bucket.
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) state: State,
@@ -92,24 +93,24 @@ pub(crate) struct Stored {
 pub(crate) enum Refusal {
     /// The key is not as the write demands.
     Conflict,
-    /// Its upgrade is not finished.
+    /// The cluster's upgrade is not finished.
     Unsupported,
     /// The write would change more rows than one may.
     TooManyRows,
-    /// The request, its answer or the key exceeds another limit.
+    /// The request, the answer or the key exceeds another limit.
     TooLarge,
     Malformed,
     Full,
 }
 
-/// What the calls run on.
+/// The state of the key that the calls run on.
 #[derive(Debug)]
 enum Basis {
     /// The key was not read, and whatever it holds is replaced.
     Nothing,
-    /// It was not read, and is taken for a missing one.
+    /// The key was not read, and is assumed to be missing. The node checks the type.
     Assumption,
-    /// These parts of it, and their fingerprint.
+    /// Some parts of the key, with their fingerprint.
     Excerpt(Vec<Pick>, u64),
     Whole(u64),
     /// The whole key, which has no fingerprint because it was read in pages.
@@ -119,7 +120,7 @@ enum Basis {
 }
 
 impl<'a> Commit<'a> {
-    /// `missing` is the key as it would be if it did not exist, here and below.
+    /// Here and below, `missing` is the entry to use if the key does not exist.
     pub(crate) fn begin(
         key: &'a Bytes,
         calls: &'a [Call],
@@ -172,6 +173,7 @@ impl<'a> Commit<'a> {
     }
 
     pub(crate) fn handle_run(&mut self, entry: &Entry, replies: Vec<Reply>) -> Step {
+        debug_assert!(replies.len() == self.calls.len(), "each call has one reply");
         if self.has_only(Writes::Never) {
             return Step::Finish(replies);
         }
@@ -228,6 +230,8 @@ impl<'a> Commit<'a> {
                 write.requirements.extend(growth.requirement());
             }
             Basis::Whole(fingerprint) => {
+                // Increments commute, so they need no condition. Their replies come from the
+                // returned state.
                 write.fingerprint = (!write.returns_state).then_some(*fingerprint);
             }
         }
@@ -315,7 +319,7 @@ impl<'a> Commit<'a> {
         }
     }
 
-    /// Returns what can still be done when there is no time left to start over.
+    /// Returns a fallback for when there is no time left to start over.
     ///
     /// After a restart, the nodes fold the shares of counters, and each fold fails a condition on
     /// the whole key. With two shares each, so many counters would be deleted in steps anyway.
@@ -356,7 +360,7 @@ impl<'a> Commit<'a> {
         Step::ReadWhole
     }
 
-    /// Begins to remove what a lone trim has removed from its copy.
+    /// Begins to remove a lone trim's entries under the weaker condition of a [`Removal`].
     fn begin_removal(&mut self) -> Option<Step> {
         let removal = Removal::new(std::mem::take(&mut self.trimmed));
         let first = removal.read().filter(|_| self.has_excerpts)?;

@@ -17,7 +17,7 @@ use crate::resp::{Protocol, Reply};
 use crate::store::Answer;
 use views::clock::Stopwatch;
 
-/// The number of a request, and what one of its parts has brought.
+/// The number of a request, and the answer to one of its parts.
 type Ended = (usize, Places, Answer);
 
 /// How and when a request was made.
@@ -34,7 +34,7 @@ pub(super) struct Pipeline {
     /// The number of the first one.
     first: usize,
     running: FuturesUnordered<BoxFuture<'static, Ended>>,
-    /// It counts among the busy connections.
+    /// Whether this connection is counted as busy.
     is_busy: bool,
     /// No request may begin beside the last one.
     is_alone: bool,

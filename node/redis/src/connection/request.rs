@@ -1,4 +1,4 @@
-//! One request, split into a part for each of its keys, and its reply as it comes together.
+//! Splits a request into one part for each key, and assembles the reply.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -9,7 +9,7 @@ use crate::commands::{Call, Combine, MAY_BE_APPLIED, Plan, Writes};
 use crate::resp::Reply;
 use crate::store::Answer;
 
-/// A command: its work on keys, or its reply already.
+/// A command's work on keys, or an immediate reply.
 pub(super) type Step = Result<Plan, Reply>;
 
 /// A request that is not answered yet.
@@ -25,7 +25,7 @@ pub(super) struct Request {
     is_transaction: bool,
     /// The keys whose writes the cluster has carried out.
     written_keys: usize,
-    /// The first command is not the client's, but that of its watch.
+    /// The first command checks the connection's WATCH, and has no place in the reply.
     is_watched: bool,
     request_bytes: usize,
     reply_bytes: usize,
@@ -40,7 +40,7 @@ pub(super) struct Part {
 pub(super) enum Work {
     /// Calls on one key of a database.
     Key(u8, Bytes, Vec<Call>),
-    /// It begins when all earlier requests are answered, and later ones wait for it.
+    /// A barrier in the pipeline: earlier requests finish first, and later requests wait.
     Alone(BoxFuture<'static, Reply>),
 }
 
@@ -92,7 +92,7 @@ impl Request {
         request
     }
 
-    /// The same, behind a look of the connection's watch.
+    /// Builds a request whose first call checks the connection's WATCH.
     pub(super) fn watched(database: u8, look: Option<Call>, commands: Vec<Step>) -> Self {
         let is_watched = look.is_some();
         let look = look.map(|call| Ok(call.into()));
@@ -102,7 +102,7 @@ impl Request {
         }
     }
 
-    /// Lets it answer with an array of the replies to its commands.
+    /// Makes the reply an array with one element for each command.
     pub(super) fn in_transaction(mut self) -> Self {
         self.is_transaction = true;
         self

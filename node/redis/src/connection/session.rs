@@ -53,7 +53,7 @@ impl Session {
         self.login.is_some()
     }
 
-    /// Completes when its password is removed.
+    /// Completes when the connection's password is removed from the users file.
     pub(super) async fn lapses(&mut self) {
         match &mut self.login {
             Some(login) => login.lapses(|_| true).await,
@@ -82,12 +82,12 @@ impl Session {
         self.front.log.refusals_in(reply, &self.client);
     }
 
-    /// Returns about how much memory its transaction and its watch take.
+    /// Estimates the memory of the open transaction and the WATCH.
     pub(super) fn size(&self) -> usize {
         self.transaction.as_ref().map_or(0, Transaction::memory) + self.watched.memory()
     }
 
-    /// Returns what has to be done for a request.
+    /// Turns a command into the work that answers it.
     pub(super) fn handle(&mut self, command: Result<&Command, Reply>, words: &[Bytes]) -> Request {
         command
             .and_then(|command| self.dispatch(command, words))
@@ -258,7 +258,7 @@ impl Session {
         Ok((transaction, std::mem::take(&mut self.watched)))
     }
 
-    /// After a failure, the connection stays what it was.
+    /// A failed login keeps the connection's previous user.
     fn log_in(&mut self, (name, password): login::Claim<'_>) -> bool {
         let credentials = &self.front.credentials;
         let Some(login) = credentials.log_in(name, password, self.account.peer()) else {

@@ -9,8 +9,8 @@
 //! | `o` | map | a [sorted set or a list](super::ordered) |
 //! | `t` | register | nothing. It is written when only the time to live changes |
 //!
-//! A number is its base plus its counter, so increments of all regions add up. The condition of a
-//! write does not notice a change of the time to live, but it notices `t`.
+//! A number is a base plus a counter, so the increments of all regions add up. A write's condition
+//! ignores the time to live, so `t` makes such a change visible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use super::ordered::{LIST, ORDERED, Ordered, SORTED_SET};
 use super::{Cell, Entry, Origin, Value, integer};
 use starling::wire::{Edit, Expiry, Field, Kind, MAX_ELEMENTS, Mutation, State};
 
-/// What a bucket holds of a key. After concurrent writes, that may be values of several types.
+/// The stored fields of a key. After concurrent writes, values of several types may coexist.
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
     string: StoredCell,
@@ -66,7 +66,8 @@ impl Fields {
         fields
     }
 
-    /// Stands for a key that was not read, so that its edits remove whatever it may hold.
+    /// Stands for a key that was not read. Every type counts as present, so the edits remove any
+    /// old value.
     pub(crate) fn unread() -> Self {
         Self {
             string: StoredCell {
@@ -195,7 +196,7 @@ impl Fields {
         edits
     }
 
-    /// Returns the paths of its items, and of its members that have the same score in `other`.
+    /// Returns the paths of all list items, and of the members that have the same score in `other`.
     pub(crate) fn ordered_paths_as_in(mut self, other: &Self) -> BTreeSet<Vec<ByteBuf>> {
         self.ordered
             .sorted_set

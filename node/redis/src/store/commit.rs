@@ -1,4 +1,4 @@
-//! Carries out the steps of a [`Commit`], and starts it over while other fronts get in its way.
+//! Carries out the steps of a [`Commit`], and starts over after a conflict with another front.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

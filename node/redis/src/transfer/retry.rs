@@ -19,7 +19,7 @@ pub(super) async fn patiently<T, F: Future<Output = anyhow::Result<T>>>(
     loop {
         match request().await {
             Err(error) if is_transient(&error) && began.elapsed() < PATIENCE => {
-                tokio::time::sleep(PAUSE).await
+                tokio::time::sleep(PAUSE).await;
             }
             result => return result,
         }

@@ -59,13 +59,13 @@ struct SubjectVerdict {
 struct Report {
     sequence: u64,
     level: Level,
-    /// When it was reported, on this node's clock.
+    /// When the suspicion was reported, on this node's clock.
     reported: Duration,
 }
 
 impl Verdicts {
-    /// Records a suspicion. Returns whether it is new; then it should be forwarded, and the member
-    /// [judged](Self::judge).
+    /// Records a suspicion. Returns true for a new suspicion, which the caller should forward
+    /// before [judging](Self::judge) the member.
     pub fn handle_suspicion(&mut self, now: Duration, suspicion: &Suspicion) -> bool {
         let reported = now.saturating_sub(suspicion.age);
         let verdict = self

@@ -26,7 +26,7 @@ pub enum GossipError {
     MalformedMessage(MalformedMessage),
 }
 
-/// What is wrong with a message.
+/// Why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MalformedMessage {
     /// The message ends too early.
@@ -35,7 +35,7 @@ pub enum MalformedMessage {
     Trailing,
     /// The message is longer than allowed.
     Long,
-    /// A number is out of its range or not in its shortest form.
+    /// A number is out of range, or not in the shortest encoding.
     Number,
     /// A flag is neither 0 nor 1.
     Flag,

@@ -47,7 +47,7 @@ pub struct Mirror<T = State> {
     shared: Arc<Shared>,
     convert: Convert<T>,
     changes: watch::Receiver<()>,
-    /// It ends with the last clone.
+    /// Dropping the last clone aborts the task.
     task: Arc<JoinSet<()>>,
 }
 
@@ -164,8 +164,9 @@ impl<T> Mirror<T> {
     /// Returns the value of a key; `None` if it does not exist or has expired.
     ///
     /// # Errors
-    /// If the value cannot be decoded. Or if the copy has failed for good: it has outgrown its
-    /// limit, the bucket was dropped, or the client may no longer read it.
+    /// If the value cannot be decoded, or the copy has failed permanently: the size limit was
+    /// exceeded, the bucket was dropped, the right to read was revoked, or the client's runtime has
+    /// ended.
     pub fn get(&self, key: impl Into<Key>) -> Result<Option<T>, Error> {
         let target = KeyTarget {
             key: key.into(),

@@ -132,7 +132,7 @@ pub enum PositionError {
     /// The position would be longer than [`MAX_POSITION`], because actors or directions changed too
     /// often on its path. Items that are inserted again elsewhere get short positions.
     TooLong {
-        /// How many bytes it would have.
+        /// The length that the position would have, in bytes.
         length: usize,
     },
 }

@@ -1,9 +1,8 @@
 //! The full sync: a vnode takes over all rows of another owner, page by page.
 //!
-//! A vnode needs it for events that the other owner has trimmed from its event log, so that they
-//! cannot be pulled one by one. That happens when the vnode has lost what it once held durably (a
-//! new disk, a restored backup), when it was away until the log was cut (`vnode/cap`), and when it
-//! lacks a no-op for lost events (`missing_causes`).
+//! A vnode needs a full sync for events that the other owner has trimmed from the event log. That
+//! happens after a new disk or a restored backup, after an absence that outlasted the log
+//! (`vnode/cap`), and when a no-op for lost events is missing (`missing_causes`).
 //!
 //! ```text
 //!   pages of rows       joined with the rows here; rows that a page lacks were removed there
@@ -15,8 +14,8 @@
 //! Events that the source still logs are pulled between the first page and the second, and whenever
 //! a backlog builds up. Pulls bring them in the order of their dots, which leaves few gaps.
 //!
-//! A sync continues after the end of either process, and with another source, at the page that it
-//! had reached (`progress`). If no owner can continue with it, it is given up.
+//! A sync resumes at the last stored page after a restart of either side, also from another source
+//! (`progress`). A sync that no owner can continue is abandoned.
 
 use bytes::Bytes;
 
@@ -31,12 +30,11 @@ use crdt::dots::DotSet;
 use crdt::{Clock, Context, Dot, Row};
 use ring::{NodeId, VnodeId};
 
-/// The full sync of a vnode, and what it leaves to do.
+/// A vnode's full sync, and the cleanup afterwards.
 #[derive(Debug, Default)]
 pub(crate) struct FullSync {
     progress: Option<Progress>,
-    /// Events that a full sync brought and that are not in the clock until all events below them
-    /// are.
+    /// Copied events that enter the clock only after all earlier events of their actor.
     held_back: DotSet,
     /// Rows may have been stored with contexts that no entry of the event log settles.
     has_contexts: bool,
@@ -46,7 +44,8 @@ pub(crate) struct FullSync {
     undecided: Vec<(RowKey, Row)>,
 }
 
-/// The most such rows that a sync remembers. The source checks the others when it gets them.
+/// The most undecided rows that a sync remembers. The source checks further rows when they reach
+/// the source.
 const MOST_UNDECIDED: usize = 4_096;
 
 impl FullSync {
@@ -60,7 +59,6 @@ impl FullSync {
         }
     }
 
-    /// Returns those rows, and forgets them.
     pub(crate) fn take_undecided(&mut self) -> Vec<(RowKey, Row)> {
         std::mem::take(&mut self.undecided)
     }
@@ -81,9 +79,9 @@ impl FullSync {
 
     /// Ends the sync. Returns the events that the clock gets now.
     ///
-    /// The others are held back. The version of such an event is gone at the source, and so is all
-    /// that told of its removal. Only a base of the source's clock explains it there, so a base of
-    /// the clock here has to explain it, too (I2): it waits until all events below it are pulled.
+    /// The other events are held back. At the source, both the version of such an event and the
+    /// context of its removal are gone, so only the clock's base explains the removal. The same
+    /// must hold here (I2), so the event waits until all earlier events are pulled.
     pub(crate) fn finish(
         &mut self,
         vnode: VnodeId,
@@ -103,8 +101,7 @@ impl FullSync {
         beyond_bases
     }
 
-    /// Returns the events that were held back and that need not be any longer: with them, the clock
-    /// has all events below them.
+    /// Returns the held-back events that no longer leave a gap in the clock.
     pub(crate) fn release(&mut self, clock: &Clock) -> DotSet {
         if self.held_back.is_empty() {
             return DotSet::default();
@@ -113,6 +110,10 @@ impl FullSync {
         all.join(&self.held_back);
         let waiting = self.held_back.difference(&all.bases());
         let released = self.held_back.difference(&waiting);
+        debug_assert!(
+            all.bases().covers(&released),
+            "released events leave no gap"
+        );
         self.held_back = waiting.difference(clock.dots());
         released
     }
@@ -139,8 +140,8 @@ impl FullSync {
         self.progress = progress.and_then(Progress::interrupted);
     }
 
-    /// Goes on with an interrupted full sync if an owner that was just heard has all that it will
-    /// bring.
+    /// Resumes an interrupted full sync, if the owner that just answered has all events of the
+    /// sync.
     pub(crate) fn resume(&mut self, heard: NodeId, owners: &Owners, clock: &Clock) {
         if let Some(progress) = &mut self.progress
             && let Some(view) = owners.peer(heard)
@@ -158,7 +159,7 @@ impl FullSync {
         self.give_up_if_stuck(owners);
     }
 
-    /// Gives an interrupted full sync up if no owner is left that could continue with it.
+    /// Abandons an interrupted full sync that no owner can continue.
     pub(crate) fn give_up_if_stuck(&mut self, owners: &Owners) {
         if let Some(progress) = self.progress.as_mut().filter(|_| owners.are_known()) {
             progress.give_up_if_stuck(owners.peers().map(|(owner, _)| owner));
@@ -175,9 +176,9 @@ impl FullSync {
         !self.is_under_way() && !self.settle_pass.is_due(clock)
     }
 
-    /// Will the full sync under way bring an event that is not here? Then the event must not come
-    /// by another way in the meantime. Its version may have been removed long ago, and the page
-    /// that said so, by leaving it out, may have passed already.
+    /// Returns true if the running sync will bring this missing event. Such an event must not
+    /// arrive by another path meanwhile: its version may be long removed, and the page that omitted
+    /// the version may have passed already.
     pub(crate) fn will_bring(&self, dot: Dot, clock: &Clock) -> bool {
         let Self {
             progress,
@@ -203,9 +204,9 @@ impl FullSync {
         dots.any(|dot| self.will_bring(dot, clock))
     }
 
-    /// Does another owner send such an event too early? One that has all events of the sync does
-    /// not: it has seen the removals that the pages reflect and that nobody logs any more. After a
-    /// restart, perhaps from a backup, it has to say so again.
+    /// Returns true if an owner sends an event that the sync has yet to bring. An owner with all
+    /// events of the sync is trusted, because that owner has seen the trimmed removals too. A
+    /// restart ends the trust, since the owner may have started from a backup.
     pub(crate) fn sends_too_early(
         &self,
         owner: NodeId,
@@ -224,16 +225,15 @@ impl FullSync {
         !is_trusted && self.will_bring_some(bundle, clock)
     }
 
-    /// Has a clock all events that the sync will bring, or has brought and holds back?
+    /// Returns whether a clock covers all events of the sync, including held-back events.
     fn is_within(&self, clock: &Clock) -> bool {
         mutant!(StaleSenderTrusted => return true);
         let progress = self.progress.as_ref();
         progress.is_none_or(|sync| sync.is_within(clock)) && clock.dots().covers(&self.held_back)
     }
 
-    /// Is a full sync needed for events that a pull from `peer` did not bring, since the peer has
-    /// trimmed them? It is not if an earlier one has brought all of them, and they wait for events
-    /// that can still be pulled.
+    /// Returns whether events that `peer` has trimmed need a full sync. No sync is needed if an
+    /// earlier sync holds all those events back, and the gaps before them can still be pulled.
     pub(crate) fn is_needed(
         &self,
         peer: Option<&PeerView>,
@@ -249,7 +249,7 @@ impl FullSync {
         !lacking.difference(held_back).is_empty() || (!lacking.is_empty() && !can_pull_more)
     }
 
-    /// Returns a row with the context that it would need without the full sync that is under way.
+    /// Adds to a row the context that the running sync implies.
     pub(crate) fn with_whole_context(&self, key: &RowKey, row: Row) -> Row {
         let progress = self.progress.as_ref();
         match progress.and_then(|progress| progress.context_of(key)) {
@@ -269,7 +269,6 @@ impl FullSync {
         self.progress.as_ref()
     }
 
-    /// Returns how far the sync has come; `None` if none is under way.
     pub(crate) fn progress_mut(&mut self) -> Option<&mut Progress> {
         self.progress.as_mut()
     }
@@ -280,7 +279,6 @@ impl FullSync {
     }
 }
 
-/// Returns a row with its own context and this one.
 pub(crate) fn with_more_context(mut row: Row, context: &Context) -> Row {
     let mut whole = row.context().clone();
     whole.join(context);

@@ -87,10 +87,9 @@ impl MissingCauses {
         }
     }
 
-    /// Deletes the missing causes when all of them have arrived, or when they are lost: no owner
-    /// has any of them, and `have_all_told` says that every owner has told what it has. In the
-    /// latter case `next` becomes a no-op for them: the caller must add that dot to the clock.
-    /// True if it must.
+    /// Deletes the missing causes once all have arrived or are lost. Causes are lost if every owner
+    /// has reported (`have_all_told`), and no owner has any. Then `next` becomes a no-op that
+    /// replaces the lost causes. Returns true if the caller must add `next` to the clock.
     pub(crate) fn resolve(
         &mut self,
         next: Dot,

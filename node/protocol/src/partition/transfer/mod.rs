@@ -1,4 +1,4 @@
-//! What a vnode remembers while it copies all rows of another owner, and afterwards.
+//! A vnode's state during and after a full sync.
 
 mod full_sync;
 mod missing_causes;

@@ -4,11 +4,10 @@
 //!   meta "syncing"   source | next page | events it brings | bases of the sources | missing events
 //! ```
 //!
-//! Each page is stored in one batch with the place that it leads to, so a sync continues after a
-//! restart. Any owner can send the next page if it has seen all events that the sync brings: its
-//! rows reflect them. So a source may change or restart on the way. Its next page counts only if it
-//! comes from the incarnation that has reported its clock, since another one may have lost its
-//! disk.
+//! Each page is stored in one batch with the next cursor, so a sync survives a restart. Any owner
+//! that has seen all events of the sync can send the next page, because that owner's rows reflect
+//! those events. A page counts only from the incarnation that reported the clock: a later
+//! incarnation may have lost its disk.
 //!
 //! None of these events may arrive in another way without the rows that the pages have left out. An
 //! earlier version, which does not know this entry, may have let one in. Then fewer of them are
@@ -47,8 +46,8 @@ enum State {
     UnderWay,
     /// The source does not answer, or has restarted. These owners cannot continue with the sync.
     Interrupted(BTreeMap<NodeId, RuledOut>),
-    /// It has ended, and the rows that have come need contexts, from this key on. Either all pages
-    /// have come, or no owner can continue with it.
+    /// The sync has ended, and the copied rows from this key on still need contexts. Either all
+    /// pages have arrived, or no owner can continue the sync.
     LacksContexts {
         next: Vec<u8>,
         is_whole: bool,
@@ -69,7 +68,7 @@ pub(crate) enum RuledOut {
 /// The events that a full sync brings.
 #[derive(Debug, Clone)]
 struct Brings {
-    /// Those that the source no longer logged when it sent the first page.
+    /// The events that the source had trimmed from its log before the first page.
     unlogged: Clock,
     /// The bases of the clocks of all sources.
     bases: DotSet,
@@ -192,8 +191,8 @@ impl Progress {
         self.brings.is_some().then_some(self)
     }
 
-    /// Goes on with an interrupted sync if this owner has all events that it brings.
-    /// `clock` is that of the vnode.
+    /// Resumes an interrupted sync from this owner, if the owner has all events of the sync.
+    /// `clock` is the receiving vnode's clock.
     pub(crate) fn resume(&mut self, owner: NodeId, view: &PeerView, clock: &Clock) {
         let (State::Interrupted(_), Some(brings)) = (&self.state, &self.brings) else {
             return;
@@ -216,7 +215,7 @@ impl Progress {
         }
     }
 
-    /// Gives the sync up if it is interrupted, and none of these owners can continue with it.
+    /// Abandons an interrupted sync that none of these owners can continue.
     pub(crate) fn give_up_if_stuck(&mut self, owners: impl Iterator<Item = NodeId>) {
         let State::Interrupted(ruled_out) = &self.state else {
             return;
@@ -231,7 +230,7 @@ impl Progress {
         }
     }
 
-    /// Returns what the sync explains in a row: nothing if the row has not come yet.
+    /// Returns the context that the sync implies for a row; `None` if the row is not copied yet.
     pub(crate) fn context_of(&self, key: &RowKey) -> Option<Context> {
         let has_come = match &self.next {
             Cursor::Rows => false,

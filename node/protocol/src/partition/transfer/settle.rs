@@ -74,7 +74,7 @@ impl SettlePass {
         self.next.is_some() || self.gaps.iter().any(|gap| clock.contains(gap))
     }
 
-    /// Settles the next `rows` of a range, if that is due. Returns how many it has read.
+    /// Settles the next `rows` rows of a range, if due. Returns the number of rows read.
     pub(crate) fn step(
         &mut self,
         vnode: VnodeId,

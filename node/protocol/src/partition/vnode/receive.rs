@@ -26,7 +26,7 @@ impl Vnode {
         self.receive_write(hlc, changes, false, stage)
     }
 
-    /// Does the same for the deltas of a client's write, whose record may be deferred.
+    /// Works like [`receive`](Self::receive) for a client's write, whose record may be deferred.
     pub(crate) fn receive_write(
         &mut self,
         hlc: Hlc,
@@ -36,6 +36,8 @@ impl Vnode {
     ) -> Result<Vec<Change>, SourceError> {
         let events = changes.iter().map(|change| &change.event);
         let new: Vec<&Event> = events.filter(|event| self.is_new(event)).collect();
+        // Records come before rows, because applying a row asks whether its operation is a
+        // duplicate.
         let origin = match whole_operation(&new).filter(|_| may_defer) {
             Some(id) if self.state.records.get(id, stage)?.is_none() => {
                 self.state.defer_record(id, &new);
@@ -55,6 +57,7 @@ impl Vnode {
                 if self.state.may_count_twice(key) {
                     shares.push((event, stage.row(key)?));
                 }
+                // A large value that the delta overwrites need not be read from the disk.
                 let outline = stage.overwritten(key.as_bytes(), &|dot| change.overwrites(dot));
                 let before = outline.map_or_else(|| stage.row(key), Ok)?;
                 if !self.state.records.may_have_aliases(key) {
@@ -106,11 +109,12 @@ impl Vnode {
         self.lacks_increments_beside(DotSet::default(), changes)
     }
 
-    /// Does the same if the totals with the dots `known` are here although the clock lacks them.
+    /// Works like [`lacks_increments`](Self::lacks_increments), but also counts the dots `known` as
+    /// present.
     fn lacks_increments_beside(&self, mut known: DotSet, changes: &[Change]) -> Option<KeyPrefix> {
         changes.iter().for_each(|c| known.insert(c.event.dot));
-        // The owner that has the total before this one has its increments, too: both came in this
-        // same way, or the row came with its events.
+        // Checking the previous total is enough: that total passed this same check, or was pulled
+        // together with its events.
         let lacks_previous = |Change { event, delta }: &&Change| {
             let unseen = delta.context().dots().difference(self.state.clock.dots());
             !self.state.clock.contains(event.dot) && !known.covers(&unseen)
@@ -124,8 +128,9 @@ impl Vnode {
         lacking.map(|change| change.event.row.prefix())
     }
 
-    /// Returns the first key that has to be pulled in place of these deltas: they lack increments,
-    /// or one may be an alias that overtakes what it has overwritten.
+    /// Returns the first key to pull instead of applying these deltas. A delta is unsafe if earlier
+    /// increments are missing, or if it may be an alias that arrives before the versions it
+    /// overwrote.
     pub(crate) fn must_pull(
         &self,
         changes: &[Change],

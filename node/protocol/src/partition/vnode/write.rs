@@ -1,5 +1,5 @@
-//! Coordinating a write: the vnode gives it dots, applies it, and returns what the other owners
-//! must store.
+//! Applies a client's write at the coordinator's vnode: assigns dots, stages the rows, and returns
+//! the deltas for the other owners.
 
 use crate::base::command::{Action, Command, FieldEdit, Heard, Rejected, Sending, Written};
 use crate::base::event::{Event, Operation};
@@ -17,9 +17,9 @@ use crdt::window::Window;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
 impl Vnode {
-    /// Keeps the contexts of a client short that puts again and again without a read: each put adds
-    /// a dot. A context that covers all versions of the value gets the bases of the clock, as it
-    /// would by a read here. Stand-ins must not do this, since they drop rows that are still valid.
+    /// Bounds the context of a client that keeps putting without a read, where each put adds a dot.
+    /// A context that covers all versions of the value gets the clock's bases, as after a local
+    /// read. Stand-ins must not do this, because stand-ins drop rows that are still valid.
     pub(crate) fn shorten_contexts(
         &self,
         command: &Command,
@@ -48,9 +48,8 @@ impl Vnode {
         Ok(())
     }
 
-    /// Reads the rows that the client of a write wants to see, before another write changes them.
-    /// The write stands even if they cannot be read, for instance because they do not fit in a
-    /// message.
+    /// Reads the state that a write returns, before another write can change the rows. The write
+    /// stands even if the rows are unreadable or too large for a message.
     pub(crate) fn read_back(
         &self,
         command: &Command,
@@ -62,7 +61,7 @@ impl Vnode {
         let mut read = ReadRows {
             vnode: self.state.id,
             selection: *command.read_back.clone()?,
-            // A session has seen everything in it.
+            // A session has to remember every event that the returned state reflects.
             whole_clock: true,
             durable: None,
             bodies_up_to: None,
@@ -72,6 +71,7 @@ impl Vnode {
         };
         let mut found = self.read(&read, limits, stage).ok()?;
         if found.is_err() {
+            // The key may be too large only because of expired rows and reset counters.
             read.shown_at_ms = Some(now_ms);
             found = self.read(&read, limits, stage).ok()?;
         }
@@ -118,8 +118,8 @@ impl Vnode {
         Ok(written)
     }
 
-    /// Was this operation applied under events that only the end of a full sync brings? A copied
-    /// total may include it already, so the vnode can neither apply nor confirm it.
+    /// Returns true if the operation's events arrive only at the end of a full sync. A copied total
+    /// may include the operation already, so the vnode can neither apply nor confirm the write.
     fn is_copying(&self, command: &Command, stage: &Stage<'_>) -> Result<bool, SourceError> {
         if !self.full_sync.is_under_way() {
             return Ok(false);
@@ -132,7 +132,7 @@ impl Vnode {
     }
 }
 
-/// Replaces the counters that an operation has incremented by their values right after it.
+/// Replaces each incremented counter by its value right after the operation.
 fn show_results(record: &Record, rows: &mut Vec<KeyedRow>) {
     for ((key, result), dot) in record.results().zip(record.applied.dots()) {
         rows.retain(|other| other.key.head() != key.head());
@@ -165,6 +165,8 @@ impl Writer<'_> {
         conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Result<Written, Rejected>, SourceError> {
+        // The record of the first attempt may be gone by now, so this attempt could count
+        // twice.
         if limits.retry_window.has_passed(command.elapsed_ms()) {
             return Ok(Err(Rejected::TooLate {
                 window_ms: limits.retry_window.milliseconds(),
@@ -187,6 +189,8 @@ impl Writer<'_> {
             }
             return self.repeat(command, &earlier.dots, stage).map(Ok);
         }
+        // These limits come after the search for earlier attempts: a retry of an applied
+        // write needs no space, and must not be refused.
         if !conditions.room.takes(command.grows()) {
             return Ok(Err(Rejected::DiskFull));
         }
@@ -279,14 +283,18 @@ impl Writer<'_> {
         Ok(Ok(earlier))
     }
 
-    /// Answers a retry of an operation that was applied under `dots`: it waits for the
-    /// acknowledgements of the other owners once more.
+    /// Answers a retry of an operation that was applied under `dots`. The coordinator collects the
+    /// acknowledgements again.
     fn repeat(
         &self,
         command: &Command,
         dots: &[Dot],
         stage: &Stage<'_>,
     ) -> Result<Written, SourceError> {
+        debug_assert!(
+            dots.iter().all(|&dot| self.state.clock.contains(dot)),
+            "a retry is confirmed only by events that are here"
+        );
         let mut is_logged = false;
         for &dot in dots {
             is_logged |= self.state.log.event(dot, stage)?.is_some();
@@ -296,8 +304,8 @@ impl Writer<'_> {
         // An increment may have been added to a total that the client has not seen.
         let record = self.state.records.get(command.operation, stage)?;
         let seen = all.difference(&record.iter().flat_map(Record::dots_in_shares).collect());
-        // Which dot belongs to which key is no longer known when its log entry is trimmed. A dot
-        // covers only the event that it names, so one too many does no harm.
+        // Once the log is trimmed, dots cannot be matched to keys. A dot covers only its own event,
+        // so an extra dot in a context is harmless.
         let context_of = |given: &Context| {
             let mut context = given.clone();
             context.join(&Context::of(seen.clone()));
@@ -333,6 +341,8 @@ impl Writer<'_> {
         let mut changes = Vec::with_capacity(plans.len());
         let mut changed_rows = Vec::new();
         let first = self.state.next_dot().counter;
+        // Each event names the whole span, so that other owners can apply the batch
+        // atomically.
         let last = first + (plans.len() as u64).saturating_sub(1);
         for plan in plans {
             let dot = Dot::new(self.state.actor, first + changes.len() as u64);
@@ -374,6 +384,10 @@ impl Writer<'_> {
                 EventOrigin::Other
             };
             self.state.apply(&event, plan.before, &delta, origin, stage);
+            debug_assert!(
+                self.state.clock.contains(dot),
+                "the clock grows with the rows"
+            );
             changes.push(Change { event, delta });
         }
         let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();
@@ -411,24 +425,24 @@ impl Writer<'_> {
     }
 }
 
-/// What a vnode knows of an operation before it applies it.
+/// The traces of earlier attempts of an operation.
 struct Earlier {
     /// The dots under which the operation was applied, as far as its events are here.
     dots: Vec<Dot>,
-    /// The operation has a record.
     is_recorded: bool,
 }
 
-/// What becomes of the record of an operation that is applied.
+/// How an applied operation is recorded for retries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Recording {
-    /// It has one already, and the events are added to it.
+    /// The events are added to an existing record.
     Again,
-    /// It gets one.
+    /// A new record is stored.
     First,
-    /// It gets one, which is not stored yet.
+    /// Only the event log holds the record, since the client may soon report the operation as
+    /// finished.
     Deferred,
-    /// It gets none: the events are a step of a delete, whose next attempt has to continue.
+    /// No record: the events are one step of a delete, which the next attempt has to continue.
     Never,
 }
 
@@ -441,7 +455,7 @@ fn delta(
     window: Option<Window>,
 ) -> Row {
     let hlc = event.hlc;
-    // What a clear or a reset has removed must not come back when they expire.
+    // A clear or a reset never expires, or the removed data would come back.
     let is_removal = event.row.leaf() == Leaf::Cleared || matches!(body, Body::Reset(_));
     let may_expire = !is_removal && event.row.window().is_none();
     let body = match body {

@@ -50,7 +50,7 @@ impl ClientApi {
         // A stand-in here would not make up for an owner in another region.
         let needs_others = !write.scope.is_local() && location.cluster.ring.has_regions();
         let sloppy = write.sloppy.unwrap_or(location.bucket.sloppy) && !needs_others;
-        // A stand-in knows no window.
+        // A stand-in does not know when the key expires, so such writes need an owner.
         if !sloppy || location.bucket.has_key_expiry() {
             // A node that owns nothing may take a sloppy write if it reaches no owner. Only the
             // coordinator knows that.
@@ -59,6 +59,7 @@ impl ClientApi {
         let digest = digest(&write)?;
         let operation = op_id(write.operation);
         let (recorded_as, other_id) = self.recorded_ids(now, &location, operation, write.age_ms);
+        // A retry keeps its record, because another attempt may still be on its way.
         let may_defer = write.age_ms == 0 && location.cluster.gate.has(Feature::FinishedOperations);
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
@@ -95,6 +96,7 @@ impl ClientApi {
                 edits: edits(&location, item, operation)?,
             });
         }
+        // A full bucket still accepts removals, which are the way to make room.
         if targets.iter().any(Target::grows) {
             self.check_room(location.bucket)?;
         }
@@ -139,8 +141,9 @@ impl ClientApi {
         ))
     }
 
-    /// Returns the context of a write. An owner that lacks its archive refuses the write, since
-    /// another one has it. A stand-in takes a put without it, which at worst leaves a sibling.
+    /// Returns the context of a write. An owner that lacks the context's archive refuses, so that
+    /// the client tries another owner. A stand-in accepts a put without the archive, which at worst
+    /// leaves a sibling.
     fn context_of(
         &self,
         location: &KeyLocation<'_>,
@@ -209,8 +212,8 @@ impl ClientApi {
     }
 }
 
-/// Lets the answer to a write of one key tell its time to live, if the write asks for one or for
-/// the key's state. Returns whether it does.
+/// Decides whether the answer reports the key's time to live: only for a single key, and only if
+/// the write sets a time to live or returns the state.
 fn report_expiry(targets: &mut [Target], returns_value: bool) -> bool {
     let is_single = targets.len() == 1;
     let mut is_reported = false;
@@ -250,9 +253,8 @@ fn whole_key(location: &KeyLocation<'_>) -> Result<Selection, Failure> {
     Field { path, kind }.selection(&location.prefix, &Part::Whole)
 }
 
-/// Opens the context token of a write. A write of one element may use the context of a read of that
-/// element, and a write of one field that of a read of the field. Other writes may not: those reads
-/// have seen nothing else of the key.
+/// Opens the context token of a write. The context from a read of one element or field is valid
+/// only for a write of that element or field, because the read has seen nothing else of the key.
 fn open_context(
     location: &KeyLocation<'_>,
     partition: &ByteBuf,
@@ -302,7 +304,7 @@ pub(super) fn edits(
 fn changes_deleted_field(edits: &[FieldEdit]) -> bool {
     let is_kept = |edit: &FieldEdit| !matches!(edit.action, Action::Clear(_));
     let mut sorted = Vec::from_iter(edits.iter().map(|edit| (edit.path.names(), is_kept(edit))));
-    // Whatever lies in a deleted field then follows the delete.
+    // After sorting, any change inside a deleted field directly follows the delete.
     sorted.sort_unstable();
     let mut pairs = sorted.iter().zip(sorted.iter().skip(1));
     pairs.any(|(&(path, is_kept), (next, _))| !is_kept && next.starts_with(path))
@@ -374,7 +376,7 @@ fn action(edit: Edit, operation: OpId, index: usize, bucket: &str) -> Result<Act
     }
 }
 
-/// Takes over the memory of a value.
+/// Converts a value without copying.
 fn bytes(value: ByteBuf) -> Bytes {
     Bytes::from(value.into_vec())
 }
@@ -394,9 +396,9 @@ fn join_registers(leaf: Leaf, registers: &[u8]) -> Option<Action> {
     (usize::from(number) < hll::BLOCKS).then(|| Action::Update(leaf, vec![update]))
 }
 
-/// Returns positions between two neighbours. They depend on the request alone, so a retry through
-/// another coordinator writes the same items if it names the same neighbours. If it names others
-/// and both tries are applied, there are two items.
+/// Returns positions between two neighbours. Positions depend only on the request, so a retry with
+/// the same neighbours writes the same items at any coordinator. If two coordinators apply attempts
+/// with different neighbours, the list gets both items.
 fn positions(
     after: Option<&ByteBuf>,
     before: Option<&ByteBuf>,
@@ -450,9 +452,8 @@ fn asked_ttl(ttl_ms: Option<u64>) -> Option<u64> {
     ttl_ms.filter(|&ttl| ttl != NO_TTL)
 }
 
-/// Returns a hash of the request, by which a vnode notices that an operation id is used for two
-/// changes. It leaves out what a retry may have learnt since the first try: the contexts, and the
-/// neighbours of a list's new items.
+/// Hashes the request, so that a vnode can detect one operation id used for two changes. The hash
+/// omits data that a retry may have read again: the contexts, and the neighbours of new list items.
 fn digest(write: &WriteRequest) -> Result<u32, Failure> {
     let asked = write.items.iter().map(|item| {
         let edits: Vec<_> = item.edits.iter().map(without_neighbours).collect();

@@ -1,5 +1,5 @@
-//! The receiver of a full sync. It stores one page in each batch, so that no write waits long, and
-//! asks for the next run of pages meanwhile.
+//! The receiver of a full sync. Each batch stores only one page, so that no write waits long. The
+//! next run of pages is requested meanwhile.
 //!
 //! A queued page is no different from a page that the network has delayed: every check is made when
 //! the page is stored.
@@ -68,7 +68,7 @@ impl AntiEntropy<'_> {
         }
     }
 
-    /// Returns the request for the pages that follow those which a vnode has received.
+    /// Returns the request for a vnode's next pages.
     fn next_request(&mut self, id: VnodeId) -> Option<(NodeId, PeerRequest)> {
         let vnode = self.vnodes.get(&id)?;
         let (source, from) = self.next_to_receive(id)?;
@@ -97,7 +97,7 @@ impl AntiEntropy<'_> {
         Some((sync.source(), sync.next_page()?))
     }
 
-    /// Returns the same for the page after the queued ones.
+    /// Returns the source and the cursor of the first page that is not queued yet.
     fn next_to_receive(&self, id: VnodeId) -> Option<(NodeId, &Cursor)> {
         let (source, next) = self.next_to_store(id)?;
         match self.pulls.received.iter().rfind(|run| run.vnode == id) {
@@ -166,6 +166,7 @@ impl AntiEntropy<'_> {
         let before = vnode.parts_to_sync();
         self.begin_page(id, batch.now.time);
         let stamps = page.bundle.events.iter().map(|event| event.hlc);
+        // Later local writes must get later timestamps than the copied versions.
         let hlc = self.hlc.observe(stamps, batch.now);
         let absorbed =
             (self.vnodes).change(id, &self.config.limits, batch, |vnode, _, stage| {

@@ -12,12 +12,12 @@ use crate::partition::vnode::Limits;
 use crate::partition::vnode::donor::Donor;
 use crate::partition::vnode::donor::bundle::BundleBuilder;
 
-/// Returns what fits into a page of rows.
+/// Returns the limits of one page of rows.
 fn rows_budget(limits: &Limits) -> Budget {
     Budget::batch(limits.rows_per_page).within(limits.message_bytes)
 }
 
-/// What a page holds, and where the next one begins.
+/// The contents of a page, and the cursor of the next page.
 struct Content {
     bundle: Bundle,
     records: Vec<KeyedRecord>,

@@ -1,4 +1,4 @@
-//! Plans what a command changes, row by row, before any of it is applied.
+//! Plans all row changes of a command before any is applied, so that a refusal leaves no trace.
 //!
 //! Several changes of one row in one command become one event, since a dot names one change. The
 //! later change is made to what the earlier one would leave, and increments add up.
@@ -53,10 +53,10 @@ pub(crate) struct Plan {
     /// The index of the command's target.
     pub(super) target: usize,
     pub(super) row: RowKey,
-    /// The row as it is before the change. Versions that it overwrites may lack their bodies.
+    /// The row before the change. Overwritten versions may lack their bodies.
     pub(super) before: Row,
     pub(super) body: Body,
-    /// What the change overwrites.
+    /// The versions that the change overwrites.
     pub(super) context: Context,
     /// Older versions that a retry leaves standing. The context of the answer covers them, so that
     /// the client's next write overwrites them, too.
@@ -95,7 +95,7 @@ pub(crate) struct Planner<'a> {
     heard: Option<&'a Heard>,
     /// The coordinator can hear other owners, and has not yet.
     is_unheard: bool,
-    /// What a clear may cover at most. `None` for all that this vnode has.
+    /// The most events that a clear may cover. `None` for all events of this vnode.
     earlier: Option<&'a DotSet>,
     /// `None` unless the command removes something while the owners differ.
     disagreement: Option<Disagreement<'a>>,
@@ -122,13 +122,13 @@ pub(crate) struct Planner<'a> {
 /// The changes of a command.
 pub(crate) struct Planned {
     pub(super) plans: Vec<Plan>,
-    /// They are one step of a delete that needs more.
+    /// The plans are only one step of a larger delete.
     pub(super) is_step: bool,
 }
 
 impl Plan {
     /// Returns the versions of other operations that the change overwrites although the client has
-    /// not seen them. `dot` is that of its event.
+    /// not seen them. `dot` names the change's event.
     pub(super) fn covers(&self, dot: Dot, command: &Command) -> DotSet {
         let mut covers = DotSet::default();
         let leaf = self.row.leaf();
@@ -441,7 +441,7 @@ impl<'a> Planner<'a> {
         Ok(Ok(()))
     }
 
-    /// Returns what an action covers in a row, where it would cover `shown` if all owners agreed.
+    /// Widens the context `shown` of a blind removal by the versions that only other owners have.
     fn widened(&self, target: &Target, action: &Action, row: &Row, mut shown: Context) -> Context {
         if let Some(disagreement) = &self.disagreement
             && target.removes_blindly(action)
@@ -451,7 +451,7 @@ impl<'a> Planner<'a> {
         shown
     }
 
-    /// Returns what the command must leave standing in a row because it is a retry.
+    /// Returns the versions that a retry must not overwrite, because they may be later writes.
     fn retry_siblings(&self, target: &Target, key: &RowKey, row: &Row) -> RetrySiblings {
         let retry = self.retry.as_ref();
         retry.map_or_else(RetrySiblings::default, |retry| {
@@ -466,7 +466,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Reads a row and joins what is planned for it already.
+    /// Reads a row, including this command's planned change.
     fn row(&self, key: &RowKey) -> Result<Row, SourceError> {
         let mut row = self.vnode.rows.get(key, &self.vnode.clock, self.stage)?;
         if let Some(place) = self.place_of(key) {
