@@ -86,7 +86,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
 	unit doctests mutants sim replay chaos release-check crates newest upgrade chart gateway redis \
-	instructions fuzz fix reference bench drill bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
+	deny semver instructions fuzz fix reference bench drill bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
 unit: export CARGO_INCREMENTAL = 1
@@ -143,12 +143,12 @@ setup: ## Finds or installs libclang and RocksDB, once per user.
 test-programs: ## Installs the outside programs that some tests need, if they are missing.
 	$(call step,test programs,deploy/setup.sh tests)
 
-check: format tidy lint lint-script items ## Formatting, house rules, licences, lints, public items.
+check: format tidy lint lint-script items ## Formatting, house rules, lints, public items.
 
 format:
 	$(call step,format,cargo fmt --all --check)
 
-tidy: setup ## The numbered rules of CONTRIBUTING.md, and the licences of all dependencies.
+tidy: setup ## The numbered rules of CONTRIBUTING.md, and all links.
 	$(call step,tidy,$(ASIDE) cargo test $(QUICK) --quiet --test repository)
 
 lint: setup
@@ -216,7 +216,13 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: lean doc mutants crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test-all`.
+release-check: deny semver lean doc mutants crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test-all`.
+
+deny: setup ## Checks the licences, sources, duplicates and advisories of all dependencies.
+	$(call step,dependencies,deploy/cargo_checks.sh deny)
+
+semver: setup ## Checks that crdt, ring and starling-testing are compatible with the last release.
+	$(call step,semver,deploy/cargo_checks.sh semver $(lastword $(RELEASES)))
 
 crates: setup ## Packages each crate and compiles it from its package alone.
 	$(call step,crates,deploy/crates.sh)

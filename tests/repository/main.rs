@@ -1,5 +1,4 @@
 //! Checks of the repository's files. They need no crate of the product, so they run within seconds.
 
-mod licences;
 mod tidy;
 mod tiers;
