@@ -227,7 +227,7 @@ impl DemoDirectory {
     /// Fails if the disk is nearly full. Nodes would start on such a disk, and then refuse the
     /// first write.
     fn check_free_space(&self) -> anyhow::Result<()> {
-        let reserve = StorageSection::default().reserve;
+        let reserve = StorageSection::default().for_machine(&self.path).reserve;
         let free = free_bytes(&self.path)?;
         if usize::try_from(free).is_ok_and(|free| free <= reserve.bytes()) {
             bail!(

@@ -74,8 +74,12 @@ impl Garbage {
             self.counted[table.index()].fetch_add(bytes.sum(), Ordering::Relaxed);
         }
         let mebibytes = self.counted().iter().map(|bytes| bytes >> 20).sum();
-        if self.stored.swap(mebibytes, Ordering::Relaxed) != mebibytes {
-            self.store(writes);
+        let leaving = batch
+            .removed_from(Table::Data)
+            .map(|keys| removed(database, Table::Data, keys))
+            .sum();
+        if self.stored.swap(mebibytes, Ordering::Relaxed) != mebibytes || leaving > 0 {
+            self.store(writes, leaving);
         }
     }
 
@@ -90,7 +94,6 @@ impl Garbage {
         for keys in batch.removed_from(Table::Data) {
             self.ranges()
                 .push((keys.clone(), removed(database, Table::Data, keys)));
-            self.stored.store(u64::MAX, Ordering::Relaxed);
         }
     }
 
@@ -108,14 +111,16 @@ impl Garbage {
     ) -> Result<(), StoreError> {
         self.counted[table.index()].fetch_sub(counted, Ordering::Relaxed);
         let mut writes = rocksdb::WriteBatch::default();
-        self.store(&mut writes);
+        self.store(&mut writes, 0);
         database.write(writes)
     }
 
-    fn store(&self, writes: &mut rocksdb::WriteBatch) {
+    /// `leaving` is the estimate for the ranges that these writes remove.
+    fn store(&self, writes: &mut rocksdb::WriteBatch, leaving: u64) {
         // A restart forgets the ranges, and leaves them to a compaction of the whole table.
         let mut counted = self.counted();
-        counted[Table::Data.index()] += self.ranges().iter().map(|(_, bytes)| bytes).sum::<u64>();
+        counted[Table::Data.index()] +=
+            leaving + self.ranges().iter().map(|(_, bytes)| bytes).sum::<u64>();
         writes.put(KEY, counted.map(u64::to_be_bytes).as_flattened());
     }
 
