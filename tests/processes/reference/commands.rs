@@ -63,7 +63,7 @@ fn add_group(page: &mut String, heading: &str, group: &[&Command]) -> anyhow::Re
         let usage = command.clone().render_usage().to_string();
         let usage = usage.replace(" [OPTIONS]", "");
         let usage = usage.trim_start_matches("Usage: starling ");
-        let about = command.get_long_about().or(command.get_about());
+        let about = command.get_about();
         let about = about.with_context(|| usage.to_owned())?.to_string();
         writeln!(page, "- `{usage}`: {}", sentence(&about))?;
         let options = own_options(command);
@@ -155,7 +155,7 @@ const INTRODUCTION: &str = "\
 # Commands
 
 This page explains the options that many commands share. Under each command, it lists the others \
-with their defaults; `starling COMMAND --help` explains those. Data goes to standard output; \
+with their defaults; `starling COMMAND --help` has the details. Data goes to standard output; \
 notes, progress and errors go to standard error. Durations are written like `800ms`, `30s`, `15m` \
 or `1h30m`.
 ";
