@@ -106,8 +106,8 @@ impl Bucket {
         Update::new(self.target(key), ModifyBytes(change))
     }
 
-    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and the
-    /// inner result is the refusal.
+    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
+    /// the inner result is the refusal.
     pub fn try_update<V: IntoBytes, E, F: FnMut(&[Bytes]) -> Result<V, E>>(
         &self,
         key: impl Into<Key>,

@@ -11,13 +11,14 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::ClientCore;
 use super::connections::{ANSWER_TIMEOUT, NodeConnection, NodeError, fetch};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::retry::Cause;
 use crate::routing::ClusterMap;
-use futures_util::future::join_all;
 use ring::NodeId;
 use transport::race::first_success;
 use wire::{Request, Response};
@@ -135,7 +136,8 @@ impl ClientCore {
         Ok(())
     }
 
-    /// Asks a few healthy nodes for a bucket that the map lacks: one node may not have heard of it yet.
+    /// Asks a few healthy nodes for a bucket that the map lacks: one node may not have heard of it
+    /// yet.
     pub(crate) async fn discover_bucket(&self, name: &str) {
         let map = self.map();
         if map.bucket(name).is_some() {

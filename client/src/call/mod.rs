@@ -28,7 +28,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-use lifecycle::Phase;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -43,6 +42,7 @@ use crate::operation_id::FIRST_SEQUENCE;
 use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
+use lifecycle::Phase;
 use own_operations::OwnOperations;
 use poll::PollPools;
 use ring::{NodeId, Region, Zone};

@@ -27,8 +27,8 @@ pub(crate) struct Turn {
     client: Arc<ClientCore>,
     name: (String, Key),
     guard: Option<OwnedMutexGuard<()>>,
-    /// The timeout restarts whenever an earlier update succeeds. So a long queue drains, but during an
-    /// outage all of its updates fail together.
+    /// The timeout restarts whenever an earlier update succeeds. So a long queue drains, but during
+    /// an outage all of its updates fail together.
     pub(crate) deadline: Duration,
 }
 

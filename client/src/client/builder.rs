@@ -159,12 +159,14 @@ impl ClientBuilder {
         Ok(client)
     }
 
-    /// Returns a client at once, and connects in the background, so that a service can start while the
-    /// cluster is down or still forming. Each call waits for the connection until its own timeout, and
-    /// then reports why connecting fails. Until then, [`Client::topology`] has no nodes or buckets.
+    /// Returns a client at once, and connects in the background, so that a service can start while
+    /// the cluster is down or still forming. Each call waits for the connection until its own
+    /// timeout, and then reports why connecting fails. Until then, [`Client::topology`] has no
+    /// nodes or buckets.
     ///
     /// # Errors
-    /// If the settings or certificates are unusable, or if this is called outside of a tokio runtime.
+    /// If the settings or certificates are unusable, or if this is called outside of a tokio
+    /// runtime.
     pub fn connect_lazy(self) -> Result<Client, Error> {
         let client = self.build()?;
         client.core.start_background_task();

@@ -167,8 +167,9 @@ impl Client {
         self.core.foreign_seeds().await
     }
 
-    /// Waits for the release of dropped leases, and closes the connections of all clones. Operations in
-    /// flight fail, and later ones fail at once as `Unreachable`. Neither error is retryable.
+    /// Waits for the release of dropped leases, and closes the connections of all clones.
+    /// Operations in flight fail, and later ones fail at once as `Unreachable`. Neither error is
+    /// retryable.
     pub async fn close(self) {
         self.core.close().await;
     }

@@ -25,6 +25,12 @@ use wire::{FailureCode, LimitError, OperationId, Outcome};
 pub struct Error {
     details: Box<Details>,
     names: NodeNames,
+    extras: Box<Extras>,
+}
+
+/// Boxed, because every waiting operation reserves the memory of an error.
+#[derive(Debug, Clone, Default)]
+struct Extras {
     cause: Option<Arc<dyn StdError + Send + Sync>>,
     /// The failed write of a document, for resending.
     attachment: Option<Arc<dyn Any + Send + Sync>>,
@@ -60,30 +66,28 @@ impl Error {
         Self {
             details: Box::new(details),
             names: NodeNames::default(),
-            cause: None,
-            attachment: None,
-            is_client_closed: false,
+            extras: Box::default(),
         }
     }
 
     /// Returns the same error with a [`source`](StdError::source).
     pub(crate) fn caused_by(mut self, cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        self.cause = Some(Arc::from(cause.into()));
+        self.extras.cause = Some(Arc::from(cause.into()));
         self
     }
 
     pub(crate) fn with_attachment(mut self, attachment: Arc<dyn Any + Send + Sync>) -> Self {
-        self.attachment = Some(attachment);
+        self.extras.attachment = Some(attachment);
         self
     }
 
     pub(crate) fn attachment<T: Any>(&self) -> Option<&T> {
-        self.attachment.as_ref()?.downcast_ref()
+        self.extras.attachment.as_ref()?.downcast_ref()
     }
 
     /// Returns the same error, which is no longer retryable.
     pub(crate) fn of_closed_client(mut self) -> Self {
-        self.is_client_closed = true;
+        self.extras.is_client_closed = true;
         self
     }
 
@@ -169,7 +173,7 @@ impl Error {
     /// Whether the same operation can succeed later. A write whose outcome is not `NotApplied` must
     /// then keep its [`operation`](Error::operation) id.
     pub fn is_retryable(&self) -> bool {
-        self.details.kind.is_retryable() && !self.is_sold_out() && !self.is_client_closed
+        self.details.kind.is_retryable() && !self.is_sold_out() && !self.extras.is_client_closed
     }
 
     /// Whether it is worth waiting for the cluster: the error is retryable, or comes from a node
@@ -290,7 +294,7 @@ fn counted(attempts: &[FailedAttempt]) -> Vec<(&FailedAttempt, u32)> {
 /// already includes it.
 impl StdError for Error {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        match &self.cause {
+        match &self.extras.cause {
             Some(cause) => Some(&**cause),
             None => self.tried().last().map(|last| last as _),
         }

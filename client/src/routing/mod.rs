@@ -88,8 +88,8 @@ impl ClusterMap {
         })
     }
 
-    /// Returns the map of a client that has not connected yet. The map has no nodes and no buckets, but
-    /// a layout needs one role.
+    /// Returns the map of a client that has not connected yet. The map has no nodes and no buckets,
+    /// but a layout needs one role.
     pub(crate) fn placeholder() -> Result<Self, ring::LayoutError> {
         let role = NodeRole::first(NodeId(0), 1, ring::Zone::default());
         let layout = Layout::first(

@@ -24,7 +24,6 @@ use std::sync::Arc;
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use wire::Role;
 
 use super::config::{ClientAuth, Limits};
 use super::connection::Connection;
@@ -36,6 +35,7 @@ use super::link::{Link, Stream, Streams};
 use super::tls::{Alpn, Usage};
 use super::trust::{ClientExpiries, Trust, TrustedPeer};
 use ring::{ClusterId, NodeId};
+use wire::Role;
 
 /// The node that must answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use crate::OperationId;
 
 /// 48 hexadecimal digits: the 128 bits of the client, then the sequence number.
 impl OperationId {
-    /// The sequence number that marks a round of a strong update. A repeated round may carry another
-    /// value, and still gets the outcome of its first arrival.
+    /// The sequence number that marks a round of a strong update. A repeated round may carry
+    /// another value, and still gets the outcome of its first arrival.
     pub const UPDATE_ROUND: u64 = u64::MAX;
 }
 

@@ -39,5 +39,6 @@ pub mod sigterm;
 pub mod status;
 pub mod terminal;
 pub mod text;
+mod text_file;
 pub mod top;
 pub mod upgrade;

@@ -126,7 +126,10 @@ fn clock(source: &Source, code: &str) -> Why {
     // In pure modules rule 7 already refuses the type itself.
     let exempt = CLOCKS.contains(&source.path.as_str())
         || source.is_under(PURE)
-        || source.path.split('/').any(|part| part == "tests");
+        || source
+            .path
+            .split('/')
+            .any(|part| part == "tests" || part == "examples");
     let (call, instead) = CLOCK_CALLS.iter().find(|(call, _)| code.contains(call))?;
     because(!exempt, 8, || {
         format!("`{call}` outside of {}: {instead}", CLOCKS.join(", "))

@@ -85,8 +85,8 @@ impl Difference {
     ) -> Result<(), Mismatch> {
         match (old, new) {
             _ if old == Some(new) && stored.is_some() => {}
-            // A blank default must not overwrite the value from a concurrent creation. Other defaults
-            // are written, because they may be a generated id or time.
+            // A blank default must not overwrite the value from a concurrent creation. Other
+            // defaults are written, because they may be a generated id or time.
             (_, Field::Register(leaf))
                 if stored.is_none() && old.is_none_or(|old| old == new) && leaf.is_blank() => {}
             (_, Field::Register(leaf)) => self.put(name, leaf)?,
@@ -122,7 +122,8 @@ impl Difference {
         Ok(())
     }
 
-    /// Writes the registers and counters that are not stored, and whose defaults do not reproduce them.
+    /// Writes the registers and counters that are not stored, and whose defaults do not reproduce
+    /// them.
     fn store_defaults(
         &mut self,
         stored: Option<&MapState>,

@@ -42,8 +42,8 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
         })
     }
 
-    /// Writes the changes since the read, atomically. This consumes the document, so that no change is
-    /// sent twice.
+    /// Writes the changes since the read, atomically. This consumes the document, so that no change
+    /// is sent twice.
     pub fn save(self) -> Save {
         self.into_save().0
     }

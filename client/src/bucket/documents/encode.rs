@@ -80,7 +80,8 @@ fn of_struct(Struct { name, data }: Struct<'static>) -> Result<Option<Field>, Mi
     match data {
         Data::NewType { value } if name != WHOLE => of_newtype(&name, value),
         Data::Struct { fields: members } if !is_indivisible(&name) => {
-            // serde presents an adjacently tagged enum as a struct that starts with its own variant.
+            // serde presents an adjacently tagged enum as a struct that starts with its own
+            // variant.
             if matches!(members.first(), Some((_, Value::Enum(tag))) if tag.name == name) {
                 return Err(Mismatch::new(NEEDS_WHOLE));
             }
@@ -137,7 +138,8 @@ impl Leaf {
         })
     }
 
-    /// Returns whether the value looks like a derived default, and so not like a generated id or time.
+    /// Returns whether the value looks like a derived default, and so not like a generated id or
+    /// time.
     pub(super) fn is_blank(&self) -> bool {
         is_blank(&self.0)
     }

@@ -37,7 +37,8 @@ impl Mismatch {
             format!("field `{}` of ", self.path.join("."))
         };
         let message = format!(
-            "{field}document {key} in bucket {bucket} cannot be {verb}, and nothing was changed: {self}"
+            "{field}document {key} in bucket {bucket} cannot be {verb}, and nothing was changed: \
+             {self}"
         );
         Error::local(ErrorKind::Codec, message).caused_by(self)
     }
@@ -67,5 +68,5 @@ const NO_DEFAULT: &str = "a concurrent delete can remove any field, so each need
     `#[serde(default)]` to the struct, or wrap the struct in `Whole<T>`";
 const TWO_NAMES: &str =
     "the field would be stored under two names; use `rename` instead of `alias`";
-pub(super) const NEEDS_WHOLE: &str = "tagged or untagged enums, `flatten` and other self-describing \
-    types need one register; wrap the type in `Whole<T>`";
+pub(super) const NEEDS_WHOLE: &str = "tagged or untagged enums, `flatten` and other \
+    self-describing types need one register; wrap the type in `Whole<T>`";

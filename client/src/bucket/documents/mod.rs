@@ -109,9 +109,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         self.bucket.scan_of(partition_key, Kind::Map, Document::new)
     }
 
-    /// Reads a document or its default, calls `change`, and saves the difference. Returns the edited
-    /// struct, without concurrent edits. `change` may run [more than once](DocumentEdit), and its
-    /// result is ignored.
+    /// Reads a document or its default, calls `change`, and saves the difference. Returns the
+    /// edited struct, without concurrent edits. `change` may run [more than once](DocumentEdit),
+    /// and its result is ignored.
     pub fn edit<'a, R>(
         &self,
         key: impl Into<Key>,

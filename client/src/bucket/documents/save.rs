@@ -54,7 +54,8 @@ impl Save {
         self
     }
 
-    /// Not `Clone`: before the first attempt there is no operation id, so two copies would both count.
+    /// Not `Clone`: before the first attempt there is no operation id, so two copies would both
+    /// count.
     pub(super) fn duplicate(&self) -> Self {
         Self {
             target: self.target.clone(),

@@ -91,7 +91,13 @@ fn tree() -> impl Strategy<Value = Tree> {
             btree_map(plan(), inner, 0..3),
         )
             .prop_map(|(tree, whole, children)| Tree {
-                whole: whole.map(|tree| Whole(Box::new(tree))),
+                // JSON has no keys like these, so they are refused within a register.
+                whole: whole.map(|tree| {
+                    Whole(Box::new(Tree {
+                        children: BTreeMap::new(),
+                        ..tree
+                    }))
+                }),
                 children,
                 ..tree
             })

@@ -134,12 +134,13 @@ impl StrongBucket {
         write(self.target(key), Ok(None))
     }
 
-    /// Reads a key, and writes the result of `change`. If another write came between, the update starts
-    /// again after a random pause, for up to a minute. Returns the written value, which does not expire.
+    /// Reads a key, and writes the result of `change`. If another write came between, the update
+    /// starts again after a random pause, for up to a minute. Returns the written value, which does
+    /// not expire.
     ///
     /// # Errors
-    /// As for a write. If the [outcome](Error::outcome) is unknown, a second `update` may count twice.
-    /// Pass the error's operation id to [`modify`](Self::modify) instead.
+    /// As for a write. If the [outcome](Error::outcome) is unknown, a second `update` may count
+    /// twice. Pass the error's operation id to [`modify`](Self::modify) instead.
     pub async fn update<V: IntoBytes>(
         &self,
         key: impl Into<Key>,
@@ -150,7 +151,8 @@ impl StrongBucket {
             .await
     }
 
-    /// Works like [`update`](Self::update), but takes an operation id, a time to live and a timeout.
+    /// Works like [`update`](Self::update), but takes an operation id, a time to live and a
+    /// timeout.
     pub fn modify<'a, V: IntoBytes>(
         &self,
         key: impl Into<Key>,
@@ -159,8 +161,8 @@ impl StrongBucket {
         self.rounds(key).modify(move |old| change(old).into_bytes())
     }
 
-    /// Works like [`modify`](Self::modify), but `change` may refuse. Then nothing is written, and the
-    /// inner result is the refusal.
+    /// Works like [`modify`](Self::modify), but `change` may refuse. Then nothing is written, and
+    /// the inner result is the refusal.
     pub fn try_update<'a, V: IntoBytes, E>(
         &self,
         key: impl Into<Key>,

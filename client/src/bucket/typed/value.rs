@@ -76,8 +76,8 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Bucket> {
         Update::new(target, modify)
     }
 
-    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and the
-    /// inner result is the refusal.
+    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
+    /// the inner result is the refusal.
     pub fn try_update<E, M: FnMut(Vec<T>) -> T, F: FnMut(Option<T>) -> Result<T, E>>(
         &self,
         key: impl Into<Key>,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 
-use super::text_file::{MAX_RECORD, TextFile, TextLine};
+use crate::text_file::{MAX_RECORD, TextFile, TextLine};
 
 /// Reads the rows of a file.
 pub(super) struct CsvReader {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use serde::de::IgnoredAny;
 
-use super::text_file::{MAX_RECORD, TextFile, TextLine};
+use crate::text_file::{MAX_RECORD, TextFile, TextLine};
 
 /// Reads the objects of a file.
 pub(super) struct JsonReader {

@@ -6,7 +6,7 @@
 //! that is sent again counts once, for as long as the cluster remembers operation ids. The progress
 //! file is removed when all records are imported. After that, the same command is a new import.
 //!
-//! Files: `text_file` encodings and lines · `csv`, `json` splitting a file into records · `header`
+//! Files:  `csv`, `json` splitting a file into records · `header`
 //! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
 //! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck`,
 //! `total` checks before the first write · `progress` the progress file · `write` one write · `run`
@@ -25,7 +25,7 @@ mod progress;
 mod record;
 mod run;
 mod source;
-pub(crate) mod text_file;
+
 mod total;
 mod write;
 

@@ -13,8 +13,8 @@ use super::csv::CsvReader;
 use super::header::{self, RequiredFields};
 use super::json::JsonReader;
 use super::record::Record;
-use super::text_file::open;
 use crate::format::Format;
+use crate::text_file::open;
 
 /// A file with records.
 #[derive(Debug, Clone)]

@@ -10,8 +10,8 @@ use tempfile::NamedTempFile;
 
 use super::keys::{Database, ttl};
 use crate::exit::Exit;
-use crate::import::text_file::TextFile;
 use crate::output::Output;
+use crate::text_file::TextFile;
 use redis_front::{Existing, Record, check_limits};
 use views::text::{escape, group_digits, quantity};
 

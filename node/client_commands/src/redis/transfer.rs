@@ -293,7 +293,8 @@ impl Display {
                 return self.note("`finish` is running, so this copy waits for its end");
             }
             Progress::Ready => {
-                // An Enter from before the prompt is no answer. Only a terminal has such input to discard.
+                // An Enter from before the prompt is no answer. Only a terminal has such input to
+                // discard.
                 tcflush(std::io::stdin(), QueueSelector::IFlush).ok();
                 if self.output.is_json() {
                     self.output.json(&json!({ "v": 1, "event": "ready" })).ok();

@@ -10,10 +10,9 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use ring::{BucketId, VnodeId};
-
 use crate::base::keys::{Bounds, RESERVED_BUCKET, token_of, vnode_end, vnode_prefix};
 use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit};
+use ring::{BucketId, VnodeId};
 
 /// A store whose scans of rows may leave out those of other buckets.
 pub(crate) struct BucketRows<'a> {

@@ -8,10 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::messages::{KeyedRow, RowsRead};
 use crdt::kinds::{Leaf, extremum};
 use ring::NodeId;
-
-use crate::base::messages::{KeyedRow, RowsRead};
 
 /// Returns the owners whose replies may lack rows that the join needs.
 pub(super) fn outdated(replies: &BTreeMap<NodeId, RowsRead>, now_ms: u64) -> Vec<NodeId> {

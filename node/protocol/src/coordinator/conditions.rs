@@ -1,8 +1,7 @@
 //! What the coordinator is told about the state of its peers and of its own node.
 
-use ring::NodeId;
-
 use super::{Coordinator, PeerHealth};
+use ring::NodeId;
 
 impl Coordinator {
     /// Records whether this node's calls reach a peer. The calls in flight still end with a reply

@@ -44,8 +44,8 @@ impl Polls {
         }
     }
 
-    /// Returns whether there is room for a poll. Nodes do not hear of dropped watches, so at a limit
-    /// the oldest poll makes room. If its watch still exists, the watch polls again.
+    /// Returns whether there is room for a poll. Nodes do not hear of dropped watches, so at a
+    /// limit the oldest poll makes room. If its watch still exists, the watch polls again.
     fn admit(&mut self, now: Time, ticket: u64, client: u64, out: &mut Outbox) -> bool {
         let oldest = match self.tickets_of.get(&client) {
             Some(own) if own.len() >= MAX_POLLS_OF_CLIENT => own.first(),

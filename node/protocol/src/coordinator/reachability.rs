@@ -9,11 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ClientOperation;
 use common::quorum::{LiveOwners, MOST_STAND_INS, Quorum};
 use ring::latency::PeerRank;
 use ring::{NodeId, PreferenceList, Ring, VnodeId};
-
-use super::ClientOperation;
 
 /// The health of a peer as the members report it. The better one is the smaller.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

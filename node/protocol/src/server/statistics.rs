@@ -299,7 +299,8 @@ impl Statistics {
         }
     }
 
-    /// Logs the damage that was found or repaired, and the limits that were reached, since `earlier`.
+    /// Logs the damage that was found or repaired, and the limits that were reached, since
+    /// `earlier`.
     pub fn log_changes(&self, earlier: &Self) {
         for (id, message) in &self.quarantined {
             if earlier.quarantined.get(id) != Some(message) {
@@ -325,8 +326,8 @@ impl Statistics {
         if let (Some(limit), None) = (self.connections_at_limit, earlier.connections_at_limit) {
             tracing::warn!(
                 limit,
-                "new clients are refused, but nodes and admins still get in: raise `limits.connections`, \
-                 or share one client in each process"
+                "new clients are refused, but nodes and admins still get in: raise \
+                 `limits.connections`, or share one client in each process"
             );
         }
         let restored = self.scrub.restored.saturating_sub(earlier.scrub.restored);

@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::time::{Moment, Time};
-use ring::NodeId;
-
 use super::{Caller, Client, Server};
 use crate::base::messages::{PeerReply, PeerRequest};
 use crate::node::replication::agree_on_lag;
+use common::time::{Moment, Time};
+use ring::NodeId;
 
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {

@@ -398,7 +398,9 @@ impl<'a> Commit<'a> {
     reason = "an anonymous lifetime is not allowed here"
 )]
 pub(crate) fn batch_length<'a>(jobs: impl Iterator<Item = &'a [Call]> + Clone) -> usize {
-    let is_lone_removal = |calls: &[Call]| matches!(calls, [call] if matches!(call.writes, Writes::Trim | Writes::Delete));
+    let is_lone_removal = |calls: &[Call]| {
+        calls.len() == 1 && matches!(calls[0].writes, Writes::Trim | Writes::Delete)
+    };
     let jobs =
         jobs.take_while(|calls| !calls.iter().any(Call::is_watch) && !is_lone_removal(calls));
     let is_plain = |call: &Call| matches!(call.writes, Writes::Never | Writes::Increment);

@@ -1,12 +1,12 @@
 //! Removes entries under the condition that only these are unchanged.
 //!
 //! A condition on the whole key would never hold beside a busy front, and cannot be had for a key
-//! that is read in pages. An excerpt names a limited number of entries, so a long removal has parts.
-
-use starling::wire::{Edit, MAX_EDITS, Pick};
+//! that is read in pages. An excerpt names a limited number of entries, so a long removal has
+//! parts.
 
 use super::{Step, Stored, Write};
 use crate::entry::Fields;
+use starling::wire::{Edit, MAX_EDITS, Pick};
 
 /// The removal of some members of a sorted set, or items of a list.
 #[derive(Debug)]

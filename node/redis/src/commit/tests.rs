@@ -89,7 +89,7 @@ fn commands_read_no_more_than_they_declare() {
         ("SISMEMBER k a; TTL k; TYPE k; EXISTS k", "excerpt", "whole"),
         ("ZADD k NX 1 a; ZSCORE k a; ZREM k b", "excerpt", "whole"),
         ("HGET k a; HLEN k", "whole", "whole"),
-        ("DEL k", "whole", "whole"),
+        ("DEL k", "excerpt", "whole"),
     ] {
         assert_eq!(first(lines, true), with_excerpts, "{lines}");
         assert_eq!(first(lines, false), without, "{lines}");
@@ -168,10 +168,13 @@ fn nothing_that_an_excerpt_has_not_shown_is_removed_by_its_write() {
 }
 
 #[test]
-fn only_a_delete_goes_without_a_key_that_is_too_large_to_be_read() {
-    for (line, next) in [("DEL k", Some(Step::Delete)), ("GETDEL k", None)] {
+fn a_key_that_is_too_large_for_one_read_is_deleted_unread_or_read_in_pages() {
+    for (line, next) in [
+        ("DEL k", Some(Step::Delete)),
+        ("GETDEL k", Some(Step::ReadPages)),
+    ] {
         let calls = calls(line);
-        let (mut commit, step) = begin(&calls, true);
+        let (mut commit, step) = begin(&calls, false);
         assert_eq!(commit.handle_refusal(step, Refusal::TooLarge), next);
     }
 }

@@ -183,8 +183,8 @@ impl Request {
         self.request_bytes + self.reply_bytes
     }
 
-    /// Returns the error of a transaction that Starling has failed. Clients take an array for success,
-    /// and nil for a conflict that is worth another try.
+    /// Returns the error of a transaction that Starling has failed. Clients take an array for
+    /// success, and nil for a conflict that is worth another try.
     fn failure(&self) -> Option<Reply> {
         let uncertain = self.replies.iter().find(|reply| is_uncertain(reply));
         let failed = uncertain.or_else(|| self.replies.iter().find(|reply| reply.is_refusal()))?;

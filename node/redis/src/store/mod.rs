@@ -20,7 +20,6 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::TryFutureExt;
-use near_limit::NearLimit;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::commands::{Call, MAY_BE_APPLIED};
@@ -32,6 +31,7 @@ use crate::settings::Settings;
 use buckets::Database;
 use failure::{refusal_of, reply_of};
 pub(crate) use move_state::Ending;
+use near_limit::NearLimit;
 use sizes::Sizes;
 pub(crate) use snapshot::Snapshot;
 use starling::{Client, Error};

@@ -1,7 +1,8 @@
 //! Warns of collections that approach their limit, before writes to them fail.
 //!
-//! Most commands see only an excerpt of their key. So a write first asks its node for a lower limit,
-//! and a refusal shows that the key is large. After a warning, writes skip that for a minute.
+//! Most commands see only an excerpt of their key. So a write first asks its node for a lower
+//! limit, and a refusal shows that the key is large. After a warning, writes skip that for a
+//! minute.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -1,14 +1,14 @@
 //! Reads a key that is too large for one answer. The pages are not of one moment.
 
 use serde_bytes::ByteBuf;
-use starling::wire::{Field, Pick, State};
-use starling::{Bucket, Key, Kind, Map};
 
 use super::commit::stored;
 use super::failure::Failure;
 use crate::commit::Stored;
 use crate::entry::{COUNTER, HASH, HASH_COUNTERS, LIST, MEMBERS, ORDERED, SORTED_SET, STRING};
 use crate::resp::Reply;
+use starling::wire::{Field, Pick, State};
+use starling::{Bucket, Key, Kind, Map};
 
 pub(super) async fn read(bucket: &Bucket, key: &Key) -> Result<Stored, Failure> {
     let mut pages = Pages { bytes: 0 };

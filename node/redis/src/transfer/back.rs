@@ -150,7 +150,8 @@ impl Pass<'_> {
             (_, Found::Record(_) | Found::Misfit(_)) if self.options.mode == Mode::Missing => {
                 Copied::Kept
             }
-            // The first pass has written this key. It is too large to read back, or is just expiring.
+            // The first pass has written this key. It is too large to read back, or is just
+            // expiring.
             (Some(_), Found::Misfit(_)) | (None, Found::Missing) if !self.is_first => {
                 Copied::Unchanged
             }
@@ -218,10 +219,10 @@ const EVICTED: &str = "evicted_keys";
 
 const HIDDEN: &str = "a move back must see all 16 databases; nothing was copied";
 const IS_REPLICA: &str = "Redis is a replica; nothing was copied: name its primary";
-const EVICTS: &str = "Redis is evicting keys, so the copy is incomplete; Starling still has all keys: \
-    raise maxmemory, and run this again with --replace";
-const STILL_DIFFERS: &str = "the two sides still differ, so the copy is not verified: stop the writers \
-    of both, and run this again with --replace";
+const EVICTS: &str = "Redis is evicting keys, so the copy is incomplete; Starling still has all \
+    keys: raise maxmemory, and run this again with --replace";
+const STILL_DIFFERS: &str = "the two sides still differ, so the copy is not verified: stop the \
+    writers of both, and run this again with --replace";
 const NO_KEYS: &str = "Starling has no keys; nothing was copied. To copy from Redis, use --from";
 const IS_SOURCE: &str = "this Redis is the source of a move that is not finished, so its keys are \
                          the newer ones; nothing was copied. To copy from it, use --from";

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, InfoDict, ProtocolVersion, PushInfo, PushKind, Value, cmd};
 use tokio::task::JoinSet;
-use views::clock::Stopwatch;
 
 use super::redis_server::{RedisServer, figure, keep_alive, plain};
 use crate::mutex::lock;
+use views::clock::Stopwatch;
 
 pub(super) struct Subscription {
     connection: MultiplexedConnection,

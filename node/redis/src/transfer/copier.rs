@@ -459,9 +459,9 @@ pub(super) const WRITTEN: &str = "an application has written to Starling, which 
 const RESTARTED: &str = "Redis has restarted with fewer than half of the keys; the copy has \
     stopped, and Starling still has them. To keep them, start the application with the URL of a \
     front. To delete them, run `copy --replace`";
-const MOSTLY_GONE: &str = "Redis lacks most of the keys in Starling, although no command has flushed \
-    it; the copy has stopped, and nothing was deleted. Check that this is the right server. To \
-    delete those keys, run `copy --replace`";
+const MOSTLY_GONE: &str = "Redis lacks most of the keys in Starling, although no command has \
+    flushed it; the copy has stopped, and nothing was deleted. Check that this is the right \
+    server. To delete those keys, run `copy --replace`";
 const TAKEN_OVER: &str = "another `starling redis-move` has taken over; this one has stopped";
 const TOO_MANY: &str = "more than 100,000 keys do not fit, so the copy has stopped: see `starling \
                         redis-move check`";

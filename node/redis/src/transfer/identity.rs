@@ -84,5 +84,5 @@ pub(super) async fn replica_offset(server: &Database) -> anyhow::Result<Option<u
     Ok(Some(replication.get("slave_repl_offset").unwrap_or(0)))
 }
 
-pub(super) const CUT_OFF: &str = "Redis is a replica that does not hear from its primary, so its keys \
-    may be old; the move is not finished: repair the link, or name the primary";
+pub(super) const CUT_OFF: &str = "Redis is a replica that does not hear from its primary, so its \
+    keys may be old; the move is not finished: repair the link, or name the primary";

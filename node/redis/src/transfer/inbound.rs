@@ -22,8 +22,8 @@ use views::clock::Stopwatch;
 pub struct Inbound<'a>(Copier<'a>);
 
 impl<'a> Inbound<'a> {
-    /// Checks the target, and takes the move over from any other copy. Waits for a running `finish`, so
-    /// that a supervisor which restarts the copy does not disturb the last step.
+    /// Checks the target, and takes the move over from any other copy. Waits for a running
+    /// `finish`, so that a supervisor which restarts the copy does not disturb the last step.
     pub async fn claim(
         source: &'a RedisServer,
         target: &'a Keyspace,
@@ -152,8 +152,9 @@ impl<'a> Inbound<'a> {
         }
     }
 
-    /// Compares all keys, and fails if the source still changes. With `writers_stopped`, the writers
-    /// need not wait for the comparison: that future is first polled when the backlog is copied.
+    /// Compares all keys, and fails if the source still changes. With `writers_stopped`, the
+    /// writers need not wait for the comparison: that future is first polled when the backlog is
+    /// copied.
     pub async fn verify(
         &mut self,
         writers_stopped: Option<impl Future<Output = anyhow::Result<()>>>,
@@ -185,7 +186,8 @@ impl<'a> Inbound<'a> {
 
         wait_for_late_writes(&source).await?;
         let is_quiet = match &mut changes {
-            // Messages name no database, so an equal key may be the namesake of one that has expired.
+            // Messages name no database, so an equal key may be the namesake of one that has
+            // expired.
             Some(changes) => match self.catch_up(changes).await? {
                 Activity::None => true,
                 Activity::Equal => source.statistic("expired_keys").await? > expired,
@@ -262,8 +264,8 @@ impl<'a> Inbound<'a> {
     }
 }
 
-/// Gives a forgotten writer time to show. A replica must also hear from its primary meanwhile, since
-/// a broken link counts as up for a minute.
+/// Gives a forgotten writer time to show. A replica must also hear from its primary meanwhile,
+/// since a broken link counts as up for a minute.
 async fn wait_for_late_writes(source: &Database) -> anyhow::Result<()> {
     let (began, before) = (Stopwatch::start(), replica_offset(source).await?);
     sleep(QUIET).await;

@@ -13,13 +13,13 @@ use redis::{
     pipe,
 };
 use serde_bytes::ByteBuf;
-use starling::wire::MAX_VALUE;
 use tokio::task::JoinSet;
 
 use super::reply_budget::ReplyBudget;
 use crate::commit::MAX_ENTRIES;
 use crate::entry::{Contents, Record};
 use crate::keyspace::{LARGE_VALUE, TOO_LARGE, check_limits};
+use starling::wire::MAX_VALUE;
 use views::clock::wall;
 use views::text::{excerpt, milliseconds};
 
@@ -184,8 +184,8 @@ impl Database {
         Ok(self.info("stats").await?.get(name))
     }
 
-    /// Returns whether this user may follow changes. The call fails on purpose, so that `check` can tell
-    /// it from an application's calls in the statistics.
+    /// Returns whether this user may follow changes. The call fails on purpose, so that `check` can
+    /// tell it from an application's calls in the statistics.
     pub(super) async fn has_tracking(&self) -> bool {
         let reply = self
             .ask::<()>(cmd("CLIENT").arg(&["TRACKING", "PROBE"]))

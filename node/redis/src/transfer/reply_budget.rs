@@ -1,5 +1,5 @@
-//! Bounds the replies that wait at a Redis. They count towards its `maxmemory`, so a reader can make
-//! the server evict keys or refuse writes.
+//! Bounds the replies that wait at a Redis. They count towards its `maxmemory`, so a reader can
+//! make the server evict keys or refuse writes.
 
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ impl ReplyBudget {
         }
     }
 
-    /// Waits until the server has room for a reply. A reply of unknown size counts as the largest one.
+    /// Waits until the server has room for a reply. A reply of unknown size counts as the largest
+    /// one.
     pub(super) async fn reserve(
         &self,
         server: &Database,
@@ -65,5 +66,5 @@ const LARGEST_REPLY: usize = 3 << 20;
 const LARGEST_BUDGET: usize = 16 << 20;
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-const NO_ROOM: &str = "Redis has too little free memory to send a large key without evicting others, \
-    so the key was not read: raise its maxmemory by 32 MB, and run this again";
+const NO_ROOM: &str = "Redis has too little free memory to send a large key without evicting \
+    others, so the key was not read: raise its maxmemory by 32 MB, and run this again";

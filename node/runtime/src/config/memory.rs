@@ -40,7 +40,8 @@ impl StorageSection {
         let size = |mebibytes: u64| Size::mebibytes(u32::try_from(mebibytes).unwrap_or(u32::MAX));
         let mut fitted = self.within(memory);
         if self.reserve == Size::AUTO {
-            // The reserve decides how many compactions run at a time, and how large their files are.
+            // The reserve decides how many compactions run at a time, and how large their files
+            // are.
             fitted.reserve = size(((free >> 20) / 50).clamp(256, 256 * (cores.clamp(2, 33) - 1)));
         }
         if self.write_buffer == Size::AUTO {

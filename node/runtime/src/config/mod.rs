@@ -440,7 +440,7 @@ mod tests {
     #[test]
     fn invalid_values_are_refused_with_their_line() {
         for text in [
-            "[limits]\nconnections = 0\n",
+            "[limits]\nconnections = -1\n",
             "[limits]\nrows_per_operation = 100001\n",
             "[limits]\nevent_log = \"0%\"\n",
             "[limits]\nevent_log = \"10\"\n",

@@ -1,12 +1,12 @@
 //! Refills that take many steps: what happens to counters meanwhile, pauses, and progress.
 
 use fastrand::Rng;
-use protocol::coordinator::OperationError;
 
 use super::ring_changes::begin_to_leave;
 use crdt::Clock;
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, counter};
+use protocol::coordinator::OperationError;
 use protocol::keys::KeyPrefix;
 use protocol::messages::{PeerReply, PeerRequest, Pull};
 use protocol::vnode::{Action, Command, Policies};

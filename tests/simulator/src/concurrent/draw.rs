@@ -1,6 +1,7 @@
 //! Random writes. They have few fields and tiny values, so that they collide.
 
 use fastrand::Rng;
+
 use wire::{Edit, Kind, Mutation};
 
 /// The fields of a key, each as the edit that deletes it.

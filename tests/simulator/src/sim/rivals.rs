@@ -4,11 +4,6 @@
 //! one owner, so that both sides of a network partition write. A key is left after a few writes,
 //! while the model still allows only a few states. The keys lie in the buckets of `turns`.
 
-use wire::{
-    Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest, Request,
-    Response, Scope, State,
-};
-
 use super::buckets::vnode_of;
 use super::probes;
 use super::queue::{Instant, MS, SECOND};
@@ -18,6 +13,10 @@ use super::simulation::Simulation;
 use super::turns::{TurnBucket, kinds};
 use crate::concurrent::{Call, History, NEVER, Shape, View};
 use crate::invariants::{Observation, Violation};
+use wire::{
+    Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest, Request,
+    Response, Scope, State,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct Rivals {

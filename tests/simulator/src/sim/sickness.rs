@@ -3,14 +3,6 @@
 
 use std::time::Duration;
 
-use protocol::storage::{Stage, Table, decode_row};
-use ring::VnodeId;
-use store::Fault;
-use wire::{
-    Edit, Expiry, FollowerStep, Key, Kind, Mutation, OperationId, PollFailure, Request, Response,
-    WatchEvent, WatchFollower, WatchRequest, WatchScope, WatchStart,
-};
-
 use super::buckets::{subject_of, vnode_of};
 use super::disk_space::RESERVE;
 use super::leases;
@@ -23,6 +15,13 @@ use super::simulation::{SimEvent, Simulation};
 use super::turns::TurnBucket;
 use super::watchers::classify;
 use crate::invariants::Violation;
+use protocol::storage::{Stage, Table, decode_row};
+use ring::VnodeId;
+use store::Fault;
+use wire::{
+    Edit, Expiry, FollowerStep, Key, Kind, Mutation, OperationId, PollFailure, Request, Response,
+    WatchEvent, WatchFollower, WatchRequest, WatchScope, WatchStart,
+};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sickness {
@@ -236,7 +235,10 @@ impl Simulation {
                 };
                 step = follower.handle_poll(self.client_time(), result);
             }
-            let is_shown = |event: &WatchEvent| matches!(event, WatchEvent::Changed { key, .. } if key == changed);
+            let is_shown = |event: &WatchEvent| match event {
+                WatchEvent::Changed { key, .. } => key == changed,
+                _ => false,
+            };
             if matches!(step, FollowerStep::Deliver { events, .. } if events.iter().any(is_shown)) {
                 return Ok(true);
             }

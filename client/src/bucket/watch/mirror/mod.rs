@@ -254,8 +254,8 @@ impl<T> Live<T> {
         self.mirror.changed().await
     }
 
-    /// Returns the current value, and then the value after each change. A slow reader skips states. The
-    /// stream ends after an error.
+    /// Returns the current value, and then the value after each change. A slow reader skips states.
+    /// The stream ends after an error.
     pub fn stream(self) -> BoxStream<'static, Result<Option<T>, Error>>
     where
         T: 'static,

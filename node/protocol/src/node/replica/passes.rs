@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::time::Time;
-use ring::VnodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use crate::base::storage::{Source, Table};
 use crate::node::batch::Batch;
+use common::time::Time;
+use ring::VnodeId;
 
 #[derive(Debug, Default)]
 pub(super) struct Passes {

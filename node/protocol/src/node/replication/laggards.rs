@@ -9,13 +9,12 @@
 
 use std::time::Duration;
 
-use common::time::Time;
-use ring::NodeId;
-
 use super::Peers;
 use crate::base::messages::Fitness;
 use crate::node::lifecycle::Vnodes;
 use crate::partition::vnode::Vnode;
+use common::time::Time;
+use ring::NodeId;
 
 /// The recent comparisons with a peer in this region.
 #[derive(Debug, Clone, Copy, Default)]

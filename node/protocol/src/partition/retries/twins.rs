@@ -7,16 +7,15 @@
 //! Twins that only overwrite the same values are the exception. `update` computes its value again
 //! for each attempt, so these twins are aliases, of which one counts.
 
-use crdt::Dot;
-use crdt::kinds::Leaf;
-use ring::VnodeId;
-
 use super::Record;
 use crate::base::event::{Effect, Event};
 use crate::base::keys::event_key;
 use crate::base::log_entry::LogEntry;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
+use crdt::Dot;
+use crdt::kinds::Leaf;
+use ring::VnodeId;
 
 impl Record {
     /// Does a request with this digest ask for another change than the recorded one?

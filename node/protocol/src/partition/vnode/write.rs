@@ -362,8 +362,11 @@ impl Writer<'_> {
                 }),
             };
             if let Some(context) = contexts.get_mut(plan.target) {
-                // The dot of an increment stands for the whole total, also for that of other clients.
-                let hides_others = matches!(&plan.body, Body::Added(share, _) if Seen::of(&event.row, &plan.before, share, context) != Seen::All);
+                // The dot of an increment stands for the whole total, also for that of other
+                // clients.
+                let is_unseen =
+                    |share| Seen::of(&event.row, &plan.before, share, context) != Seen::All;
+                let hides_others = matches!(&plan.body, Body::Added(share, _) if is_unseen(share));
                 if !hides_others {
                     context.insert(event.dot);
                 }

@@ -41,7 +41,8 @@ impl ClientApi {
             if decision.verdict != Verdict::Allowed
                 && let Some(bucket) = self.created_already(&request)
             {
-                // Such a creation only shows the bucket, so it needs the same rights as showing does.
+                // Such a creation only shows the bucket, so it needs the same rights as showing
+                // does.
                 let show = Request::ShowBucket {
                     name: bucket.name.clone(),
                 };

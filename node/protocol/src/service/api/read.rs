@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use common::gate::Feature;
 use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
@@ -19,6 +18,7 @@ use crate::base::keys::RowKey;
 use crate::base::marks::samples;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
+use common::gate::Feature;
 use common::time::Moment;
 use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
 

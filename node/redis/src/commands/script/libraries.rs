@@ -72,7 +72,8 @@ pub(super) fn decode_json(lua: &Lua, budget: &Budget, text: &LuaString) -> mlua:
     }
 }
 
-/// Returns whether the text is JSON once strings may hold any byte, and numbers any form of `strtod`.
+/// Returns whether the text is JSON once strings may hold any byte, and numbers any form of
+/// `strtod`.
 fn is_lenient_json(text: &[u8]) -> bool {
     let mut bytes = text
         .iter()

@@ -7,9 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use crdt::Row;
-use ring::{BucketId, QBits, VnodeId};
-
 use crate::base::bucket_index::{
     encode_marker, entries_of_bucket, entries_of_vnode, entry_key, marker_key, row_of_entry,
     unindexed,
@@ -19,6 +16,8 @@ use crate::base::keys::{
 };
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table};
 use crate::partition::vnode::Limits;
+use crdt::Row;
+use ring::{BucketId, QBits, VnodeId};
 
 type Buckets = BTreeSet<BucketId>;
 

@@ -8,8 +8,6 @@ mod index;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use ring::{ReplicaCount, VnodeId};
-
 use self::index::Index;
 use super::Vnodes;
 use crate::base::bucket_index::entry_key;
@@ -18,6 +16,7 @@ use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::partition::vnode::Limits;
+use ring::{ReplicaCount, VnodeId};
 
 /// What is known of the indexes. It is read from the store again after a failed batch.
 #[derive(Debug, Default)]

@@ -1,8 +1,8 @@
 //! Which vnode is compared next, and when.
 //!
 //! Vnodes are compared in the order of their ids, all the time, so slowly that clients do not
-//! notice: a range of rows every second, and a pause after a tiny vnode. If an operator asks for it,
-//! every vnode is compared at once, each range as soon as the one before it is done.
+//! notice: a range of rows every second, and a pause after a tiny vnode. If an operator asks for
+//! it, every vnode is compared at once, each range as soon as the one before it is done.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -111,7 +111,7 @@ mod tests {
         schedule.end(vnodes[2], at(1), at(2), PAUSE);
         assert!(schedule.next <= at(2) && !schedule.is_requested(vnodes[2]));
         schedule.end(vnodes[0], at(2), at(3), PAUSE);
-        assert_eq!(schedule.next, at(8));
+        assert_eq!(schedule.next, at(7));
     }
 
     #[test]

@@ -87,8 +87,7 @@ impl Planner<'_> {
         }
         if let Some((heard, earlier)) = self.heard.zip(self.earlier)
             && target.is_blind()
-// The fingerprint of an excerpt does not notice later writes to other rows.
-&& (!target.only_if_current || target.fingerprint.as_ref().is_some_and(|read| read.excerpt.is_some()))
+            && !checks_whole_key(target)
         {
             // A clear does not look at the versions that it covers.
             if !earlier.covers(&heard.by_any) {
@@ -339,4 +338,13 @@ fn seen_by(target: &Target, key: &RowKey, row: &Row, share: &Share) -> Seen {
         true => Seen::All,
         false => Seen::of(key, row, share, &target.context),
     }
+}
+
+/// The fingerprint of an excerpt does not notice later writes to other rows.
+fn checks_whole_key(target: &Target) -> bool {
+    target.only_if_current
+        && target
+            .fingerprint
+            .as_ref()
+            .is_none_or(|read| read.excerpt.is_none())
 }

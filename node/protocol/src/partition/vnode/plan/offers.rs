@@ -8,6 +8,7 @@
 //! ```
 
 use bytes::Bytes;
+
 use crdt::kinds::rules::{Update, UpdateError};
 use crdt::kinds::{Edit, Leaf, extremum, hll};
 use crdt::{Context, Dot, Row};

@@ -3,10 +3,9 @@
 //! A share is a running total, and does not remember its earlier values. So a removal with a
 //! context can reset a share or leave it, but cannot take away a part of it.
 
+use crate::base::keys::RowKey;
 use crdt::kinds::counter::Share;
 use crdt::{Context, Row};
-
-use crate::base::keys::RowKey;
 
 /// Which of the increments that still count in a share a context covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

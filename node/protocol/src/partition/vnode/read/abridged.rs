@@ -2,13 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use crdt::kinds::Leaf;
-use crdt::kinds::counter::Share;
-
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::KeyedRow;
 use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit, decode_keyed, encode_row};
 use crate::base::windows::Windows;
+use crdt::kinds::Leaf;
+use crdt::kinds::counter::Share;
 
 /// A store in which one key has no hidden versions.
 pub(super) struct Abridged<'a> {

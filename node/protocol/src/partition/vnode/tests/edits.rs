@@ -189,17 +189,17 @@ fn two_puts_of_one_value_in_one_command_leave_the_later_one() {
 }
 
 #[test]
-fn an_update_that_changes_nothing_is_not_written_once_every_owner_holds_the_row() {
+fn an_offer_that_changes_nothing_is_written_to_survive_a_concurrent_delete() {
     let mut owners = NODES.map(Owner::new);
     let offer = || Action::one(Leaf::Max, Update::Offer(9));
     let raise = |op| command(op, vec![edit(&[], offer())]);
     owners[0].run(&raise(1)).unwrap();
-    // Before that it is written, since the answer promises that the owners hold it.
+
     assert_eq!(changes(&owners[0].run(&raise(2)).unwrap()).len(), 1);
     pull_all(&mut owners);
     crate::partition::vnode::tests::exchange_clocks(&mut owners);
     let written = owners[0].run(&raise(3)).unwrap();
-    assert_eq!(written.sending, Sending::Nothing);
+    assert_eq!(changes(&written).len(), 1);
     assert!(!written.repeated);
 }
 

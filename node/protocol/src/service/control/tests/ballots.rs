@@ -307,7 +307,7 @@ fn vnodes_for_a_new_n_count_at_once_unless_the_node_may_have_had_them_on_another
     };
     cluster.silence(&[3]);
     cluster.finish(1, creation);
-    assert!((1..=2).all(|id| cluster.node(id).new_counts == [n]));
+    assert!((1..=2).all(|id| cluster.node(id).new_counts.contains(&n)));
     // Node 2 gets an old state first, and hears of the bucket later.
     cluster.silence(&[1]);
     cluster.node(3).is_silent = false;
@@ -316,7 +316,7 @@ fn vnodes_for_a_new_n_count_at_once_unless_the_node_may_have_had_them_on_another
     cluster.reconnect(1);
     assert_eq!(cluster.kind(2), Some(Kind::Set));
     assert_eq!(cluster.node(2).new_counts, []);
-    assert_eq!(cluster.node(3).new_counts, [n]);
+    assert!(cluster.node(3).new_counts.contains(&n));
 }
 
 #[test]

@@ -19,15 +19,15 @@ pub(crate) struct TextFile {
 
 /// A line of a text file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct TextLine {
+pub(crate) struct TextLine {
     /// The number of the line, from 1.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// The text without the line ending, or its start if the line is too long.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// The line ending; empty at the end of the file.
-    pub(super) end: &'static str,
+    pub(crate) end: &'static str,
     /// Whether the line is longer than [`MAX_RECORD`].
-    pub(super) is_cut: bool,
+    pub(crate) is_cut: bool,
 }
 
 impl TextFile {
@@ -62,7 +62,7 @@ impl TextFile {
     }
 
     /// Returns the next line, or `None` at the end.
-    pub(super) fn next_line(&mut self) -> anyhow::Result<Option<TextLine>> {
+    pub(crate) fn next_line(&mut self) -> anyhow::Result<Option<TextLine>> {
         let mut bytes = Vec::new();
         let Some(end) = self.read_line(&mut bytes)? else {
             return Ok(None);
@@ -85,7 +85,7 @@ impl TextFile {
 
     /// Returns the next byte and the number of its line, or `None` at the end. For formats in which
     /// line feeds have no meaning.
-    pub(super) fn next_byte(&mut self) -> anyhow::Result<Option<(u8, u64)>> {
+    pub(crate) fn next_byte(&mut self) -> anyhow::Result<Option<(u8, u64)>> {
         let Some(&byte) = self.fill()?.first() else {
             return Ok(None);
         };
@@ -101,7 +101,7 @@ impl TextFile {
     }
 
     /// Converts bytes of this file to text. The line, on which they start, is for the error.
-    pub(super) fn decode(&self, line: u64, bytes: Vec<u8>) -> anyhow::Result<String> {
+    pub(crate) fn decode(&self, line: u64, bytes: Vec<u8>) -> anyhow::Result<String> {
         let is_utf16 = self.line <= 2 && bytes.contains(&0);
         ensure!(!is_utf16, "{}", not_utf8(&self.path, line, "UTF-16LE"));
         let text = String::from_utf8(bytes);
@@ -146,7 +146,7 @@ impl TextFile {
 }
 
 /// Opens a regular file, which can be read several times.
-pub(super) fn open(path: &Path) -> anyhow::Result<File> {
+pub(crate) fn open(path: &Path) -> anyhow::Result<File> {
     let file = File::open(path).with_context(|| {
         format!(
             "{} could not be opened; nothing was imported",
@@ -234,7 +234,7 @@ impl<R: Read> Read for Utf16<R> {
 }
 
 /// The longest record: 8 MiB, enough for the largest value in any encoding.
-pub(super) const MAX_RECORD: usize = 8 * 1024 * 1024;
+pub(crate) const MAX_RECORD: usize = 8 * 1024 * 1024;
 /// Bytes of UTF-16 to decode at a time.
 const CHUNK: u64 = 64 * 1024;
 
