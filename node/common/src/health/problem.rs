@@ -198,9 +198,9 @@ impl Problem {
         }
     }
 
-    /// Returns what to do about it.
-    fn next(&self) -> &str {
-        match self {
+    /// Returns what to do. `status` replaces `NODE` with the name of the reporting node.
+    fn next(&self) -> String {
+        let advice = match self {
             Self::Stopping => "restart it, or run `starling node drain NODE --undo`",
             Self::Duplicate => {
                 "stop the process that should not be running; the other one resumes within seconds"
@@ -230,9 +230,12 @@ impl Problem {
             Self::AwaitsConnections(_) => {
                 "wait; if nothing changes, check listen.advertise, DNS, and the firewall for UDP"
             }
-            Self::AwaitsOwners(_) => {
-                "start the missing node; if it is lost for good, give up its writes with \
-                 `starling ring remove NODE --apply --accept-data-loss`"
+            Self::AwaitsOwners(owners) => {
+                let missing = owners.first().map_or("", String::as_str);
+                return format!(
+                    "start {missing}; if it is lost for good, give up its writes with `starling \
+                     ring remove {missing} --apply --accept-data-loss`"
+                );
             }
             Self::Lagging => "check its disk, its CPU and its network; it recovers by itself",
             Self::SweepWaits(_) => "wait if that node is being refilled; otherwise fix or stop it",
@@ -254,7 +257,8 @@ impl Problem {
                 "put the lost disks back, or see `starling ring accept-loss --help`"
             }
             Self::Damaged(_) => "see its log for what is damaged, and check its disk",
-        }
+        };
+        advice.to_owned()
     }
 
     /// Returns whether the node refuses most or all writes because of this problem.
@@ -301,7 +305,7 @@ impl From<&Problem> for wire::Reason {
         Self {
             code: problem.code().to_owned(),
             what: problem.what(),
-            next: problem.next().to_owned(),
+            next: problem.next(),
             refuses_writes: problem.refuses_writes(),
         }
     }
@@ -327,5 +331,14 @@ fn long_event_log(owner: &str, percent: u64, cut_vnodes: u64) -> String {
              succeed, but {owner} has to copy {cut_vnodes} vnodes whole, and a write that was \
              retried there can count twice"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_new_disk_advises_removing_the_missing_owner_and_not_itself() {
+        let advice = super::Problem::AwaitsOwners(vec!["kv-3".to_owned()]).next();
+        assert!(advice.contains("ring remove kv-3 "), "{advice}");
     }
 }
