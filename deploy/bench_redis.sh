@@ -73,3 +73,8 @@ for fields in 10 10000; do
     echo "| $fields fields | $(cost redis "$fields" HGET "hash:$fields" __rand_int__)" \
         "| $(cost redis "$fields" HSET "hash:$fields" __rand_int__ __rand_int__) |"
 done
+
+count=$((count / 10))
+seq 1000 | REDISCLI_AUTH=$token xargs valkey-cli -p "$port" RPUSH recent >/dev/null
+push="redis.call('LPUSH', KEYS[1], 0) redis.call('LTRIM', KEYS[1], 0, 999)"
+printf '\nA push with a trim at 1,000 items: %d CPU-µs\n' "$(cost redis 1 EVAL "$push" 1 recent)"
