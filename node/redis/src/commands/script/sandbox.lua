@@ -9,7 +9,7 @@ local abs, floor, find, sub, gsub = math.abs, math.floor, string.find, string.su
 
 replace_patterns(native.find)
 local function refused(name) return function() native.refuse(name) end end
-string.gfind, string.dump = string.gmatch, refused("string.dump")
+string.gfind, string.dump = string.gmatch, nil
 
 -- Redis skips arguments that are neither strings nor numbers.
 local function as_text(value)
