@@ -220,7 +220,7 @@ fn no_seed_accepts(errors: Vec<NodeError>) -> Error {
             reasons.push(error.message);
         }
     }
-    let message = format!("no seed accepts this client: {}", reasons.join("; "));
+    let message = format!("cannot connect to any seed: {}", reasons.join("; "));
     Error::local(kind, message)
 }
 
