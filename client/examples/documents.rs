@@ -1,4 +1,5 @@
 //! The code of `docs/documents.md`.
+#![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use std::collections::BTreeMap;
 
@@ -31,5 +32,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Err(error) = customers.edit("ada", add_milk).await {
         customers.resend(&error).ok_or(error)?.await?;
     }
+    let ada = customers.get_or_default("ada").await?;
+    println!("{:?}", ada.cart);
     Ok(())
 }

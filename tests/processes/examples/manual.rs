@@ -174,7 +174,10 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
     let python = fs::read_to_string(root().join("node/gateway/examples/recipes.py"))?;
     let mut examples = vec![without_indentation(&python)];
     for entry in fs::read_dir(root().join("client/examples"))? {
-        examples.push(without_indentation(&fs::read_to_string(entry?.path())?));
+        let path = entry?.path();
+        if path.is_file() {
+            examples.push(without_indentation(&fs::read_to_string(path)?));
+        }
     }
     for name in [
         "README.md",
@@ -183,6 +186,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         "docs/client.md",
         "docs/guarantees.md",
         "docs/data-types.md",
+        "docs/documents.md",
         "docs/strong-keys.md",
         "docs/watches.md",
     ] {
