@@ -1,5 +1,6 @@
 //! Fake nodes, which use the real transport and answer as a test tells them.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -286,7 +287,9 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
         },
         Request::Forming => match &state.unreachable {
             Some(_) => Action::Reply(Response::Forming(Forming {
-                map_digest: None,
+                map_digest: Some(
+                    BuildHasherDefault::<DefaultHasher>::new().hash_one(&state.topology.layout),
+                ),
                 id: FormingId(1),
                 has_met_another: false,
                 accepts_finished: state.accepts_finished,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::fake::{Action, FakeCluster, failed, layout, read, roles, written};
+use crate::api::fake::{Action, FakeCluster, FakeNode, failed, layout, read, roles, written};
 use ring::{NodeId, NodeState};
 use starling::wire::{FailureKind, Request, State};
 use starling::{ErrorKind, Outcome, Profile};
@@ -12,6 +12,27 @@ fn cluster(nodes: u64) -> FakeCluster {
         Request::Read(_) => read(State::Value(Vec::new()), b""),
         _ => written(b""),
     })
+}
+
+#[tokio::test]
+async fn pings_fetch_the_map_only_when_it_has_changed() {
+    let fake = cluster(3);
+    let fetches = || {
+        fake.nodes
+            .iter()
+            .map(FakeNode::topology_requests)
+            .sum::<usize>()
+    };
+    let client = fake.client().await;
+    client.ping().await.unwrap();
+    let before = fetches();
+    for _ in 0..10 {
+        client.ping().await.unwrap();
+    }
+    assert_eq!(fetches(), before);
+    fake.publish(&layout(4));
+    client.ping().await.unwrap();
+    assert!(fetches() > before);
 }
 
 #[tokio::test]

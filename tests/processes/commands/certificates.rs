@@ -96,3 +96,13 @@ async fn setup_does_not_take_a_second_client_or_zone_for_a_machine() -> anyhow::
     ensure!(out.ends_with("cluster/nodes:\na\nb\nc\n"), "{out}");
     Ok(())
 }
+
+#[tokio::test]
+async fn setup_gives_each_node_on_loopback_its_own_http_port() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let script = "starling setup 127.0.0.1 127.0.0.2 127.0.0.3 >/dev/null
+        grep -ho ':748[0-9]' cluster/nodes/*/starling.toml";
+    let ports = run(script, directory.path()).await?;
+    ensure!(ports.lines().eq([":7480", ":7481", ":7482"]), "{ports}");
+    Ok(())
+}

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::{Api, expect, start};
-use starling_tests::cluster::Cluster;
+use starling_tests::cluster::{Cluster, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn siblings_are_shown_any_bytes_pass_and_an_outage_says_what_holds() -> anyhow::Result<()> {
@@ -302,5 +302,20 @@ async fn pages_have_each_key_and_item_once() -> anyhow::Result<()> {
     api.send("POST l/keys/k", &[], json!({ "changes": changes }), 200)
         .await?;
     ensure!(all("l/keys/k/entries?", "/contents/items", "item").await[..2] == [9, 11]);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_bucket_is_named_in_the_code_and_the_title() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    let create = "bucket create small --max-size 1MiB";
+    cluster.run_line(create).await?.expect(0, &[])?;
+    let key = std::cell::Cell::new(0);
+    let refused = until("the bucket is full", async || {
+        let line = format!("PUT small/keys/{}", key.replace(key.get() + 1));
+        api.send(&line, &[], "1".repeat(200_000), 507).await.ok()
+    });
+    let problem = refused.await?.json;
+    ensure!(problem["code"] == "bucket_full" && problem["title"] == "bucket full");
     cluster.finish()
 }

@@ -237,7 +237,8 @@ async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::
             });
             count.await?;
         }
-        redis.expect("HLEN views", "-LIMIT").await?;
+        redis.expect("HGETALL views", "-LIMIT").await?;
+        redis.expect("HLEN views", ":21000").await?;
         redis.expect("KEYS v*", "[views]").await?;
         redis.expect(command, reply).await?;
         redis.expect("GET views", value).await?;

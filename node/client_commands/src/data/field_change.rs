@@ -294,5 +294,7 @@ mod tests {
         ] {
             assert!(wrong.parse::<FieldChange>().is_err(), "{wrong}");
         }
+        let incomplete = "incr".parse::<FieldChange>().unwrap_err();
+        assert!(incomplete.to_string().contains("<FIELD>"), "{incomplete}");
     }
 }

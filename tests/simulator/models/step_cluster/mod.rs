@@ -16,6 +16,7 @@ mod hints;
 mod housekeeping;
 mod laggards;
 mod one_copy;
+mod passes;
 mod read_back;
 mod refills;
 mod regions;
