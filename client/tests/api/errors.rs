@@ -49,7 +49,7 @@ async fn if_no_seed_answers_the_cluster_is_unreachable() {
         (error.kind(), error.outcome()),
         (ErrorKind::Unreachable, Outcome::NotApplied)
     );
-    assert!(error.to_string().contains("no seed"), "{error}");
+    assert!(error.to_string().contains("any seed"), "{error}");
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ pub enum TransportError {
     #[error("{0}")]
     Identity(#[from] IdentityError),
     /// The TLS library refused the certificates or the configuration.
-    #[error("the TLS setup is unusable ({reason}):  check the certificates")]
+    #[error("the TLS setup is unusable ({reason}): check the certificates")]
     Setup {
         /// The error of the library.
         reason: String,

@@ -275,7 +275,7 @@ pub(super) fn key_id(chain: &[CertificateDer<'_>]) -> Option<KeyId> {
 pub enum IdentityError {
     /// The file could not be read.
     #[error(
-        "{path} could not be read ({reason}):  check the path and its \
+        "{path} could not be read ({reason}): check the path and its \
          permissions"
     )]
     Unreadable {
@@ -293,11 +293,11 @@ pub enum IdentityError {
         error: Box<Self>,
     },
     /// The text contains no certificate.
-    #[error("there is no PEM certificate:  check the file")]
+    #[error("there is no PEM certificate: check the file")]
     NoCertificate,
     /// A certificate cannot be parsed or used.
     #[error(
-        "a certificate is unusable ({reason}):  correct the file, or \
+        "a certificate is unusable ({reason}): correct the file, or \
          reissue it"
     )]
     BadCertificate {
@@ -305,7 +305,7 @@ pub enum IdentityError {
         reason: String,
     },
     /// The private key cannot be parsed.
-    #[error("the private key is unusable ({reason}):  check the file")]
+    #[error("the private key is unusable ({reason}): check the file")]
     BadKey {
         /// The problem.
         reason: String,

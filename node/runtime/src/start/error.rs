@@ -86,10 +86,10 @@ impl StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Identity(error) => error.fmt(f),
+            Self::Identity(error) => write!(f, "{error}; no data is lost"),
             Self::NotANode { found, file } => write!(
                 f,
-                "the certificate {} belongs to {found}, not to a node:  \
+                "the certificate {} belongs to {found}, not to a node; no data is lost: \
                  create one with `starling cert node`",
                 file.display()
             ),
@@ -111,7 +111,7 @@ impl fmt::Display for StartError {
                  from a backup, or remove it, and this node learns it from its peers",
                 file.display()
             ),
-            Self::Transport(error) => error.fmt(f),
+            Self::Transport(error) => write!(f, "{error}; no data is lost"),
             Self::Http { address, reason } => write!(
                 f,
                 "the HTTP address {address} cannot be opened ({reason}); nothing was started: stop \
