@@ -115,7 +115,8 @@ fn at_rest(nodes: u64, bits: u8) -> StepCluster {
     let n = ReplicaCount::DEFAULT;
     let ring = of_equal_nodes(ClusterId(1), nodes, QBits::new(bits).unwrap(), n);
     let mut cluster = StepCluster::on_ring(nodes, ring, vec![n]);
-    cluster.advance(4);
+    // After a start, the search for expired versions visits each vnode once, 256 in a second.
+    cluster.advance(4 + (3 << bits) / nodes / 256);
     // A round of housekeeping takes many short steps.
     cluster.advance_in_steps(if nodes > 3 { 10 } else { 300 }, 5);
     cluster.take_bytes();

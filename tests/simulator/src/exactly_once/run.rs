@@ -200,6 +200,7 @@ impl RetryRun {
             Err(
                 Rejected::CounterOverflow
                 | Rejected::TooManySiblings { .. }
+                | Rejected::CounterChanged
                 | Rejected::OwnersDiffer,
             ) => return Ok(()),
             Err(rejected) => return Err(format!("{id} was refused: {rejected:?}")),
