@@ -285,6 +285,14 @@ impl Control {
         }
     }
 
+    /// Gossip sets no timer without peers, but each review also measures the limited buckets.
+    pub(super) fn lone_review_timeout(&self) -> Option<Time> {
+        let is_alone = self.other_members().next().is_none();
+        let mut buckets = self.state().filter(|_| is_alone)?.buckets.iter();
+        let has_limits = buckets.any(|bucket| bucket.life.defaults.max_size.is_some());
+        has_limits.then_some(self.peers.review_at)
+    }
+
     pub(super) fn handle_gossip_timeout(&mut self, now: Moment) {
         self.gossip.handle_timeout(now.time.since_start());
         if now.time < self.peers.review_at {

@@ -211,6 +211,7 @@ impl Control {
         let timeouts = [
             self.exchange.poll_timeout(),
             self.gossip.poll_timeout().map(Time::at),
+            self.lone_review_timeout(),
             self.persistence.poll_timeout(),
             self.ring.poll_timeout(),
             self.surveys.poll_timeout(),
@@ -227,7 +228,7 @@ impl Control {
         if is_due(self.exchange.poll_timeout()) {
             self.exchange.handle_timeout(now);
         }
-        if is_due(self.gossip.poll_timeout().map(Time::at)) {
+        if is_due(self.gossip.poll_timeout().map(Time::at)) || is_due(self.lone_review_timeout()) {
             self.handle_gossip_timeout(now);
         }
         if is_due(self.persistence.poll_timeout()) {
