@@ -19,7 +19,7 @@ use ring::VnodeId;
 
 impl Record {
     /// Does a request with this digest ask for another change than the recorded one?
-    pub(super) fn is_twin_of(&self, digest: u32) -> bool {
+    pub(crate) fn is_twin_of(&self, digest: u32) -> bool {
         mutant!(TwinsCancel => return false);
         // Of the proposals of a strong write, at most one is chosen.
         self.digest != digest && self.decisions.is_empty()

@@ -144,7 +144,9 @@ impl<'a> OwnRights<'a> {
         if !self.clocks.owners.are_fully_synced() || !self.has_seen_all() {
             return Ok(false);
         }
-        let Some(record) = records.get(operation.id, self.stage)? else {
+        let record = records.get(operation.id, self.stage)?;
+        // A refilled disk may have met the twin of its own increment first. Both twins count.
+        let Some(record) = record.filter(|record| !record.is_twin_of(operation.digest)) else {
             return Ok(true);
         };
         let place = event.dot.counter - event.first;
