@@ -229,8 +229,18 @@ impl Vnode {
             !lane.waiting.is_empty() && now.since(lane.began_at) >= REPORT_AFTER
         });
         let blockers = stuck.flat_map(|lane| {
-            self.peers()
-                .filter(|(_, view)| !view.durable().dots().covers(&lane.barrier))
+            let peers = self.peers();
+            let behind = peers.filter(|(_, view)| !view.durable().dots().covers(&lane.barrier));
+            let mut blockers = Vec::from_iter(behind);
+            if blockers.is_empty() {
+                // A slow owner can also hold up the barrier with events that nobody can fetch.
+                // Healthy owners are only a few events ahead.
+                let clock = &self.state.clock;
+                let ahead = self.peers().filter(|(_, view)| !clock.covers(view.clock()));
+                blockers
+                    .extend(ahead.max_by_key(|(_, view)| view.clock().missing_from(clock).len()));
+            }
+            blockers
         });
         blockers
             .map(|(owner, _)| owner)
