@@ -90,6 +90,16 @@ fn was_collected(increment: Dot, share: &RowKey, ledger: &Ledger) -> bool {
     })
 }
 
+/// Returns whether a removal has reset an increment. Reads of large keys omit reset shares.
+fn was_reset(increment: Dot, share: &RowKey, ledger: &Ledger) -> bool {
+    let prefix = share.prefix();
+    ledger
+        .entries_of(&prefix)
+        .filter(|entry| entry.event.row == *share)
+        .filter_map(|entry| Share::decode(entry.body.as_ref()?).ok())
+        .any(|share| share.reset_part().upto >= increment.counter)
+}
+
 /// Checks that a read shows an event, or one that covers it.
 pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), String> {
     let Some(entry) = ledger.entry(dot) else {
@@ -118,7 +128,8 @@ pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), 
         let share = done.rows.get(key).map(Share::of);
         let share = share.and_then(Result::ok).unwrap_or_default();
         let upto = share.added().upto;
-        let is_gone = share.is_reset() && was_collected(dot, key, ledger);
+        let is_gone =
+            share.is_reset() && (was_collected(dot, key, ledger) || was_reset(dot, key, ledger));
         return if upto >= dot.counter || is_gone {
             Ok(())
         } else {
