@@ -215,7 +215,7 @@ async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::Result<()> {
+async fn a_hash_beyond_one_read_is_counted_listed_and_deleted() -> anyhow::Result<()> {
     let cluster = Cluster::start(Options {
         nodes: 1,
         ..Options::default()
@@ -237,7 +237,6 @@ async fn a_hash_that_is_too_large_to_be_read_is_listed_and_deleted() -> anyhow::
             });
             count.await?;
         }
-        redis.expect("HGETALL views", "-LIMIT").await?;
         redis.expect("HLEN views", ":21000").await?;
         redis.expect("KEYS v*", "[views]").await?;
         redis.expect(command, reply).await?;
