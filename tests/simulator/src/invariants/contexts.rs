@@ -15,6 +15,7 @@ use super::Observation;
 use crate::sim::ledger::Ledger;
 use crdt::Dot;
 use crdt::kinds::Leaf;
+use crdt::kinds::counter::Share;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Read(answered) = observation else {
@@ -31,7 +32,15 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     }) {
         let dot = entry.event.dot;
         let is_claimed = context.contains(dot) && !shown.contains(&dot);
+        // Reads of large keys omit reset shares, which add nothing to their counter.
+        let share = entry
+            .body
+            .as_ref()
+            .filter(|_| entry.event.row.leaf() == Leaf::Share);
+        let is_reset =
+            share.is_some_and(|body| Share::decode(body).is_ok_and(|share| share.is_reset()));
         if is_claimed
+            && !is_reset
             && !ledger.may_have_expired(entry)
             && !ledger
                 .entries_of(prefix)
