@@ -88,6 +88,8 @@ impl Simulation {
         let kept: BTreeSet<VnodeId> = ring.newest().vnodes_of(id, &counts).collect();
         let left = ring.vnodes_of(id, &counts).into_iter();
         for vnode in left.filter(|vnode| !kept.contains(vnode)) {
+            // The others may trim without this node before it knows that it has left.
+            self.ledger.new_disks.insert(node);
             let process = self.nodes[node].process.as_ref();
             let clock = process.and_then(|process| process.replica.vnode(vnode));
             let Some(clock) = clock.map(|vnode| vnode.clock().clone()) else {
@@ -96,8 +98,6 @@ impl Simulation {
             let held = self.ledger.promised_of(node, vnode).into_iter();
             let held = held.filter(|dot| clock.contains(*dot)).collect();
             self.rings[node].leaving.insert(vnode, held);
-            // The others may trim without this node before it knows that it has left.
-            self.ledger.new_disks.insert(node);
         }
     }
 
