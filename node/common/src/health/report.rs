@@ -169,7 +169,6 @@ pub fn is_urgent(reason: &Reason) -> bool {
         codes::CERTIFICATE_ENDS,
         codes::LONG_EVENT_LOG,
         codes::SWEEP_WAITS,
-        codes::STARTING,
     ]
     .contains(&reason.code.as_str())
 }

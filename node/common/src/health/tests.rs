@@ -53,6 +53,13 @@ fn verdict(ring: &RingState, counts: &[u8], reports: &MemberReports) -> Verdict 
 }
 
 #[test]
+fn the_cluster_is_degraded_until_a_restarted_node_has_its_missed_writes() {
+    let mut all = reports(&[1, 2, 3], 3);
+    report_problem(&mut all, 2, codes::STARTING);
+    assert_eq!(verdict(&ring_of(3), &[3], &all), Verdict::Degraded);
+}
+
+#[test]
 fn coverage_depends_on_which_members_reach_each_other() {
     assert_eq!(counts(&reports(&[1, 2, 3], 3)), [16, 0, 0, 0]);
     let mut two = reports(&[1, 2], 3);

@@ -18,7 +18,9 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 
-use common::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
+use common::health::{
+    Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes, is_urgent,
+};
 pub use members::full_zone;
 pub(crate) use members::region_of;
 pub use members::{phi, phi_text, state_name};
@@ -139,6 +141,15 @@ impl ClusterReport {
         let is_starting =
             |report: &MemberReport| report.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
         self.health.verdict == Verdict::Unavailable && self.reports.values().any(is_starting)
+    }
+
+    /// Returns whether all members answer, and their only problem is that some have just started.
+    pub(crate) fn only_awaits_start_up(&self) -> bool {
+        let reasons = self.reports.values().flat_map(|report| &report.reasons);
+        let mut urgent = reasons.filter(|reason| is_urgent(reason)).peekable();
+        urgent.peek().is_some()
+            && urgent.all(|reason| reason.code == codes::STARTING)
+            && self.members().iter().all(|member| member.reachable)
     }
 
     /// Returns the problems that a member reports about itself.

@@ -3,7 +3,7 @@
 use super::poll::KnownRing;
 use super::{ClusterReport, Reason};
 use common::health::fixtures::{buckets, reports, ring_of};
-use common::health::{MemberReports, Verdict, overdue};
+use common::health::{MemberReports, Problem, Verdict, overdue};
 
 /// Creates the report of a cluster of three nodes with a bucket for each n.
 pub(super) fn cluster_with(reports: MemberReports, counts: &[u8]) -> ClusterReport {
@@ -29,6 +29,19 @@ fn only_writes_that_are_missing_for_long_are_a_problem() {
     all.get_mut(&3).unwrap().overdue = Some([(2, 1)].into());
     assert_eq!(cluster(all).health.verdict, Verdict::Degraded);
     assert!(cluster(reports(&[1, 2, 3], 3)).is_equal());
+}
+
+#[test]
+fn status_waits_for_a_starting_node_only_if_nothing_else_is_wrong() {
+    let mut all = reports(&[1, 2, 3], 3);
+    assert!(!cluster(all.clone()).only_awaits_start_up());
+    let starting = Problem::FetchesMissedWrites(vec!["n1".to_owned()]);
+    all.get_mut(&2).unwrap().reasons = vec![(&starting).into()];
+    assert!(cluster(all.clone()).only_awaits_start_up());
+    all.get_mut(&3).unwrap().reasons = vec![(&Problem::DiskFull).into()];
+    assert!(!cluster(all.clone()).only_awaits_start_up());
+    all.remove(&3);
+    assert!(!cluster(all).only_awaits_start_up());
 }
 
 #[test]

@@ -65,6 +65,7 @@ fn state(member: &MemberStatus, reasons: &[Reason]) -> (Style, String) {
                     let count = member.catching_up;
                     (Style::Warning, format!("catching up ({count})"))
                 }
+                "starting" => (Style::Warning, worst.to_owned()),
                 other => (Style::Error, other.replace('_', " ")),
             }
         }

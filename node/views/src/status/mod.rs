@@ -6,6 +6,8 @@ mod refills;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use crate::Style;
 use crate::report::{ClusterReport, RegionSummary, full_zone};
 use crate::ring_view::{RingView, under_way};
@@ -20,10 +22,23 @@ use starling::wire::{MemberStatus, Vitals};
 
 /// Asks all nodes, and also whether a seed leads to another forming.
 pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<ClusterReport> {
-    let (cluster, foreign) = tokio::join!(collect(client), client.foreign_seeds());
+    let (cluster, foreign) = tokio::join!(collect_after_start_up(client), client.foreign_seeds());
     let mut cluster = cluster?;
     cluster.add_foreign_seeds(foreign);
     Ok(cluster)
+}
+
+/// Gives nodes that have just started a moment, so that a script can run `status` right after
+/// `init`.
+async fn collect_after_start_up(client: &Client) -> anyhow::Result<ClusterReport> {
+    let began = Instant::now();
+    loop {
+        let cluster = collect(client).await?;
+        if !cluster.only_awaits_start_up() || began.elapsed() >= START_UP_WAIT {
+            return Ok(cluster);
+        }
+        tokio::time::sleep(STATISTICS_AGE).await;
+    }
 }
 
 async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
@@ -143,3 +158,5 @@ impl Summary {
 
 /// Longer than a node keeps its statistics while vnodes catch up.
 const STATISTICS_AGE: Duration = Duration::from_millis(250);
+/// A node that has missed few writes becomes ready well within this time.
+const START_UP_WAIT: Duration = Duration::from_secs(5);
