@@ -283,7 +283,8 @@ impl Replication<'_> {
     /// these could overtake what they depend on.
     pub(crate) fn announce(&mut self, id: VnodeId, changes: &[Change], batch: &mut Batch<'_>) {
         let keys = changes.iter().map(|change| change.event.row.prefix());
-        for prefix in keys.collect::<BTreeSet<KeyPrefix>>() {
+        let keys: BTreeSet<KeyPrefix> = keys.collect();
+        for prefix in keys.into_iter().take(MOST_ANNOUNCED) {
             for peer in self.neighbours(id) {
                 let prefix = prefix.clone();
                 self.peers
@@ -373,3 +374,7 @@ pub(crate) fn log_rights(changes: &[Change], batch: &mut Batch<'_>) {
 /// The bytes of rows that one batch reads for the answers to its writes. All other writes wait for
 /// that, so further writes that want rows are refused.
 const READ_BACK_BYTES: usize = 32 << 20;
+
+/// The keys that one announcement names. The pull of each key can bring a whole atomic batch, so
+/// the other keys are left to the next comparison.
+const MOST_ANNOUNCED: usize = 16;
