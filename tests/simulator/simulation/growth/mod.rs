@@ -1,5 +1,6 @@
 //! Growth tests. Each runs one job on one partition at two sizes, and compares counts of the work.
 
+mod duplicates;
 mod mixed_data;
 mod refills;
 

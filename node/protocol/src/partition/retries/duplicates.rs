@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::base::keys::RowKey;
+use crate::partition::retries::Increment;
 use crdt::dots::DotSet;
 use crdt::{Applications, Dot, OpId};
 
@@ -11,6 +15,9 @@ pub(crate) struct Duplicates {
     operations: BTreeMap<OpId, State>,
     /// Their applications by the last dot of each, with the counter of the first.
     spans: BTreeMap<Dot, (u64, OpId)>,
+    /// Their increments, by a hash of the counter and the dot. A write to one counter must not read
+    /// the records of all others. A collision only causes a needless check.
+    increments: BTreeMap<(u64, Dot), OpId>,
     /// The operation that was checked last.
     last_checked: Option<OpId>,
 }
@@ -25,8 +32,10 @@ enum State {
 
 impl Duplicates {
     /// Adds an operation. What was resolved of it is checked anew: another application has come.
-    pub(super) fn insert(&mut self, id: OpId, applied: &Applications) {
+    pub(super) fn insert(&mut self, id: OpId, applied: &Applications, increments: &[Increment]) {
         self.operations.insert(id, State::Open);
+        self.increments
+            .extend(index_keys(applied, increments).map(|key| (key, id)));
         for (first, last) in applied.spans() {
             self.spans
                 .insert(Dot::new(first.actor, last), (first.counter, id));
@@ -38,13 +47,14 @@ impl Duplicates {
         self.operations.insert(id, State::Resolved);
     }
 
-    /// Removes operations whose records are removed.
-    pub(super) fn remove(&mut self, gone: &[(OpId, Applications)]) {
-        for (id, applied) in gone {
-            if self.operations.remove(id).is_some() {
-                for (first, last) in applied.spans() {
-                    self.spans.remove(&Dot::new(first.actor, last));
-                }
+    /// Removes an operation whose record is removed.
+    pub(super) fn remove(&mut self, id: OpId, applied: &Applications, increments: &[Increment]) {
+        if self.operations.remove(&id).is_some() {
+            for (first, last) in applied.spans() {
+                self.spans.remove(&Dot::new(first.actor, last));
+            }
+            for key in index_keys(applied, increments) {
+                self.increments.remove(&key);
             }
         }
     }
@@ -64,12 +74,21 @@ impl Duplicates {
         self.operations.contains_key(&id)
     }
 
-    /// Returns those with an event of one actor from this dot up to the counter `last`.
-    pub(crate) fn between(&self, first: Dot, last: u64) -> impl Iterator<Item = OpId> + '_ {
-        let later = self.spans.range(first..);
-        later
-            .take_while(move |(end, (start, _))| end.actor == first.actor && *start <= last)
-            .map(|(_, &(_, id))| id)
+    /// Returns the operations with an increment in a share, from the event `first` to `last` of the
+    /// share's actor.
+    pub(crate) fn in_share(
+        &self,
+        share: &RowKey,
+        first: u64,
+        last: u64,
+    ) -> impl Iterator<Item = OpId> {
+        let is_possible = first <= last && !self.increments.is_empty();
+        let found = share.actor().filter(|_| is_possible).map(|actor| {
+            let counter = xxh3_64(share.head());
+            self.increments
+                .range((counter, Dot::new(actor, first))..=(counter, Dot::new(actor, last)))
+        });
+        found.into_iter().flatten().map(|(_, &id)| id)
     }
 
     /// Returns the dots of all their applications.
@@ -83,7 +102,8 @@ impl Duplicates {
 
     /// Returns the one that this dot belongs to.
     pub(super) fn of_dot(&self, dot: Dot) -> Option<OpId> {
-        self.between(dot, dot.counter).next()
+        let (last, &(first, id)) = self.spans.range(dot..).next()?;
+        (last.actor == dot.actor && first <= dot.counter).then_some(id)
     }
 
     /// May an increment of this operation still count twice?
@@ -124,6 +144,19 @@ impl Duplicates {
     }
 }
 
+/// Returns the keys of an operation in [`Duplicates::increments`].
+fn index_keys(
+    applied: &Applications,
+    increments: &[Increment],
+) -> impl Iterator<Item = (u64, Dot)> {
+    increments.iter().flat_map(|increment| {
+        let counter = xxh3_64(increment.row.head());
+        applied
+            .at_offset(increment.place)
+            .map(move |dot| (counter, dot))
+    })
+}
+
 /// Operations that one pass checks.
 const PER_PASS: usize = 256;
 
@@ -150,7 +183,7 @@ mod tests {
     fn every_open_operation_is_checked_in_turn() {
         let mut duplicates = Duplicates::default();
         let count = PER_PASS as u64 + 2;
-        (0..count).for_each(|at| duplicates.insert(id(at), &applied(at + 1)));
+        (0..count).for_each(|at| duplicates.insert(id(at), &applied(at + 1), &[]));
         assert_eq!(duplicates.next_open().len(), PER_PASS);
         let next = duplicates.next_open();
         assert_eq!(next[..3], [id(count - 2), id(count - 1), id(0)]);
@@ -164,9 +197,9 @@ mod tests {
         let mut duplicates = Duplicates::default();
         let first = applied(1);
         let second = applied(2);
-        duplicates.insert(id(1), &first);
-        duplicates.insert(id(2), &second);
-        duplicates.remove(&[(id(1), first.clone())]);
+        duplicates.insert(id(1), &first, &[]);
+        duplicates.insert(id(2), &second, &[]);
+        duplicates.remove(id(1), &first, &[]);
         let dots = |applied: &Applications| applied.dots().collect::<Vec<_>>();
         assert!(
             !dots(&first)

@@ -386,7 +386,8 @@ impl Records {
     fn note_duplicates(&mut self, id: OpId, record: &Record) -> bool {
         let has_duplicates = record.has_duplicates();
         if has_duplicates {
-            self.duplicates.insert(id, &record.applied);
+            self.duplicates
+                .insert(id, &record.applied, &record.increments);
         }
         has_duplicates
     }
@@ -483,19 +484,18 @@ impl Records {
     pub(crate) fn remove(&mut self, expired: Vec<Recorded>, stage: &mut Stage<'_>) {
         self.count = self.count.saturating_sub(expired.len() as u64);
         self.passed = self.passed.saturating_sub(expired.len() as u64);
-        let gone = expired.into_iter().map(|(id, record)| (id, record.applied));
-        let gone: Vec<_> = gone.collect();
-        for (id, _) in &gone {
+        for (id, record) in expired {
             debug_assert!(
-                !self.duplicates.is_open(*id),
+                !self.duplicates.is_open(id),
                 "a record stays while its operation may count twice"
             );
-            stage.delete(Table::Records, record_key(self.vnode, *id));
-            if self.are_duplicates_marked && self.duplicates.contains(*id) {
-                stage.delete(Table::Meta, duplicate_key(self.vnode, *id));
+            stage.delete(Table::Records, record_key(self.vnode, id));
+            if self.are_duplicates_marked && self.duplicates.contains(id) {
+                stage.delete(Table::Meta, duplicate_key(self.vnode, id));
             }
+            self.duplicates
+                .remove(id, &record.applied, &record.increments);
         }
-        self.duplicates.remove(&gone);
     }
 }
 

@@ -182,6 +182,7 @@ impl Absorber<'_> {
         let sent = bundle.rows.iter();
         let sent = sent.filter(|keyed| self.state.records.may_have_aliases(&keyed.key));
         let sent: BTreeMap<&RowKey, &Row> = sent.map(|keyed| (&keyed.key, &keyed.row)).collect();
+        let mut duplicates = BTreeSet::new();
         for (key, before) in &before {
             let theirs = sent.get(key).map(|row| filled(row, bundle));
             let of_row = by_row.remove(key).unwrap_or_default();
@@ -200,8 +201,9 @@ impl Absorber<'_> {
                 theirs: theirs.as_ref(),
             };
             own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
-            own_changes.extend(self.state.cancel_duplicates_in(hlc, &change, stage)?);
+            duplicates.extend(self.state.duplicates_in(&change, stage)?);
         }
+        own_changes.extend(self.state.cancel_duplicates_of(hlc, duplicates, stage)?);
         Ok(own_changes)
     }
 

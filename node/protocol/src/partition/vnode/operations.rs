@@ -218,41 +218,28 @@ impl State {
         hlc: Hlc,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
-        let mut changes = Vec::new();
-        mutant!(DuplicateKept => return Ok(changes));
-        for id in self.records.duplicates.next_open() {
-            if let Some(record) = self.records.get(id, stage)? {
-                self.cancel_increments(hlc, &record, stage, &mut changes)?;
-            }
-        }
-        Ok(changes)
+        mutant!(DuplicateKept => return Ok(Vec::new()));
+        let open = self.records.duplicates.next_open();
+        self.cancel_duplicates_of(hlc, open, stage)
     }
 
     /// May a row be a share with an increment that was applied twice?
     pub(super) fn may_count_twice(&self, key: &RowKey) -> bool {
         mutant!(DuplicateKept => return false);
         let duplicates = &self.records.duplicates;
-        let has_some = |actor| {
-            duplicates
-                .between(Dot::new(actor, 1), u64::MAX)
-                .next()
-                .is_some()
-        };
-        key.leaf() == Leaf::Share && key.actor().is_some_and(has_some)
+        key.leaf() == Leaf::Share && duplicates.in_share(key, 1, u64::MAX).next().is_some()
     }
 
-    /// Cancels what counts twice since a share has got increments or a reset. Returns the events.
-    pub(super) fn cancel_duplicates_in(
-        &mut self,
-        hlc: Hlc,
+    /// Returns the operations that may count twice since a share has got increments or a reset.
+    pub(super) fn duplicates_in(
+        &self,
         change: &RowChange<'_>,
-        stage: &mut Stage<'_>,
-    ) -> Result<Vec<Change>, SourceError> {
+        stage: &Stage<'_>,
+    ) -> Result<Vec<OpId>, SourceError> {
         let key = change.key;
-        let mut changes = Vec::new();
-        let Some(actor) = self.may_count_twice(key).then(|| key.actor()).flatten() else {
-            return Ok(changes);
-        };
+        if !self.may_count_twice(key) {
+            return Ok(Vec::new());
+        }
         let before = share_of(key, change.before)?;
         let after = share_of(key, &stage.row(key)?)?;
         let unchanged = match before.reset_part() == after.reset_part() {
@@ -260,15 +247,25 @@ impl State {
             false => before.reset_part().upto,
         };
         let duplicates = &self.records.duplicates;
-        let first = Dot::new(actor, unchanged.saturating_add(1));
-        let mut operations: BTreeSet<OpId> =
-            duplicates.between(first, after.added().upto).collect();
-        let entered = change.events.iter().filter_map(|event| event.operation);
-        operations.extend(
-            entered
-                .map(|entered| entered.id)
-                .filter(|&id| duplicates.contains(id)),
-        );
+        let changed = duplicates.in_share(key, unchanged.saturating_add(1), after.added().upto);
+        let entered = change
+            .events
+            .iter()
+            .filter_map(|event| Some(event.operation?.id));
+        Ok(changed
+            .chain(entered.filter(|&id| duplicates.contains(id)))
+            .collect())
+    }
+
+    /// Cancels the duplicate increments of some operations. Returns the events. Each check covers
+    /// all counters of an operation, so callers name an operation once for a whole message.
+    pub(super) fn cancel_duplicates_of(
+        &mut self,
+        hlc: Hlc,
+        operations: impl IntoIterator<Item = OpId>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut changes = Vec::new();
         for id in operations {
             if let Some(record) = self.records.get(id, stage)? {
                 self.cancel_increments(hlc, &record, stage, &mut changes)?;

@@ -1,5 +1,7 @@
 //! Receiving the deltas that other owners send when they coordinate a write.
 
+use std::collections::BTreeSet;
+
 use crate::base::event::Event;
 use crate::base::keys::{KeyPrefix, StrongRow};
 use crate::base::messages::Change;
@@ -79,6 +81,7 @@ impl Vnode {
             }
         }
         // This comes last, since one message may reset all applications of an increment.
+        let mut duplicates = BTreeSet::new();
         for (event, before) in shares {
             let change = RowChange {
                 key: &event.row,
@@ -87,8 +90,9 @@ impl Vnode {
                 write: None,
                 theirs: None,
             };
-            own_changes.extend(self.state.cancel_duplicates_in(hlc, &change, stage)?);
+            duplicates.extend(self.state.duplicates_in(&change, stage)?);
         }
+        own_changes.extend(self.state.cancel_duplicates_of(hlc, duplicates, stage)?);
         self.absorber().add_held_back(stage);
         Ok(own_changes)
     }
