@@ -6,9 +6,8 @@ mod refills;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use crate::Style;
+use crate::clock::Stopwatch;
 use crate::report::{ClusterReport, RegionSummary, full_zone};
 use crate::ring_view::{RingView, under_way};
 use common::health::Assessment;
@@ -31,7 +30,7 @@ pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<ClusterReport
 /// Gives nodes that have just started a moment, so that a script can run `status` right after
 /// `init`.
 async fn collect_after_start_up(client: &Client) -> anyhow::Result<ClusterReport> {
-    let began = Instant::now();
+    let began = Stopwatch::start();
     loop {
         let cluster = collect(client).await?;
         if !cluster.only_awaits_start_up() || began.elapsed() >= START_UP_WAIT {
