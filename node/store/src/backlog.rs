@@ -4,7 +4,7 @@
 //! slows its writers down and then stops them for seconds. A node whose committer is stopped
 //! acknowledges nothing. So the node refuses a part of its clients' writes before that. The larger
 //! the backlog, the larger the part, so the backlog settles below the limit. Writes that other
-//! nodes coordinate are always stored.
+//! nodes coordinate are always stored. Transfers slow down before any client is refused.
 //!
 //! ```text
 //!   files of the first level   0 ....... 8 ......... 16 ......... 20 ............. 36
@@ -24,6 +24,12 @@ pub struct Backlog {
 }
 
 impl Backlog {
+    /// Returns whether transfers should slow down, so that clients need not.
+    #[must_use]
+    pub fn slows_transfers(self) -> bool {
+        self.delays || self.files >= SLOW_TRANSFERS_FROM_FILES || self.bytes >= FEWER_FROM_BYTES / 2
+    }
+
     /// The share of its clients' writes that a node should refuse, in thousandths: 0 to 1,000.
     #[must_use]
     pub fn pressure(self) -> u16 {
@@ -45,6 +51,8 @@ fn between(value: u64, none: u64, all: u64) -> u16 {
 
 /// All writes.
 const MOST: u16 = 1_000;
+/// This leaves room for the pages that are already on their way.
+const SLOW_TRANSFERS_FROM_FILES: u64 = 6;
 /// From so many files on, the node refuses some writes. RocksDB begins to compact them at four.
 const FEWER_FROM_FILES: u64 = 8;
 /// From so many on, it refuses all.
@@ -64,6 +72,23 @@ mod tests {
             ..Backlog::default()
         };
         backlog.pressure()
+    }
+
+    #[test]
+    fn transfers_slow_down_before_clients_are_refused() {
+        let by_files = |files| Backlog {
+            files,
+            ..Backlog::default()
+        };
+        let by_bytes = |gibibytes: u64| Backlog {
+            bytes: gibibytes << 30,
+            ..Backlog::default()
+        };
+        for backlog in [by_files, by_bytes] {
+            let first_refusal = (0..100).find(|&size| backlog(size).pressure() > 0).unwrap();
+            assert!(backlog(first_refusal - 2).slows_transfers());
+            assert!(!backlog(4).slows_transfers());
+        }
     }
 
     #[test]

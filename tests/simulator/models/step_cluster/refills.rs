@@ -111,6 +111,22 @@ fn counters_stay_right_through_a_refill_with_resets_folds_and_duplicate_attempts
 }
 
 #[test]
+fn a_transfer_slows_down_while_compactions_lag_but_does_not_stop() {
+    let mut cluster = with_small_pages(4);
+    let [leaver, owner, _, new] = cluster.nodes();
+    load(&mut cluster, owner);
+    cluster.set_compaction_lag(new, true);
+    let newest = begin_to_leave(&mut cluster, leaver);
+    cluster.begin_phase(Phase::Fill(newest));
+    cluster.advance_in_steps(500, 10);
+    let pages = progress(&cluster, new).expect("a transfer").rows;
+    assert!((5..=21).contains(&pages), "{pages} pages in five seconds");
+    cluster.set_compaction_lag(new, false);
+    cluster.advance_in_steps(500, 10);
+    assert!(cluster.rows(new).len() as u64 > 4 * pages);
+}
+
+#[test]
 fn a_pause_stops_the_pages_and_lets_the_log_be_trimmed() {
     let mut cluster = with_small_pages(4);
     let [leaver, owner, _, new] = cluster.nodes();

@@ -375,6 +375,11 @@ impl StepCluster {
         node.replica.set_room(room);
     }
 
+    /// Tells a running node whether its store is behind with compactions.
+    pub fn set_compaction_lag(&mut self, id: NodeId, lags: bool) {
+        self.node_mut(id).replica.set_compaction_lag(lags);
+    }
+
     /// Disconnects a node from all others; all nodes notice.
     pub fn cut(&mut self, node: NodeId) {
         self.disconnected.insert(node);

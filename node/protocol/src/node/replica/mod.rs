@@ -209,6 +209,11 @@ impl Replica {
         }
     }
 
+    /// Notes whether the store is behind with its compactions. Transfers slow down meanwhile.
+    pub fn set_compaction_lag(&mut self, lags: bool) {
+        self.pace.compaction_lags = lags;
+    }
+
     /// Visits the vnodes that may have something to sync. A quiet one has not.
     fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) {
         self.vnodes.visit_awake(visit);

@@ -7,6 +7,9 @@
 //! With a limit, the operator decides instead. The receiver keeps the limit, because several owners
 //! send to it at a time.
 //!
+//! A receiver whose compactions lag asks for only a few pages a second. Otherwise the transfer
+//! would fill the store's backlog, and the node would refuse its clients' writes instead.
+//!
 //! Senders and receivers also scrub less meanwhile, which makes up for the work of the transfer.
 
 use std::time::Duration;
@@ -33,6 +36,10 @@ pub(crate) struct Pace {
     page: Option<(Time, Rest)>,
     /// When the next page may be read or stored.
     next_page: Time,
+    /// The store is behind with its compactions.
+    pub(crate) compaction_lags: bool,
+    /// When pages were last asked for.
+    requested: Time,
 }
 
 /// How long a node rests after a page, as a multiple of the time that the page took.
@@ -80,6 +87,17 @@ impl Pace {
     /// May the current batch read or store a page?
     pub(crate) fn allows_page(&self, now: Time) -> bool {
         self.page.is_none() && self.next_page <= now
+    }
+
+    /// Must the next request for pages wait for the store? The wait is bounded, because clients
+    /// alone can keep a store behind.
+    pub(crate) fn awaits_compaction(&self, now: Time) -> bool {
+        self.compaction_lags && now.since(self.requested) < WAIT_FOR_COMPACTION
+    }
+
+    /// Notes a request for pages.
+    pub(crate) fn handle_request(&mut self, now: Time) {
+        self.requested = now;
     }
 
     /// Returns how many calls may fetch data that counts towards the limit at a time.
@@ -155,6 +173,8 @@ const PARTS: u32 = 8;
 const GIVES_WAY_FOR: Duration = Duration::from_secs(1);
 /// A node counts as transferring for so long after a page. The owners of a vnode send in turn.
 const TRANSFER_ENDS_AFTER: Duration = Duration::from_secs(5);
+/// The time between two pages while compactions lag.
+const WAIT_FOR_COMPACTION: Duration = Duration::from_millis(250);
 /// A disk that has hung for a moment is no reason for a long rest.
 const LONGEST_REST: Duration = Duration::from_millis(50);
 

@@ -24,10 +24,10 @@ impl Watch {
         self.backlog
     }
 
-    /// When to check next without a write. Refused clients come back, so the result must stay
-    /// current.
+    /// When to check next without a write. Refused clients come back and transfers wait, so the
+    /// result must stay current.
     pub(super) fn next_check(&self) -> Option<Time> {
-        let checked = self.checked.filter(|_| self.backlog.pressure() > 0);
+        let checked = self.checked.filter(|_| self.backlog.slows_transfers());
         checked.map(|checked| checked.after(CHECK_EVERY))
     }
 }
@@ -45,6 +45,9 @@ impl Worker {
         }
         watch.checked = Some(now);
         watch.backlog = self.parts.store.borrow().backlog();
+        self.parts
+            .replica
+            .set_compaction_lag(watch.backlog.slows_transfers());
         let pressure = watch.backlog.pressure();
         let Backlog { files, bytes, .. } = watch.backlog;
         self.shared.pressure.store(pressure, Ordering::Relaxed);

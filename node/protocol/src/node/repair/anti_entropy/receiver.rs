@@ -50,7 +50,8 @@ impl AntiEntropy<'_> {
                 (false, true) => RUNS,
                 (false, false) => self.config.pulls,
             };
-            if runs >= most || asked.contains(&id) {
+            let must_wait = !is_first && self.pace.awaits_compaction(batch.now.time);
+            if must_wait || runs >= most || asked.contains(&id) {
                 continue;
             }
             if is_being_filled
@@ -62,6 +63,7 @@ impl AntiEntropy<'_> {
             }
             if let Some((source, request)) = self.next_request(id) {
                 self.peers.call(source, Purpose::Page(id), request, batch);
+                self.pace.handle_request(batch.now.time);
                 runs += 1;
                 limited += usize::from(is_being_filled);
             }
@@ -82,7 +84,8 @@ impl AntiEntropy<'_> {
         if !self.vnodes.conditions.policies.has_format_6 {
             return Some((source, PeerRequest::Sync(sync)));
         }
-        let peer = self.peers.get_mut(&source).filter(|_| !is_first);
+        let is_single_page = is_first || self.pace.compaction_lags;
+        let peer = self.peers.get_mut(&source).filter(|_| !is_single_page);
         let mut bytes = peer.map_or(0, |peer| peer.run_size.bytes());
         if self.vnodes.topology.is_receiving(vnode) {
             bytes = bytes.min(self.pace.limit() / RUNS_PER_SECOND);
