@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use starling::wire::FailureCode;
-use starling::{ErrorKind, OuterRetries};
+use starling::{ErrorKind, Outcome, OuterRetries};
 
 /// A failure. No message contains a credential.
 #[derive(Debug, thiserror::Error)]
@@ -70,9 +70,23 @@ where
     F: IntoFuture<Output = Result<T, E>>,
 {
     let mut retries = OuterRetries::start();
+    let mut rounds = 1;
     loop {
         match attempt(retries.age()).await.map_err(Into::into) {
-            Err(Error::Cluster(error)) => retries.wait(error).await?,
+            Err(Error::Cluster(error)) => {
+                // A new round forgets the age, which is safe only if no attempt was applied.
+                let may_wait_longer = error.kind() == ErrorKind::Overloaded
+                    && error.outcome() == Outcome::NotApplied
+                    && retries.age().is_zero()
+                    && rounds < OVERLOADED_ROUNDS;
+                match retries.wait(error).await {
+                    Err(_) if may_wait_longer => {
+                        rounds += 1;
+                        retries = OuterRetries::start();
+                    }
+                    waited => waited?,
+                }
+            }
             result => return result,
         }
     }
@@ -81,3 +95,6 @@ where
 fn omit_advice(region: impl std::fmt::Display) -> String {
     format!("; they are in region {region}, which `--without-region {region}` omits")
 }
+
+/// Nodes refuse a restore while their compactions lag, which can outlast one round of retries.
+const OVERLOADED_ROUNDS: u32 = 30;

@@ -196,6 +196,7 @@ impl<C: Client, P> Server<C, P> {
     /// thousandths.
     pub fn set_pressure(&mut self, thousandths: u16) {
         self.coordinator.set_pressure(thousandths);
+        self.api.is_under_pressure = thousandths > 0;
     }
 
     /// Returns the client of an operation that has not been answered.

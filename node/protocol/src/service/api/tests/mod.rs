@@ -10,6 +10,7 @@ mod digests;
 mod fields;
 mod inspect;
 mod kinds;
+mod loads;
 mod respond;
 mod scans;
 mod sessions;
