@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use super::{Observation, ReadQuorum};
 use crate::sim::Feature;
-use crate::sim::ledger::{Acked, Ledger};
+use crate::sim::ledger::{Acked, Ledger, LedgerEntry};
 use crdt::Dot;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
@@ -100,6 +100,41 @@ fn was_reset(increment: Dot, share: &RowKey, ledger: &Ledger) -> bool {
         .any(|share| share.reset_part().upto >= increment.counter)
 }
 
+/// Returns whether a read has an increment in its share, or rightly lacks it there.
+fn accounts_for(increment: Dot, key: &RowKey, done: &ReadDone, ledger: &Ledger) -> bool {
+    let share = done.rows.get(key).map(Share::of);
+    let share = share.and_then(Result::ok).unwrap_or_default();
+    let is_gone = || {
+        was_collected(increment, key, ledger)
+            || was_reset(increment, key, ledger)
+            || shows_fold(increment, key, done, ledger)
+    };
+    share.added().upto >= increment.counter || (share.is_reset() && is_gone())
+}
+
+/// Returns whether a read has seen a fold move an increment, and has the share that received it.
+fn shows_fold(increment: Dot, share: &RowKey, done: &ReadDone, ledger: &Ledger) -> bool {
+    let prefix = share.prefix();
+    let has_moved = |dot| {
+        ledger
+            .moves
+            .get(dot)
+            .is_some_and(|&upto| upto >= increment.counter)
+    };
+    ledger
+        .entries_of(&prefix)
+        .filter(|entry| entry.event.row == *share && has_moved(&entry.event.dot))
+        .filter_map(|entry| ledger.entry(Dot::new(entry.event.dot.actor, entry.event.first)))
+        .any(|LedgerEntry { event, .. }| {
+            // Void shares are only reset. Otherwise the first event has the sum.
+            let has_sum = |actor| {
+                done.context.contains(event.dot)
+                    && accounts_for(Dot::new(actor, 1), &event.row, done, ledger)
+            };
+            ledger.moves.contains_key(&event.dot) || event.row.actor().is_some_and(has_sum)
+        })
+}
+
 /// Checks that a read shows an event, or one that covers it.
 pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), String> {
     let Some(entry) = ledger.entry(dot) else {
@@ -125,18 +160,9 @@ pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), 
         ..
     }) = entry.event.operation
     {
-        let share = done.rows.get(key).map(Share::of);
-        let share = share.and_then(Result::ok).unwrap_or_default();
-        let upto = share.added().upto;
-        let is_gone =
-            share.is_reset() && (was_collected(dot, key, ledger) || was_reset(dot, key, ledger));
-        return if upto >= dot.counter || is_gone {
-            Ok(())
-        } else {
-            Err(format!(
-                "{key} holds increments up to {upto}, but not {dot}"
-            ))
-        };
+        return accounts_for(dot, key, done, ledger)
+            .then_some(())
+            .ok_or_else(|| format!("{key} lacks the increment {dot}"));
     }
     if key.leaf() == Leaf::Cleared {
         let rows = done.rows.iter().filter(|(row, _)| entry.is_about(row));
