@@ -58,13 +58,11 @@ async fn an_old_front_serves_beside_a_new_one_until_the_upgrade_is_finished() ->
 {
     let binary = env::var_os("STARLING_PREDECESSOR").map(PathBuf::from);
     let binary = binary.context("STARLING_PREDECESSOR is not set: run `make upgrade`")?;
-    if !Command::new(&binary)
+    let help = Command::new(&binary)
         .args(["redis", "--help"])
         .output()
-        .await?
-        .status
-        .success()
-    {
+        .await?;
+    if !help.status.success() {
         println!("this release has no front");
         return Ok(());
     }
@@ -84,6 +82,13 @@ async fn an_old_front_serves_beside_a_new_one_until_the_upgrade_is_finished() ->
             "MULTI = +OK; DEL key2 = +QUEUED; EXEC = *-1",
         )
         .await?;
+    }
+    // Since 0.3.0, a front has all types, so there is no upgrade to finish.
+    if String::from_utf8_lossy(&help.stdout).contains("--finish-upgrade") {
+        run(&mut at_old, "", "ZADD scores 1 a = :1; RPUSH log a = :1").await?;
+        run(&mut at_new, "", "ZADD scores 2 b = :1; RPUSH log b = :2").await?;
+        run(&mut at_old, "", "ZCARD scores = :2; LLEN log = :2").await?;
+        return cluster.finish();
     }
     stays_off(&new).await?;
     finish(&cluster, &new).await?;
