@@ -4,7 +4,7 @@
 //!
 //! This is guaranteed as long as no node has lost acknowledged data since the earlier read began.
 
-use super::quorum_reads::is_seen;
+use super::quorum_reads::{effective_versions, is_seen};
 use super::{AnsweredRead, Observation, ReadQuorum};
 use crate::sim::ledger::Ledger;
 use crate::sim::monotonic::MonotonicResult;
@@ -29,7 +29,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 format!("a monotonic read shows less than an earlier one: {what}")
             })?;
         }
-        let mut shown = done.rows.values().flat_map(|row| row.versions().keys());
+        let mut shown = effective_versions(done);
         if let Some(back) = shown.find(|&dot| gone.contains(dot) && is_permanent(*dot)) {
             return Err(format!(
                 "a monotonic read shows {back}, which an earlier one no longer showed"

@@ -135,6 +135,25 @@ fn shows_fold(increment: Dot, share: &RowKey, done: &ReadDone, ledger: &Ledger) 
         })
 }
 
+/// Returns the versions in a read, except for totals that are reset. Those count nothing, so one
+/// read may omit them and the next may have them again.
+pub(super) fn effective_versions(done: &ReadDone) -> impl Iterator<Item = &Dot> {
+    done.rows.iter().flat_map(|(key, row)| {
+        let share = (key.leaf() == Leaf::Share)
+            .then(|| Share::of(row).ok())
+            .flatten();
+        let reset = 1..=share.map_or(0, |share| share.reset_part().upto);
+        let is_reset = move |body: &[u8]| {
+            !reset.is_empty()
+                && Share::decode(body).is_ok_and(|own| reset.contains(&own.added().upto))
+        };
+        let versions = row.versions().iter();
+        versions
+            .filter(move |(_, version)| !is_reset(&version.body))
+            .map(|(dot, _)| dot)
+    })
+}
+
 /// Checks that a read shows an event, or one that covers it.
 pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), String> {
     let Some(entry) = ledger.entry(dot) else {

@@ -1,7 +1,7 @@
 //! A session reads its own writes, and never an older state than it has already read, whatever was
 //! lost in the meantime. If that is impossible, the read fails.
 
-use super::quorum_reads::is_seen;
+use super::quorum_reads::{effective_versions, is_seen};
 use super::{AnsweredRead, Observation};
 use crate::sim::ledger::Ledger;
 use crate::sim::sessions::SeenKey;
@@ -23,7 +23,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     for &dot in events.iter().filter(|dot| is_permanent(**dot)) {
         is_seen(dot, done, ledger).map_err(|what| format!("a session misses an event: {what}"))?;
     }
-    let mut shown = done.rows.values().flat_map(|row| row.versions().keys());
+    let mut shown = effective_versions(done);
     match shown.find(|&dot| gone.contains(dot) && is_permanent(*dot)) {
         Some(back) => Err(format!("a session sees {back}, which it had seen removed")),
         None => Ok(()),
