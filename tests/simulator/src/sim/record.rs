@@ -107,13 +107,38 @@ impl Simulation {
             .filter(|row| row.0 == Table::Data && row.1 == key);
         let row = rows.find_map(|(_, _, stored)| decode_row(key, stored?).ok());
         let visible = row.iter().flat_map(|row| row.versions().keys().copied());
-        let gone = vnode.clock().dots().difference(&visible.collect());
+        let mut seen = vnode.clock().dots().clone();
+        // A full sync adds a version to the clock only at its end, but removes an alias at once.
+        let is_removed = |dot| row.as_ref().is_some_and(|row| row.context().contains(dot));
+        self.outdated_aliases(&event.row)
+            .into_iter()
+            .filter(|&dot| vnode.sync_will_bring(dot) && is_removed(dot))
+            .for_each(|dot| seen.insert(dot));
+        let gone = seen.difference(&visible.collect());
         let gone = gone.difference(&self.removable_by_others(batch, event));
         let event = event.clone();
         let own = row.map(|row| row.only(event.dot)).unwrap_or_default();
         let mut delta = Row::delete(Context::of(gone));
         delta.join(&own);
         self.record_internal_event(&Change { event, delta });
+    }
+
+    /// Returns the versions in a row whose operation has another version there that is covered.
+    fn outdated_aliases(&self, row: &RowKey) -> Vec<Dot> {
+        let prefix = row.prefix();
+        let written = || {
+            let entries = self.ledger.entries_of(&prefix);
+            entries.filter(|entry| entry.event.row == *row && entry.operation.is_some())
+        };
+        let is_outdated = |entry: &&LedgerEntry| {
+            entry.covered_by.is_empty()
+                && written()
+                    .any(|other| other.operation == entry.operation && !other.covered_by.is_empty())
+        };
+        written()
+            .filter(is_outdated)
+            .map(|entry| entry.event.dot)
+            .collect()
     }
 
     /// Returns the versions in the row of a lone event that another event of its batch may have
