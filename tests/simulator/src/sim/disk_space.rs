@@ -48,6 +48,17 @@ impl Simulation {
         }
     }
 
+    /// Measures the disks of nodes without vnodes, which take no batches. A real node measures its
+    /// disk every second.
+    pub(crate) fn measure_idle_disks(&mut self) {
+        for node in 0..self.nodes.len() {
+            let process = self.nodes[node].process.as_ref();
+            if process.is_some_and(|process| process.replica.vnodes().next().is_none()) {
+                self.measure_disk(node);
+            }
+        }
+    }
+
     /// Returns the tickets of the waiting writes that have heard of events which the node lacks.
     pub(crate) fn writes_that_lack_events(&self, node: usize) -> Vec<u64> {
         let Some(process) = &self.nodes[node].process else {

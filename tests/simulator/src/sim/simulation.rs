@@ -318,6 +318,7 @@ impl Simulation {
         self.nodes
             .iter_mut()
             .for_each(|node| node.free_bytes = AMPLE);
+        self.measure_idle_disks();
         if self.plan.has(Feature::LastingFaults) {
             self.stand_still()?;
         }
