@@ -15,8 +15,8 @@ pub(crate) struct Duplicates {
     operations: BTreeMap<OpId, State>,
     /// Their applications by the last dot of each, with the counter of the first.
     spans: BTreeMap<Dot, (u64, OpId)>,
-    /// Their increments, by a hash of the counter and the dot. A write to one counter must not read
-    /// the records of all others. A collision only causes a needless check.
+    /// The operation of each duplicate increment, by a hash of its counter and by its dot. So a
+    /// write reads only the records of its own counter. A collision causes just a needless check.
     increments: BTreeMap<(u64, Dot), OpId>,
     /// The operation that was checked last.
     last_checked: Option<OpId>,
