@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::step_cluster::five;
 use protocol::coordinator::OperationError;
-use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
+use protocol::messages::{Again, Kept, PeerReply, PeerRequest, Refusal, Replicate};
 use protocol::repair::hints::HintConfig;
 use protocol::replica::WriteError;
 use protocol::vnode::Action;
@@ -122,6 +122,39 @@ fn a_stand_in_also_stores_the_earlier_increments_that_an_increment_includes() {
     cluster.cut_link(second, third);
     cluster.advance(10);
     assert!(dots.iter().all(|&dot| cluster.has_seen(third, dot)));
+}
+
+#[test]
+fn a_stand_in_does_not_count_as_a_copy_of_a_write_that_it_will_not_deliver() {
+    let mut cluster = five(HintConfig::default());
+    let [first, _, third, stand_in, _] = cluster.nodes();
+    let value = Action::Put(Bytes::from_static(b"v"));
+    let trimmed = cluster.write(third, 1, value.clone());
+    cluster.advance(20);
+    cluster.cut(third);
+    let logged = cluster.write(first, 2, value.clone());
+    let again = |writes: &[&Replicate]| {
+        let changes = writes.iter().flat_map(|write| write.changes.iter());
+        Kept::Again(Again {
+            vnode: logged.vnode,
+            durability: logged.durability,
+            dots: changes.map(|change| change.event.dot).collect(),
+        })
+    };
+
+    // The row of the logged write also shows the trimmed one.
+    let refused = PeerReply::Refused(Refusal::Behind);
+    for (kept, expected) in [
+        (again(&[&trimmed, &logged]), refused.clone()),
+        (again(&[&trimmed]), refused.clone()),
+        (Kept::Changes(trimmed.clone()), refused),
+        (again(&[&logged]), PeerReply::Acked),
+    ] {
+        let reply = cluster.ask(first, stand_in, PeerRequest::Keep(kept));
+        assert_eq!(reply, Some(expected));
+    }
+    let retried = cluster.write_at(stand_in, command(1, value), true);
+    assert_eq!(retried, Err(WriteError::Refused(Refusal::Behind)));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use crate::mutants::mutant;
 use crate::partition::owners::{Filling, PeerView};
 use crate::partition::vnode::Vnode;
 use common::time::Time;
-use crdt::Clock;
+use crdt::{Clock, Dot};
 use ring::{NodeId, VnodeId};
 
 impl Vnode {
@@ -146,6 +146,11 @@ impl Vnode {
     /// owners. To be called about once a second.
     pub fn record_clock(&mut self, now: Time) {
         self.state.owners.record_clock(now, &self.state.clock);
+    }
+
+    /// Returns whether this vnode has an event itself, and not only its effect on a row.
+    pub(crate) fn is_logged(&self, dot: Dot) -> bool {
+        self.state.clock.contains(dot) && !self.state.log.unlogged().contains(dot)
     }
 
     /// Returns for each other owner how many logged events it is not known to hold durably.

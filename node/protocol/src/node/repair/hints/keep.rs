@@ -8,7 +8,7 @@ use crate::node::batch::WriteError;
 use crate::node::repair::hints::Hints;
 use crate::node::repair::hints::store::{HintStore, StoreSetup, StoreSize};
 use crate::node::replication::HintConfig;
-use crate::partition::vnode::{Command, Conditions, Limits, Written};
+use crate::partition::vnode::{Command, Conditions, Limits, Sending, Written};
 use crdt::Hlc;
 use crdt::kinds::Leaf;
 use ring::VnodeId;
@@ -139,7 +139,17 @@ impl Hints {
         });
         let written = self.changed(id, written).map_err(WriteError::Refused)?;
         let written = written.ok_or(WriteError::Refused(Refusal::Storage))?;
-        written.map_err(WriteError::Rejected)
+        let written = written.map_err(WriteError::Rejected)?;
+        // The coordinator counts this store as a copy, also if the write is a retry.
+        let is_kept = match &written.sending {
+            Sending::Again(dots) => self.holds(id, dots.iter()),
+            Sending::Held(_) => false,
+            Sending::Changes(_) | Sending::Nothing => true,
+        };
+        if !is_kept {
+            return Err(WriteError::Refused(Refusal::Behind));
+        }
+        Ok(written)
     }
 
     /// May this node keep so many more events now?

@@ -124,11 +124,12 @@ impl Hints {
         !self.are_loaded || self.list_error.is_some() || self.stores.contains(id)
     }
 
-    /// Does the hint store of a vnode hold all of these events?
+    /// Does the hint store of a vnode hold all of these events? An event that its sender had
+    /// already trimmed does not count: a row may show it, but no delivery brings it to an owner.
     #[must_use]
     pub fn holds(&self, id: VnodeId, mut dots: impl Iterator<Item = Dot>) -> bool {
         let store = self.stores.get(&id);
-        store.is_some_and(|store| dots.all(|dot| store.vnode.clock().contains(dot)))
+        store.is_some_and(|store| dots.all(|dot| store.vnode.is_logged(dot)))
     }
 
     /// Returns what is kept, by owner.

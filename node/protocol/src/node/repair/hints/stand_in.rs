@@ -87,8 +87,11 @@ impl StandIn<'_> {
         let setup = setup(vnode, self.vnodes);
         match self.hints.keep(hlc, setup, kept, &mut batch.stage) {
             KeepResult::Kept(answers) => {
-                batch.barrier = batch.barrier.max(durability);
                 self.replication().spread(vnode, &answers, batch);
+                if !self.hints.holds(vnode, dots.iter()) {
+                    return refused(Refusal::Behind);
+                }
+                batch.barrier = batch.barrier.max(durability);
                 Ok(Some(PeerReply::Acked))
             }
             KeepResult::Refused(refusal) => refused(refusal),
