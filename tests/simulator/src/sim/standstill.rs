@@ -229,8 +229,10 @@ impl Simulation {
         } else {
             &[Wish::Read, Wish::Write]
         };
+        // A removed node serves until it hears of its removal, but is no part of the verdict.
         let probes = probes
             .iter()
+            .filter(|probe| !self.is_removed(probe.node))
             .filter(|probe| probe.vnode == vnode && wishes.contains(&probe.wish));
         let serves = |node: usize| {
             let zone = zone_of(&self.plan, self.nodes[node].id);
