@@ -97,6 +97,8 @@ pub struct Control {
     serving: Serving,
     /// The replica knows that the gate is open.
     is_gate_published: bool,
+    /// This process found no agreed state on its disk.
+    has_started_empty: bool,
     /// Those that the replica was told last.
     policies: Policies,
     /// What the replica was told about strong keys.
@@ -158,6 +160,7 @@ impl Control {
             .unzip();
         let mut control = Self {
             here,
+            has_started_empty: state.is_none(),
             gossip: Gossip::new(time, here.cluster, own, &known, seed, config)?,
             exchange: Exchange::new(now, here, state, seed, ExchangeConfig::default())?,
             peers: Peers::default(),

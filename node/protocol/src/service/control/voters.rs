@@ -56,7 +56,12 @@ impl Control {
         let here = self.here.node;
         let disk = self.exchange.voter().disk();
         let state = self.state_with_ballots();
-        state.is_some_and(|state| state.electorate().remembers(here, disk))
+        state.is_some_and(|state| {
+            // A state that names no disk accepts any. If that state was stored, it may come from a
+            // copy of the disk that is older than the buckets.
+            let is_certain = self.has_started_empty || state.decisions.disk_of(here).is_some();
+            is_certain && state.electorate().remembers(here, disk)
+        })
     }
 
     /// Returns the ring whose owners should vote.

@@ -3,7 +3,7 @@
 use super::{BUCKET, Disk, TestCluster, create, join, plan, stage};
 use crate::service::api::NodeTask;
 use crate::service::cluster::{
-    Ballot, BucketProperties, BucketRecord, ClusterRequest, Gate, Voter,
+    Ballot, BucketProperties, BucketRecord, ClusterRequest, Decisions, Gate, Voter,
 };
 use ring::{NodeId, ReplicaCount};
 use wire::{
@@ -317,6 +317,20 @@ fn vnodes_for_a_new_n_count_at_once_unless_the_node_may_have_had_them_on_another
     assert_eq!(cluster.kind(2), Some(Kind::Set));
     assert_eq!(cluster.node(2).new_counts, []);
     assert!(cluster.node(3).new_counts.contains(&n));
+}
+
+#[test]
+fn vnodes_catch_up_on_a_copy_of_a_disk_from_before_the_first_decision() {
+    let mut cluster = TestCluster::new(3, 0);
+    let mut copy = cluster.node(2).stored.clone().unwrap();
+    copy.state.decisions = Decisions::default();
+    copy.forget_votes().unwrap();
+    cluster.finish(1, create(Kind::Set));
+    cluster.node(2).stored = Some(copy);
+    cluster.start(2);
+    cluster.pass(5);
+    assert_eq!(cluster.kind(2), Some(Kind::Set));
+    assert_eq!(cluster.node(2).new_counts, []);
 }
 
 #[test]
