@@ -57,6 +57,23 @@ fn a_node_with_an_empty_disk_waits_for_an_absent_owner_even_across_restarts() {
 }
 
 #[test]
+fn a_node_that_learns_of_a_lost_disk_late_stops_counting_until_it_has_caught_up() {
+    let (mut cluster, [new, absent, _]) = with_unshared_write();
+    cluster.cut(absent);
+    cluster.advance(30);
+    cluster.notice_disk_loss(new);
+    cluster.advance(30);
+    assert!(is_catching_up(&cluster, new));
+    cluster.lose_power(new);
+    cluster.advance(30);
+    assert!(is_catching_up(&cluster, new));
+    cluster.heal();
+    cluster.advance(10);
+    assert!(!is_catching_up(&cluster, new));
+    assert_eq!(cluster.clock(new), cluster.clock(absent));
+}
+
+#[test]
 fn of_five_owners_an_empty_disk_does_without_one_but_not_without_two() {
     for absent in [1, 2] {
         let mut cluster = StepCluster::new(5, 5, ReplicaConfig::default());

@@ -153,6 +153,11 @@ impl StepCluster {
         self.handle(node, Input::TransferLimit(bytes_per_second));
     }
 
+    /// Tells a running node that it had another disk before.
+    pub fn notice_disk_loss(&mut self, node: NodeId) {
+        self.handle(node, Input::DiskWasLost);
+    }
+
     /// Gives all nodes other policies, also after a restart.
     pub fn set_policies(&mut self, policies: Policies) {
         self.config.initial_conditions.policies = policies.into();

@@ -40,6 +40,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::DiskWasLost
             | Self::Policies(_)
             | Self::StrongScope(_)
             | Self::Topology { .. } => false,
@@ -90,6 +91,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::DiskWasLost
             | Self::Policies(_)
             | Self::InterruptPolls
             | Self::EvictPoll(_)

@@ -126,6 +126,8 @@ pub enum Input {
     Dropped(DroppedBuckets),
     /// The cluster has turned on archives, summaries of event logs and their cap.
     GateOpened,
+    /// The node took itself for a new founder, and has learnt that it had another disk before.
+    DiskWasLost,
     /// What else the vnodes must know of the agreed state.
     Policies(Arc<Policies>),
     /// A new ring, or buckets with another number of replicas.
@@ -184,6 +186,7 @@ impl Input {
                 | Self::TransferLimit(_)
                 | Self::Dropped(_)
                 | Self::GateOpened
+                | Self::DiskWasLost
                 | Self::Policies(_)
                 | Self::StrongScope(_)
                 | Self::Topology { .. }

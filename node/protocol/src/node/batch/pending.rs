@@ -44,6 +44,7 @@ impl Pending {
             | Input::TransferLimit(_)
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::DiskWasLost
             | Input::Policies(_)
             | Input::Topology { .. } => None,
         }

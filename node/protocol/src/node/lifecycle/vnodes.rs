@@ -27,6 +27,7 @@ use crate::node::lifecycle::scrub_pass::Pass;
 use crate::node::lifecycle::slots::Unreadable;
 use crate::node::lifecycle::topology::Topology;
 use crate::node::shards::Shard;
+use crate::partition::owners::CatchUp;
 use crate::partition::vnode::{Conditions, Limits, Vnode, VnodeSetup};
 use common::time::Time;
 use crdt::Clock;
@@ -274,6 +275,19 @@ impl Vnodes {
                 if new_counts.contains(&id.n) && vnode.clock() == &Clock::default() {
                     vnode.end_catch_up();
                 }
+                self.serve(vnode, batch);
+            }
+        }
+    }
+
+    /// Makes all vnodes catch up as those on an empty disk do, unless they already do.
+    pub(crate) fn catch_up_after_loss(&mut self, batch: &mut Batch<'_>) {
+        batch.barrier = Durability::Synced;
+        for id in self.owned().collect::<Vec<_>>() {
+            CatchUp::mark_loss(id, &mut batch.stage);
+            if self.get(&id).is_some_and(|vnode| !vnode.has_lost_data())
+                && let Some(vnode) = self.start(id, batch.now.time, &batch.stage)
+            {
                 self.serve(vnode, batch);
             }
         }

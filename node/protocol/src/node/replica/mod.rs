@@ -323,6 +323,7 @@ impl Replica {
             | Input::TransferLimit(_)
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::DiskWasLost
             | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::Topology { .. } => self.handle_setting(input, batch),
@@ -343,6 +344,7 @@ impl Replica {
             }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
+            Input::DiskWasLost => self.vnodes.catch_up_after_loss(batch),
             Input::GateOpened => {
                 self.vnodes.conditions.is_gate_open = true;
                 self.vnodes.wake_all();

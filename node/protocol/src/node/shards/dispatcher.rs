@@ -82,6 +82,7 @@ impl Dispatcher {
             | Input::Tick
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::DiskWasLost
             | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::InterruptPolls

@@ -63,6 +63,11 @@ impl CatchUp {
         }
     }
 
+    /// Stages the marker with which a vnode starts as one that has lost its data.
+    pub(crate) fn mark_loss(id: VnodeId, stage: &mut Stage<'_>) {
+        stage.put(Table::Meta, catch_up_key(id), LOST_DATA.to_vec());
+    }
+
     /// Is the vnode catching up after the loss of its data?
     pub(crate) fn has_lost_data(&self) -> bool {
         self.is_under_way && self.has_lost_data

@@ -120,6 +120,8 @@ impl Control {
             let time = now.time.since_start();
             self.gossip.handle_members(time, &state.members);
         }
+        // The vnodes must stop counting before clients can read the buckets of this state.
+        self.publish_disk_loss();
         self.persist();
         self.publish_state();
         self.publish_roles(now.time);

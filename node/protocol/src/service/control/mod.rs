@@ -99,6 +99,8 @@ pub struct Control {
     is_gate_published: bool,
     /// This process found no agreed state on its disk.
     has_started_empty: bool,
+    /// The agreed state has this node as a voter, and names no other disk for it.
+    is_disk_trusted: bool,
     /// Those that the replica was told last.
     policies: Policies,
     /// What the replica was told about strong keys.
@@ -161,6 +163,7 @@ impl Control {
         let mut control = Self {
             here,
             has_started_empty: state.is_none(),
+            is_disk_trusted: false,
             gossip: Gossip::new(time, here.cluster, own, &known, seed, config)?,
             exchange: Exchange::new(now, here, state, seed, ExchangeConfig::default())?,
             peers: Peers::default(),
@@ -183,6 +186,7 @@ impl Control {
             control.publish_transfer_limit();
             control.publish_stored_drops();
             control.publish_gate();
+            control.publish_disk_loss();
             control.publish_policies();
             control.publish_strong_scope();
             control.follow_ring(now);

@@ -11,8 +11,9 @@
 
 use std::time::Duration;
 
-use super::Control;
+use super::{Control, Effect};
 use crate::mutants::mutant;
+use crate::node::batch::Input;
 use crate::service::cluster::{ClusterState, Feature};
 use common::time::Time;
 use ring::{LayoutId, NodeId, RingState};
@@ -62,6 +63,21 @@ impl Control {
             let is_certain = self.has_started_empty || state.decisions.disk_of(here).is_some();
             is_certain && state.electorate().remembers(here, disk)
         })
+    }
+
+    /// Tells the replica if this node has mistaken its disk for its first. An empty node cannot
+    /// tell a new cluster from a peer that has been cut off since the cluster was formed.
+    pub(super) fn publish_disk_loss(&mut self) {
+        let Some(state) = self.state_with_ballots() else {
+            return;
+        };
+        let (here, disk) = (self.here.node, self.exchange.voter().disk());
+        let is_named = state.decisions.disk_of(here).is_some();
+        let is_trusted = state.electorate().remembers(here, disk);
+        let was_trusted = std::mem::replace(&mut self.is_disk_trusted, is_trusted);
+        if was_trusted && is_named && !is_trusted {
+            self.emit(Effect::Submit(Input::DiskWasLost));
+        }
     }
 
     /// Returns the ring whose owners should vote.

@@ -140,6 +140,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::TransferLimit(_)
         | Input::Dropped(_)
         | Input::GateOpened
+        | Input::DiskWasLost
         | Input::Policies(_)
         | Input::Poll { .. }
         | Input::InterruptPolls

@@ -334,6 +334,27 @@ fn vnodes_catch_up_on_a_copy_of_a_disk_from_before_the_first_decision() {
 }
 
 #[test]
+fn an_empty_node_that_first_meets_a_peer_without_decisions_notices_its_loss_later() {
+    for seconds_apart in [0, 10] {
+        let mut cluster = TestCluster::new(3, 0);
+        cluster.silence(&[3]);
+        cluster.finish(1, create(Kind::Set));
+        cluster.silence(&[1, 2]);
+        let outdated = cluster.node(3).stored.as_mut().unwrap();
+        outdated.state.decisions = Decisions::default();
+        outdated.forget_votes().unwrap();
+        cluster.start(3);
+        cluster.replace_disk(2);
+        cluster.pass(seconds_apart);
+        assert_eq!(cluster.node(2).new_counts, [ReplicaCount::DEFAULT]);
+        cluster.reconnect(1);
+        cluster.pass(5);
+        assert_eq!(cluster.kind(2), Some(Kind::Set));
+        assert_eq!([1, 2].map(|id| cluster.node(id).noticed_losses), [0, 1]);
+    }
+}
+
+#[test]
 fn records_from_before_the_gate_are_decided_and_later_ones_do_not_displace_them() {
     let mut cluster = TestCluster::with_format(3, 0, 3);
     cluster.silence(&[3]);

@@ -61,6 +61,7 @@ struct TestNode {
     purges: bool,
     /// The n for which its replica was told that its vnodes need not catch up.
     new_counts: Vec<ReplicaCount>,
+    noticed_losses: usize,
     /// The newest format that it reports.
     supports: u8,
     serving: ServingState,
@@ -133,6 +134,7 @@ impl TestCluster {
             keeps_hints: false,
             purges: false,
             new_counts: Vec::new(),
+            noticed_losses: 0,
             supports: Gate::SUPPORTED,
             serving: ServingState::Starting,
             own: OwnState::default(),
@@ -348,6 +350,7 @@ impl TestNode {
         match effect {
             Effect::Persist { number, bytes } => self.unwritten = Some((number, bytes)),
             Effect::Submit(Input::Phase(phase)) => self.control.handle_phase_done(now, phase),
+            Effect::Submit(Input::DiskWasLost) => self.noticed_losses += 1,
             Effect::Submit(Input::Dropped(_)) => self.purges = true,
             Effect::Submit(Input::Topology { new_counts, .. }) => {
                 self.new_counts.extend(new_counts);
