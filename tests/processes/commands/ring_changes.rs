@@ -53,6 +53,19 @@ async fn a_pause_is_shown_although_nothing_moves() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_removal_is_shown_although_it_moves_no_copy() -> anyhow::Result<()> {
+    let cluster = start(3, &[3]).await?;
+    run(&cluster, SETTLE, 0).await?;
+    run(&cluster, "ring pause", 0).await?;
+    run(&cluster, "ring remove n3 --apply --accept-fewer-copies", 0).await?;
+    for command in ["ring plan", "ring revert"] {
+        let said = run(&cluster, command, 0).await?;
+        ensure!(said.contains("of the applied plan"), "{command}: {said}");
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_two_nodes_is_healthy_after_one_is_replaced() -> anyhow::Result<()> {
     let mut cluster = start(2, &[3]).await?;
     add(&mut cluster, "n3").await?;

@@ -267,13 +267,19 @@ impl Plan<'_> {
         changes.then(|| self.risk(&self.target, "afterwards"))
     }
 
+    /// Returns whether an applied plan is unfinished. A removal can wait without a copy to move.
+    fn is_under_way(&self) -> bool {
+        let RingView { ring, report, .. } = self.view;
+        !ring.is_single() || ring.wants_change() || !report.retiring.is_empty()
+    }
+
     /// Returns the next command to type.
     fn next(&self) -> &'static str {
         if !self.harms.is_empty() {
             "stage further changes, or `starling ring revert`"
         } else if !self.view.staged.is_empty() {
             "`starling ring apply`, or `starling ring revert`"
-        } else if self.moves.copies() > 0 || !self.view.ring.is_single() {
+        } else if self.is_under_way() {
             "`starling ring transfers` shows the progress of the applied plan"
         } else {
             "nothing is staged, and nothing is moving; `starling ring --help` lists the possible \
