@@ -42,6 +42,9 @@ for folder in "${private[@]}"; do
     mkdir -p "$workspace/$folder/src"
     cp "$folder/Cargo.toml" "$workspace/$folder"
     echo '//! Nothing but dependencies.' >"$workspace/$folder/src/lib.rs"
+    if [ -e "$folder/src/main.rs" ]; then
+        printf '//! Nothing but dependencies.\nfn main() {}\n' >"$workspace/$folder/src/main.rs"
+    fi
 done
 
 # Runs in this directory, so that .cargo/config.toml and rust-toolchain.toml apply.
