@@ -79,6 +79,28 @@ impl Records {
         }
     }
 
+    /// Does another owner's row show an unseen version whose operation is recorded here under
+    /// other dots?
+    pub(crate) fn has_new_alias(
+        &self,
+        key: &RowKey,
+        row: &Row,
+        seen: &Clock,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        for (&dot, version) in row.versions() {
+            if has_aliases(key.leaf())
+                && !seen.contains(dot)
+                && let Some(id) = version.op
+                && let Some(record) = self.get(id, stage)?
+                && (record.has_duplicates() || record.applied.offset_of(dot).is_none())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the versions in a row that have to go, since the change has removed an alias of
     /// each.
     pub(crate) fn outdated_aliases(

@@ -293,6 +293,13 @@ impl Absorber<'_> {
         let events = page.bundle.events.iter();
         let changed: BTreeSet<&RowKey> = events.map(|event| &event.row).collect();
         for KeyedRow { key, row } in &page.bundle.rows {
+            let seen = &self.state.clock;
+            if self.state.records.has_new_alias(key, row, seen, stage)? {
+                // This vnode may have deleted the other attempt. The join then removes the alias,
+                // or the end of the sync does if the source's record is still to come.
+                self.full_sync.note_undecided(key, &stage.row(key)?, seen);
+                continue;
+            }
             let is_cleared = || self.state.rows.clears.around(key).next().is_some();
             // If the sync is given up, only the rows before the cursor get their contexts.
             let is_ahead =

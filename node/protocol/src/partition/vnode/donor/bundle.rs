@@ -202,7 +202,8 @@ impl<'a> BundleBuilder<'a> {
                 Some(event) => events.push(event),
                 None if self.records_follow
                     && !key.leaf().is_total()
-                    && !self.donor.cut.contains(dot) => {}
+                    && !self.donor.cut.contains(dot)
+                    && !self.donor.retries.contains(dot) => {}
                 None => self.add_record(version.op)?,
             }
         }

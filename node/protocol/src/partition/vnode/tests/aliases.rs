@@ -8,7 +8,7 @@ use crate::base::messages::Change;
 use crate::base::storage::Stage;
 use crate::partition::vnode::Action;
 use crate::partition::vnode::tests::cap::cut_for;
-use crate::partition::vnode::tests::full_sync::sync;
+use crate::partition::vnode::tests::full_sync::{absorb, sync};
 use crate::partition::vnode::tests::{NODES, Owner, changes, key, pull_all, put};
 use crdt::Context;
 use crdt::kinds::rules::Update;
@@ -225,6 +225,13 @@ fn aliases_are_known_after_a_restart() {
     }
 }
 
+/// Truncates the first owner's log, although no other owner has its events.
+fn truncate_log(first: &mut Owner) {
+    first.vnode.handle_synced();
+    cut_for(first, &NODES[1..]);
+    assert!(first.vnode.was_cut());
+}
+
 fn add() -> Action {
     Action::each(Leaf::Element, vec![Bytes::from("e")], &Update::Add)
 }
@@ -271,7 +278,7 @@ fn a_first_try_over_a_truncated_one_is_removed_when_the_full_sync_has_brought_it
         owners[1].write(op, &none, add()).unwrap();
         owners[1].write(op + 1, &none, Action::Clear(None)).unwrap();
         if op == 1 {
-            cut_for(&mut owners[0], &NODES[1..]);
+            truncate_log(&mut owners[0]);
         }
     }
     let [first, mut second, _] = owners;
@@ -279,4 +286,39 @@ fn a_first_try_over_a_truncated_one_is_removed_when_the_full_sync_has_brought_it
     sync(&mut second, &first);
     let row = second.row(&key().row(Leaf::Element, b"e"));
     assert!(row.versions().is_empty(), "{row:?}");
+}
+
+#[test]
+fn a_truncated_first_try_is_not_shown_during_a_sync_to_an_owner_that_deleted_its_retry() {
+    for is_restarted in [false, true] {
+        for case in cases() {
+            let [mut first, mut second, _] = history(&case.write, &case.remove).owners;
+            truncate_log(&mut first);
+            if is_restarted {
+                first.restart(99);
+            }
+            second.vnode.begin_sync(NODES[0]);
+            while let Some((_, request)) = second.vnode.next_page() {
+                let stage = Stage::new(&first.disk);
+                let page = first.vnode.answer_sync(&request, &first.limits, &stage);
+                absorb(&mut second, &page.unwrap());
+                let row = second.row(&case.row);
+                assert!(row.versions().is_empty(), "{is_restarted}: {row:?}");
+            }
+            first.pull(&second);
+            assert!(first.row(&case.row).versions().is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_truncated_first_try_stays_deleted_when_a_third_owner_passes_it_on() {
+    for case in cases() {
+        let [mut first, mut second, mut third] = history(&case.write, &case.remove).owners;
+        truncate_log(&mut first);
+        sync(&mut third, &first);
+        assert_eq!(third.row(&case.row).versions().len(), 1);
+        sync(&mut second, &third);
+        assert!(second.row(&case.row).versions().is_empty(), "{}", case.row);
+    }
 }
