@@ -115,13 +115,6 @@ impl CallProgress {
         let unreachable = log.unreachable_message(options.access);
         let unreachable = unreachable.filter(|_| report.cause != Cause::OtherForming);
         let message = unreachable.unwrap_or_else(|| message.clone());
-        // The message may say that nothing was written, which holds only for its own attempt.
-        let message = match (report.outcome, retry.outcome()) {
-            (Outcome::NotApplied, Outcome::MaybeApplied) => {
-                format!("one attempt has an unknown outcome, and another one failed: {message}")
-            }
-            _ => message,
-        };
         let message = match reason {
             StopReason::Final | StopReason::Attempts => message,
             StopReason::Deadline => format!("{message}; no time is left for another attempt"),
@@ -141,6 +134,7 @@ impl CallProgress {
             attempts: retry.attempts(),
             tried: log.attempts,
         })
+        .with_attempt_outcome(report.outcome)
     }
 }
 

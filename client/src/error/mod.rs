@@ -35,6 +35,8 @@ struct Extras {
     /// The failed write of a document, for resending.
     attachment: Option<Arc<dyn Any + Send + Sync>>,
     is_client_closed: bool,
+    /// The outcome of the attempt that the message describes.
+    attempt_outcome: Option<Outcome>,
 }
 
 #[derive(Debug, Clone)]
@@ -88,6 +90,11 @@ impl Error {
     /// Returns the same error, which is no longer retryable.
     pub(crate) fn of_closed_client(mut self) -> Self {
         self.extras.is_client_closed = true;
+        self
+    }
+
+    pub(crate) fn with_attempt_outcome(mut self, outcome: Outcome) -> Self {
+        self.extras.attempt_outcome = Some(outcome);
         self
     }
 
@@ -231,7 +238,9 @@ impl fmt::Display for Error {
             ..
         } = &*self.details;
         // The message describes one attempt, and another attempt may have had an effect.
-        if *outcome != Outcome::NotApplied && (*attempts > 1 || !self.is_retryable()) {
+        let was_refused = self.extras.attempt_outcome == Some(Outcome::NotApplied);
+        if *outcome != Outcome::NotApplied && (was_refused || *attempts > 1 || !self.is_retryable())
+        {
             f.write_str("in one attempt, ")?;
         }
         f.write_str(message)?;

@@ -308,6 +308,23 @@ async fn an_error_does_not_say_that_nothing_was_done_after_an_attempt_that_was_a
 }
 
 #[tokio::test]
+async fn an_error_says_once_that_a_refusal_holds_only_for_its_attempt() {
+    let refusals: [fn(NodeId) -> Action; 2] = [
+        |_| failed(FailureKind::Unavailable, Outcome::NotApplied),
+        |_| failed(FailureKind::TooLarge, Outcome::NotApplied),
+    ];
+    for refusal in refusals {
+        let fake = troubled(usize::MAX, refusal);
+        let put = fake.client().await.bucket("values").put("ada", "x");
+        let second = Duration::from_secs(1);
+        let error = put.tried_before(second).timeout(second).await.unwrap_err();
+        let text = error.to_string();
+        assert_eq!(error.outcome(), Outcome::MaybeApplied);
+        assert_eq!(text.matches("one attempt").count(), 1, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn errors_that_a_retry_cannot_fix_are_not_retried() {
     let kinds = [
         FailureKind::WrongKind,

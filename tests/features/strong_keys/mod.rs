@@ -106,7 +106,7 @@ async fn without_a_majority_the_error_says_whether_a_write_may_take_effect() -> 
     let text = error.to_string();
     let is_contradictory = text.contains("nothing was")
         && text.contains("may have been")
-        && !text.starts_with("one attempt");
+        && !text.starts_with("in one attempt");
     ensure!(!is_contradictory, "{text}");
     cluster.node(1).start()?;
     let written = until("a majority", async || put().await.ok()).await?;
