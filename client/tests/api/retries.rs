@@ -309,7 +309,8 @@ async fn an_error_does_not_say_that_nothing_was_done_after_an_attempt_that_was_a
 
 #[tokio::test]
 async fn an_error_says_once_that_a_refusal_holds_only_for_its_attempt() {
-    let refusals: [fn(NodeId) -> Action; 2] = [
+    type Trouble = fn(NodeId) -> Action;
+    let refusals: [Trouble; 2] = [
         |_| failed(FailureKind::Unavailable, Outcome::NotApplied),
         |_| failed(FailureKind::TooLarge, Outcome::NotApplied),
     ];
