@@ -66,8 +66,8 @@ pub(super) struct BundleBuilder<'a> {
     operations: BTreeSet<OpId>,
     /// The first dots of the spans in the bundle: a span is looked up once, not for each event.
     spans: BTreeSet<Dot>,
-    /// All records of the vnode follow.
-    records_follow: bool,
+    /// All records of the vnode follow, and the receiver can wait for most of them.
+    records_can_wait: bool,
     bytes: usize,
     /// About how many more bytes the events take.
     event_bytes: usize,
@@ -107,16 +107,18 @@ impl<'a> BundleBuilder<'a> {
             dots: BTreeSet::new(),
             operations: BTreeSet::new(),
             spans: BTreeSet::new(),
-            records_follow: false,
+            records_can_wait: false,
             bytes: 0,
             event_bytes: 0,
             bundle,
         }
     }
 
-    /// Leaves out most records: all of them follow.
+    /// Leaves out the records that the receiver can wait for, since later pages have all records.
     pub(super) fn before_records(mut self) -> Self {
-        self.records_follow = true;
+        // Events that only the receiver has may be a retry and its removal. Without the record of
+        // the first attempt, the receiver would show the removed value again.
+        self.records_can_wait = self.donor.clock.covers(self.have);
         self
     }
 
@@ -200,7 +202,7 @@ impl<'a> BundleBuilder<'a> {
         for (&dot, version) in lacked.filter(|(dot, _)| !self.have.contains(**dot)) {
             match self.donor.log.event(dot, self.stage)? {
                 Some(event) => events.push(event),
-                None if self.records_follow
+                None if self.records_can_wait
                     && !key.leaf().is_total()
                     && !self.donor.cut.contains(dot)
                     && !self.donor.retries.contains(dot) => {}

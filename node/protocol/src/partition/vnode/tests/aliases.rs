@@ -13,6 +13,7 @@ use crate::partition::vnode::tests::{NODES, Owner, changes, key, pull_all, put};
 use crdt::Context;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, value};
+use ring::NodeId;
 
 /// A write that is applied twice, its removal, another write over it, and its row.
 struct Case {
@@ -288,6 +289,18 @@ fn a_first_try_over_a_truncated_one_is_removed_when_the_full_sync_has_brought_it
     assert!(row.versions().is_empty(), "{row:?}");
 }
 
+/// Runs a full sync. The row must be empty after every page, since a read or restart may follow.
+fn sync_without_showing(owner: &mut Owner, source: &Owner, deleted: &RowKey) {
+    owner.vnode.begin_sync(NodeId(source.vnode.actor().node));
+    while let Some((_, request)) = owner.vnode.next_page() {
+        let stage = Stage::new(&source.disk);
+        let page = source.vnode.answer_sync(&request, &source.limits, &stage);
+        absorb(owner, &page.unwrap());
+        let row = owner.row(deleted);
+        assert!(row.versions().is_empty(), "{row:?}");
+    }
+}
+
 #[test]
 fn a_truncated_first_try_is_not_shown_during_a_sync_to_an_owner_that_deleted_its_retry() {
     for is_restarted in [false, true] {
@@ -297,14 +310,7 @@ fn a_truncated_first_try_is_not_shown_during_a_sync_to_an_owner_that_deleted_its
             if is_restarted {
                 first.restart(99);
             }
-            second.vnode.begin_sync(NODES[0]);
-            while let Some((_, request)) = second.vnode.next_page() {
-                let stage = Stage::new(&first.disk);
-                let page = first.vnode.answer_sync(&request, &first.limits, &stage);
-                absorb(&mut second, &page.unwrap());
-                let row = second.row(&case.row);
-                assert!(row.versions().is_empty(), "{is_restarted}: {row:?}");
-            }
+            sync_without_showing(&mut second, &first, &case.row);
             first.pull(&second);
             assert!(first.row(&case.row).versions().is_empty());
         }
@@ -318,7 +324,24 @@ fn a_truncated_first_try_stays_deleted_when_a_third_owner_passes_it_on() {
         truncate_log(&mut first);
         sync(&mut third, &first);
         assert_eq!(third.row(&case.row).versions().len(), 1);
-        sync(&mut second, &third);
+        sync_without_showing(&mut second, &third, &case.row);
+    }
+}
+
+#[test]
+fn a_first_try_is_removed_at_the_end_of_a_sync_whose_rows_came_without_records() {
+    for case in cases() {
+        let [mut first, mut second, _] = history(&case.write, &case.remove).owners;
+        truncate_log(&mut first);
+        second.vnode.begin_sync(NODES[0]);
+        let (_, request) = second.vnode.next_page().unwrap();
+        let stage = Stage::new(&first.disk);
+        let page = first.vnode.answer_sync(&request, &first.limits, &stage);
+        let mut page = page.unwrap();
+        // An earlier release may send such a page.
+        page.bundle.records.clear();
+        absorb(&mut second, &page);
+        sync(&mut second, &first);
         assert!(second.row(&case.row).versions().is_empty(), "{}", case.row);
     }
 }
