@@ -18,3 +18,10 @@ fn a_poll_hears_the_owners_if_its_vnode_catches_up_in_the_same_batch() {
         panic!("{failure}");
     }
 }
+
+#[test]
+fn an_event_is_recorded_if_its_vnode_restarts_in_the_same_batch() {
+    if let Err(failure) = sim::run(Plan::of(9_313_344), false) {
+        panic!("{failure}");
+    }
+}

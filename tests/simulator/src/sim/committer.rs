@@ -11,7 +11,7 @@ use protocol::messages::Refusal;
 use protocol::replica::{Commit, Input, Output};
 use protocol::server::RowsWithClock;
 use protocol::storage::Stage;
-use protocol::vnode::Limits;
+use protocol::vnode::{Limits, Vnode};
 use store::{Engine, StoreError};
 use wire::Durability;
 
@@ -70,6 +70,7 @@ impl Simulation {
         self.trace
             .note(now, format_args!("n{node} takes {} inputs", inputs.len()));
         let expired = process.replica.expired();
+        let actors: Vec<_> = process.replica.vnodes().map(Vnode::actor).collect();
         let handled = process.replica.handle_batch(moment, inputs, &here.engine);
         let commit = match handled {
             Ok(commit) => commit,
@@ -89,7 +90,7 @@ impl Simulation {
             touched,
             ..
         } = commit;
-        let (events, rows) = self.record_batch(node, &outputs, &changes);
+        let (events, rows) = self.record_batch(node, &actors, &outputs, &changes);
         self.observe_writes(node, &outputs, &known);
         self.observe_deadlines(node, &outputs);
         self.observe_space(node, &outputs, &behind);

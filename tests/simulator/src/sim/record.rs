@@ -12,7 +12,7 @@ use crate::invariants::Observation;
 use crdt::dots::DotSet;
 use crdt::kinds::counter::Share;
 use crdt::kinds::{Leaf, cleared};
-use crdt::{Context, Dot, Row};
+use crdt::{Actor, Context, Dot, Row};
 use protocol::event::{Effect, Event};
 use protocol::keys::{RowKey, StrongRow, dot_of_event_key};
 use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote, codec};
@@ -28,10 +28,11 @@ type ChangedRows = BTreeMap<VnodeId, Vec<RowKey>>;
 
 impl Simulation {
     /// Records the changes of a batch. Returns the events that it logs and the rows that it
-    /// changes.
+    /// changes. `actors` are those that the node's vnodes had before the batch.
     pub(crate) fn record_batch(
         &mut self,
         node: usize,
+        actors: &[Actor],
         outputs: &[Output],
         changes: &WriteBatch,
     ) -> (LoggedEvents, ChangedRows) {
@@ -67,7 +68,7 @@ impl Simulation {
                 (Table::Dotlog, Some(value)) => {
                     let event = decode(key, value);
                     if let Some(vnode) = vnode_of(&event.row) {
-                        self.record_lone_event(node, vnode, &event, changes);
+                        self.record_lone_event(node, actors, vnode, &event, changes);
                         events.entry(vnode).or_default().push(event);
                     }
                 }
@@ -89,12 +90,20 @@ impl Simulation {
     }
 
     /// Records an event that no client of the ledger asked for, if its vnode sends it to nobody.
-    fn record_lone_event(&mut self, node: usize, id: VnodeId, event: &Event, batch: &WriteBatch) {
+    fn record_lone_event(
+        &mut self,
+        node: usize,
+        actors: &[Actor],
+        id: VnodeId,
+        event: &Event,
+        batch: &WriteBatch,
+    ) {
         let process = self.nodes[node].process.as_ref();
         let vnode = process.and_then(|process| process.replica.vnode(id));
         let is_new = self.ledger.entry(event.dot).is_none();
         let is_lone = |vnode: &&Vnode| {
-            vnode.actor() == event.dot.actor
+            // After a failed read, a vnode restarts under a new actor in the middle of a batch.
+            (vnode.actor() == event.dot.actor || actors.contains(&event.dot.actor))
                 && is_new
                 && (event.operation.is_none() || vnode.peers().next().is_none())
         };
