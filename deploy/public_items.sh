@@ -20,7 +20,7 @@ cargo doc --package starling-client --package starling-tests --no-deps --locked 
 # What other crates implement for every type is left out.
 items() {
     local page name
-    for page in "$documentation"/{,wire/,transport/}{struct,enum,trait,fn,constant,type}.*.html; do
+    for page in "$documentation"/{,field/,wire/,transport/}{struct,enum,trait,fn,constant,type}.*.html; do
         [ -f "$page" ] || continue
         name=$(sed -E 's|[a-z]+\.([^.]+)\.html$|\1|; s|/|::|' <<<"${page#"$documentation"/}")
         awk -v name="$name" '
