@@ -66,16 +66,29 @@ pub enum Feature {
     PageRuns,
     /// Reads that leave out expired rows and reset counters.
     AbridgedReads,
+    /// The index of small buckets.
+    BucketIndex,
+    /// The verdicts of peers on a node that lags.
+    LagReports,
 }
 
 impl Gate {
     /// The newest format of this version.
     pub const SUPPORTED: u8 = 6;
     /// The gate of a cluster that an earlier release has created.
-    pub const CLOSED: Self = Self {
-        format: Formats::UNREPORTED.in_use,
-        opened_ms: 0,
-    };
+    pub const CLOSED: Self = Self::of_format(Formats::UNREPORTED.in_use);
+
+    /// The gate of a cluster that this release has created.
+    pub const NEWEST: Self = Self::of_format(Self::SUPPORTED);
+
+    /// Returns the gate of a cluster that was created in this format.
+    #[must_use]
+    pub const fn of_format(format: u8) -> Self {
+        Self {
+            format,
+            opened_ms: 0,
+        }
+    }
 
     /// Returns this gate with the newest format turned on at `now_ms`.
     #[must_use]
@@ -106,7 +119,10 @@ impl Gate {
             | Feature::SiblingsInCursors
             | Feature::LastingExpiry
             | Feature::Excerpts => 5,
-            Feature::PageRuns | Feature::AbridgedReads => 6,
+            Feature::PageRuns
+            | Feature::AbridgedReads
+            | Feature::BucketIndex
+            | Feature::LagReports => 6,
         };
         self.format >= since
     }

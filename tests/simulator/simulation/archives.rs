@@ -34,6 +34,7 @@ fn a_thousand_restarts_lengthen_neither_contexts_nor_messages() {
 #[test]
 fn no_archive_is_written_before_the_gate_is_open() {
     let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    cluster.set_format(1);
     let [a, _, _] = cluster.nodes();
     restart(&mut cluster, a, 20);
     assert_eq!(cluster.rows(a).len(), 1);
@@ -110,8 +111,7 @@ fn a_vnode_that_has_an_archive_but_not_its_events_does_not_claim_them() {
 }
 
 fn three() -> (StepCluster, [NodeId; 3]) {
-    let mut config = ReplicaConfig::default();
-    config.initial_conditions.is_gate_open = true;
+    let config = ReplicaConfig::default();
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
     let nodes = cluster.nodes();

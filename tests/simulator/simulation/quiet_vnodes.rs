@@ -117,8 +117,8 @@ fn at_rest(nodes: u64, bits: u8) -> StepCluster {
     let mut cluster = StepCluster::on_ring(nodes, ring, vec![n]);
     // After a start, the search for expired versions visits each vnode once, 256 in a second.
     cluster.advance(4 + (3 << bits) / nodes / 256);
-    // A round of housekeeping takes many short steps.
-    cluster.advance_in_steps(if nodes > 3 { 10 } else { 300 }, 5);
+    // A round of housekeeping takes many short steps, and each new vnode also builds its index.
+    cluster.advance_in_steps(if nodes > 3 { 10 } else { 1_200 }, 5);
     cluster.take_bytes();
     cluster
 }

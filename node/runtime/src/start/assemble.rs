@@ -40,6 +40,7 @@ use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
 use protocol::server::{Server, ServerSetup, SharedAccounts};
 use protocol::shards::Shard;
+use protocol::vnode::Conditions;
 use protocol::vnode::Limits;
 use ring::Address;
 use store::{DataDirectory, free_bytes, total_bytes};
@@ -427,6 +428,7 @@ fn replica_config(config: &Config, shard: Shard, limits: Limits) -> ReplicaConfi
             events: config.limits.hints.into(),
             ..HintConfig::default()
         },
+        initial_conditions: Conditions::at_start(),
         ..ReplicaConfig::default()
     }
 }

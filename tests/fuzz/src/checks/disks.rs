@@ -68,7 +68,6 @@ fn used_cluster() -> (StepCluster, NodeId) {
     let limits = &mut config.limits;
     limits.actors_per_archive = 2;
     limits.events_per_summary = 1;
-    config.initial_conditions.is_gate_open = true;
     let ring = StepCluster::new(3, 3, config.clone()).ring().clone();
     let mut cluster = StepCluster::with_strong_keys(3, ring, config);
     let nodes = cluster.nodes::<3>();

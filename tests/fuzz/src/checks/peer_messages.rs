@@ -20,7 +20,7 @@ use protocol::messages::{
 };
 use protocol::replica::ReplicaConfig;
 use protocol::storage::{Source, Table, decode_keyed};
-use protocol::vnode::{Action, Command, Policies, Sending};
+use protocol::vnode::{Action, Command, Sending};
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::StepCluster;
 use wire::{Durability, Precondition, StrongAction};
@@ -252,12 +252,10 @@ fn send_reply(reply: PeerReply) {
     ) {
         cluster.advance(TRIMMED_AFTER);
         match reply {
-            PeerReply::Page(_) => cluster.replace_disk(c),
-            PeerReply::Run(_) => {
-                cluster.set_policies(Policies {
-                    has_format_6: true,
-                    ..Policies::default()
-                });
+            PeerReply::Run(_) => cluster.replace_disk(c),
+            PeerReply::Page(_) => {
+                // Later formats send their pages in runs.
+                cluster.set_format(5);
                 cluster.replace_disk(c);
             }
             _ => cluster.scrub(c),

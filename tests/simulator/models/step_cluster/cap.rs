@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use common::gate::Gate;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
 use protocol::mutants::{Mutant, assert_catches};
@@ -103,7 +104,7 @@ fn owners_that_keep_up_are_not_left_behind_by_a_burst() {
 #[test]
 fn nothing_is_cut_before_the_gate_is_open() {
     let mut config = config();
-    config.initial_conditions.is_gate_open = false;
+    config.initial_conditions.gate = Gate::CLOSED;
     let mut cluster = StepCluster::new(3, 3, config);
     let [a, _, c] = cluster.nodes();
     cluster.cut(c);
@@ -261,7 +262,6 @@ fn counts_once(cluster: &mut StepCluster, owner: NodeId) -> bool {
 
 fn config() -> ReplicaConfig {
     let mut config = ReplicaConfig::default();
-    config.initial_conditions.is_gate_open = true;
     config.limits.event_log_bytes = CAP;
     config.limits.retry_window = RetryWindow::of_milliseconds(1_000);
     config

@@ -267,13 +267,13 @@ fn owners_converge_whenever_they_hear_of_a_drop_among_cuts_restarts_and_retries(
         }
         cluster.advance(90);
         for node in owners {
-            let rows = cluster.rows(node);
+            let rows = cluster.user_rows(node);
             let mut keys = rows.iter().map(|(key, _)| RowKey::decode(key).unwrap());
             assert!(
                 keys.all(|key| key.bucket() == Some(BucketId(2))),
                 "seed {seed}"
             );
-            assert_eq!(rows, cluster.rows(owners[0]), "seed {seed}");
+            assert_eq!(cluster.rows(node), cluster.rows(owners[0]), "seed {seed}");
             assert_eq!(cluster.clock(node), cluster.clock(owners[0]), "seed {seed}");
             assert_eq!(logged_events(&cluster, node), 0, "seed {seed}");
         }

@@ -5,6 +5,7 @@ use crdt::kinds::{Leaf, counter};
 use protocol::coordinator::OperationError;
 use protocol::keys::RowKey;
 use protocol::mutants::{Mutant, assert_catches};
+use protocol::replica::ReplicaConfig;
 use protocol::storage::decode_row;
 use protocol::vnode::{Action, Command, TargetExpiry};
 use ring::NodeId;
@@ -20,7 +21,7 @@ struct Owners {
 
 impl Owners {
     fn among(nodes: u64) -> Self {
-        let mut cluster = StepCluster::new(nodes, 3, super::in_newest_format());
+        let mut cluster = StepCluster::new(nodes, 3, ReplicaConfig::default());
         cluster.advance(3);
         let owners = cluster
             .ring()
@@ -111,7 +112,7 @@ fn after_300_restarts_a_counter_has_one_share_and_a_deleted_one_none() {
             owners
                 .all
                 .iter()
-                .all(|&owner| owners.cluster.rows(owner).is_empty())
+                .all(|&owner| owners.cluster.user_rows(owner).is_empty())
         );
     }
 }
@@ -224,7 +225,7 @@ fn a_retry_counts_once_whenever_its_first_attempt_turns_up() {
 
 #[test]
 fn a_map_with_more_counters_than_one_batch_takes_is_deleted_in_steps() {
-    let mut config = super::in_newest_format();
+    let mut config = ReplicaConfig::default();
     config.limits.rows_per_operation = 100;
     let mut owners = Owners::among(3);
     owners.cluster = StepCluster::new(3, 3, config);

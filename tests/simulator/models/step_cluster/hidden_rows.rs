@@ -3,6 +3,7 @@
 use crdt::kinds::counter;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult, ReadOperation};
 use protocol::messages::Selection;
+use protocol::replica::ReplicaConfig;
 use protocol::time::Time;
 use protocol::vnode::Action;
 use ring::NodeId;
@@ -10,7 +11,7 @@ use simulator::step_cluster::{StepCluster, command};
 
 /// Returns owners of which the last is down, and a counter with this many reset shares.
 fn with_reset_shares(shares: u64) -> (StepCluster, [NodeId; 3]) {
-    let mut config = super::in_newest_format();
+    let mut config = ReplicaConfig::default();
     config.limits.message_bytes = 50 * usize::try_from(shares).unwrap();
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);

@@ -47,12 +47,10 @@ fn rows() -> u64 {
     number("STARLING_ROWS").unwrap_or(100_000)
 }
 
-/// Returns the configuration of replicas whose cluster has turned on all formats.
-fn in_newest_format() -> ReplicaConfig {
+/// Returns the configuration of replicas whose first bucket keeps only the latest value.
+fn with_latest_values() -> ReplicaConfig {
     let mut config = ReplicaConfig::default();
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
-        has_format_5: true,
-        has_format_6: true,
         is_ring_paused: false,
         latest_buckets: [ring::BucketId(1)].into(),
     });

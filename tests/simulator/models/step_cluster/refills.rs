@@ -9,6 +9,7 @@ use crdt::kinds::{Leaf, counter};
 use protocol::coordinator::OperationError;
 use protocol::keys::KeyPrefix;
 use protocol::messages::{PeerReply, PeerRequest, Pull};
+use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Action, Command, Policies};
 use ring::change::Phase;
 use ring::{BucketId, NodeId, Token};
@@ -177,7 +178,7 @@ fn a_refill_reports_its_progress_and_continues_after_a_long_cut() {
 
 #[test]
 fn a_node_with_clients_sends_a_backlog_in_small_parts() {
-    let mut config = super::in_newest_format();
+    let mut config = ReplicaConfig::default();
     config.limits.events_per_pull = 80;
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
@@ -211,7 +212,7 @@ fn a_node_with_clients_sends_a_backlog_in_small_parts() {
 }
 
 fn with_small_pages(nodes: u64) -> StepCluster {
-    let mut config = super::in_newest_format();
+    let mut config = ReplicaConfig::default();
     config.limits.rows_per_page = 1;
     let mut cluster = StepCluster::new(nodes, 3, config);
     cluster.advance(3);
@@ -240,9 +241,8 @@ fn progress(cluster: &StepCluster, node: NodeId) -> Option<Refill> {
 }
 
 fn set_paused(cluster: &mut StepCluster, is_ring_paused: bool) {
-    let usual = super::in_newest_format().initial_conditions.policies;
     cluster.set_policies(Policies {
         is_ring_paused,
-        ..Policies::clone(&usual)
+        ..Policies::default()
     });
 }

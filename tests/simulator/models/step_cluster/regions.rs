@@ -107,10 +107,12 @@ fn all_have(cluster: &mut StepCluster, nodes: &[NodeId], key: u64) -> bool {
 fn a_write_reaches_all_owners_and_crosses_the_link_once() {
     for scope in [Scope::Local, Scope::Each] {
         let mut cluster = cluster_on(ring(6));
+        cluster.advance(10);
+        let when_idle = cluster.take_link_bytes();
         put(&mut cluster, EAST[0], 1, scope).unwrap();
         assert!(all_have(&mut cluster, &WEST, 1));
         cluster.advance(10);
-        let bytes = cluster.take_link_bytes();
+        let bytes = cluster.take_link_bytes() - when_idle;
         assert!((VALUE..2 * VALUE).contains(&bytes), "{bytes}");
     }
 }

@@ -7,6 +7,7 @@ use crdt::Hlc;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::repair::hints::HintConfig;
+use protocol::replica::ReplicaConfig;
 use protocol::replica::WriteError;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Rejected};
@@ -100,7 +101,7 @@ fn clock_jumps_of_an_isolated_node_do_not_change_its_timestamps() {
 #[test]
 fn a_node_sets_no_time_to_live_before_it_has_compared_its_clock() {
     for others_up in [1, 2] {
-        let mut cluster = StepCluster::new(3, 3, super::in_newest_format());
+        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
         let [wrong, _, third] = cluster.nodes();
         cluster.advance(3);
         if others_up == 1 {

@@ -434,14 +434,16 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
             let ticket = watcher.send(&mut cluster, nodes[0], None);
             assert_eq!(cluster.polled(ticket), Some(Err(Refusal::Dropped)));
         }
+        // Each key has a row, and an entry in the index of its bucket.
+        let keys = if is_dropped { 0 } else { 50 };
         cluster.advance(40);
         for node in nodes {
             assert_eq!(cluster.replica(node).watch_counts().journals, 0);
             assert_eq!(
                 cluster.engine(node).statistics().rows_of(Table::Meta),
-                before - 1
+                before - 1 + keys as u64
             );
-            assert_eq!(cluster.rows(node).len(), if is_dropped { 0 } else { 50 });
+            assert_eq!(cluster.rows(node).len(), keys);
         }
     }
 }
@@ -450,7 +452,6 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
 fn a_journal_is_cut_at_the_cap_and_its_watcher_is_told() {
     let mut config = config();
     config.limits.event_log_bytes = 20_000;
-    config.initial_conditions.is_gate_open = true;
     let mut cluster = StepCluster::new(3, 3, config);
     let mut watcher = Watcher::new();
     let [a, ..] = cluster.nodes::<3>();

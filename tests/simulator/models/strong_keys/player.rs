@@ -51,7 +51,6 @@ impl Player {
     /// Returns the first violation.
     pub fn play(trace: &str) -> Result<(), String> {
         let mut config = ReplicaConfig::default();
-        config.initial_conditions.is_gate_open = true;
         config.limits.retry_window = RetryWindow::of_milliseconds(30_000);
         config.call_timeout = Duration::from_secs(2);
         config.scrub_rows = 0;

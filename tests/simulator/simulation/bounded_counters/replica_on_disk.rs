@@ -11,7 +11,7 @@ use protocol::messages::Fingerprint;
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use protocol::storage::{Stage, Table, decode_row};
 use protocol::time::Moment;
-use protocol::vnode::{Action, Command, Conditions, Limits, Vnode};
+use protocol::vnode::{Action, Command, Limits, Vnode};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use simulator::rings::of_equal_nodes;
 use simulator::sim::disk::Image;
@@ -205,10 +205,7 @@ fn replica(id: NodeId, behind: bool, seed: u64, event_log_bytes: u64) -> Replica
             events_per_summary: 4,
             ..Limits::default()
         },
-        initial_conditions: Conditions {
-            is_gate_open: true,
-            ..Conditions::default()
-        },
+
         ..ReplicaConfig::default()
     };
     Replica::new(id, config, behind, seed, Past::default())

@@ -4,7 +4,6 @@ use super::assert_linear;
 use super::mixed_data::MixedData;
 use protocol::replica::ReplicaConfig;
 use protocol::storage::Table;
-use protocol::vnode::Policies;
 use ring::change::Phase;
 use ring::{ClusterId, NodeId, NodeRole, NodeState, QBits, Region, ReplicaCount, RingState, Zone};
 use simulator::rings::of_zones;
@@ -91,7 +90,6 @@ fn config() -> ReplicaConfig {
     };
     config.limits.rows_per_page = 32;
     config.limits.events_per_pull = 512;
-    config.initial_conditions.is_gate_open = true;
     config
 }
 
@@ -103,12 +101,8 @@ fn zone(region: &str) -> Zone {
 fn load(keys: usize, config: ReplicaConfig) -> MixedData {
     let zones = std::iter::repeat_n(zone("east"), 3);
     let ring = of_zones(ClusterId(1), zones, QBits::new(0).unwrap(), N);
-    let mut cluster = StepCluster::with_strong_keys(6, ring, config);
-    cluster.set_policies(Policies {
-        has_format_5: true,
-        has_format_6: true,
-        ..Policies::default()
-    });
+    let cluster = StepCluster::with_strong_keys(6, ring, config);
+
     MixedData::load(cluster, keys)
 }
 

@@ -36,6 +36,7 @@ use crate::rings::of_zones;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
+use protocol::vnode::Conditions;
 use ring::{ClusterId, NodeId};
 use wire::{AcceptedHarm, Response};
 
@@ -471,6 +472,7 @@ impl Simulation {
             call_timeout: 2 * Duration::from_micros(self.plan.call_timeout),
             scrub_pause: Duration::ZERO,
             far_behind: 4,
+            initial_conditions: Conditions::at_start(),
             ..ReplicaConfig::default()
         };
         let limits = &mut config.limits;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::StepCluster;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};
-use protocol::keys::{checkpoint_key, data_range};
+use protocol::keys::{RESERVED_BUCKET, RowKey, checkpoint_key, data_range};
 use protocol::storage::{Source, Table, WriteBatch, encode_row};
 use ring::NodeId;
 use store::{Engine, MemoryEngine};
@@ -50,6 +50,16 @@ impl StepCluster {
                 ControlFlow::Continue(())
             })
             .expect("no fault is injected");
+        rows
+    }
+
+    /// Returns the rows of buckets, without the vnode's archives.
+    #[must_use]
+    pub fn user_rows(&self, node: NodeId) -> Vec<StoredEntry> {
+        let mut rows = self.rows(node);
+        rows.retain(|(key, _)| {
+            !RowKey::decode(key).is_ok_and(|key| key.bucket() == Some(RESERVED_BUCKET))
+        });
         rows
     }
 

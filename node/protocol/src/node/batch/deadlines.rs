@@ -39,7 +39,7 @@ impl Input {
             | Self::Phase(_)
             | Self::TransferLimit(_)
             | Self::Dropped(_)
-            | Self::GateOpened
+            | Self::GateOpened(_)
             | Self::DiskWasLost
             | Self::Policies(_)
             | Self::StrongScope(_)
@@ -90,7 +90,7 @@ impl Input {
             | Self::Phase(_)
             | Self::TransferLimit(_)
             | Self::Dropped(_)
-            | Self::GateOpened
+            | Self::GateOpened(_)
             | Self::DiskWasLost
             | Self::Policies(_)
             | Self::InterruptPolls

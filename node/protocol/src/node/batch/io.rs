@@ -12,6 +12,7 @@ use crate::base::messages::{
 use crate::base::proposals::AcceptedLoss;
 use crate::base::storage::{ReadAhead, WriteBatch};
 use crate::partition::vnode::{Command, Policies, Rejected, Written};
+use common::gate::Gate;
 use common::time::Time;
 use crdt::dots::DotSet;
 use ring::change::Phase;
@@ -124,8 +125,8 @@ pub enum Input {
     TransferLimit(u64),
     /// All buckets whose rows are to be deleted. The agreed state on the disk says so.
     Dropped(DroppedBuckets),
-    /// The cluster has turned on archives, summaries of event logs and their cap.
-    GateOpened,
+    /// The cluster has turned on a newer format.
+    GateOpened(Gate),
     /// The node took itself for a new founder, and has learnt that it had another disk before.
     DiskWasLost,
     /// What else the vnodes must know of the agreed state.
@@ -185,7 +186,7 @@ impl Input {
             Self::Phase(_)
                 | Self::TransferLimit(_)
                 | Self::Dropped(_)
-                | Self::GateOpened
+                | Self::GateOpened(_)
                 | Self::DiskWasLost
                 | Self::Policies(_)
                 | Self::StrongScope(_)

@@ -43,7 +43,7 @@ impl Pending {
             | Input::Phase(_)
             | Input::TransferLimit(_)
             | Input::Dropped(_)
-            | Input::GateOpened
+            | Input::GateOpened(_)
             | Input::DiskWasLost
             | Input::Policies(_)
             | Input::Topology { .. } => None,

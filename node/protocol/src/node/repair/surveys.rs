@@ -12,6 +12,7 @@ use crate::node::batch::Batch;
 use crate::node::repair::hints::Hints;
 use crate::node::replication::{Purpose, Replication};
 use crate::partition::vnode::{Barrier, Limits, Vnode};
+use common::gate::Feature;
 use common::time::Time;
 use crdt::Actor;
 use crdt::dots::DotSet;
@@ -120,7 +121,13 @@ impl Surveyor<'_> {
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
-        if self.replication.vnodes.conditions.policies.has_format_5 {
+        if self
+            .replication
+            .vnodes
+            .conditions
+            .gate
+            .has(Feature::LastingExpiry)
+        {
             self.end_surveys(batch.now.time);
             self.fold(limits, batch)?;
             self.begin_surveys(batch);

@@ -10,6 +10,7 @@ use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::partition::vnode::Vnode;
+use common::gate::Feature;
 use common::time::Time;
 
 /// How much of their cap the event logs take.
@@ -85,7 +86,7 @@ impl Replica {
     /// Begins to cut as few logs as bring all of them below the cap. Returns whether it did.
     pub(super) fn cap_logs(&mut self, now: Time) -> bool {
         let LogUsage { bytes, limit, .. } = self.log_usage();
-        if bytes <= limit || !self.vnodes.conditions.is_gate_open {
+        if bytes <= limit || !self.vnodes.conditions.gate.has(Feature::BoundedGrowth) {
             return false;
         }
         let being_cut: u64 = self.vnodes.awake().map(Vnode::bytes_to_cut).sum();

@@ -322,7 +322,7 @@ impl Replica {
             Input::Phase(_)
             | Input::TransferLimit(_)
             | Input::Dropped(_)
-            | Input::GateOpened
+            | Input::GateOpened(_)
             | Input::DiskWasLost
             | Input::Policies(_)
             | Input::StrongScope(_)
@@ -345,8 +345,8 @@ impl Replica {
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::DiskWasLost => self.vnodes.catch_up_after_loss(batch),
-            Input::GateOpened => {
-                self.vnodes.conditions.is_gate_open = true;
+            Input::GateOpened(gate) => {
+                self.vnodes.conditions.gate = gate;
                 self.vnodes.wake_all();
             }
             Input::Policies(policies) => {

@@ -7,6 +7,7 @@ use crate::base::messages::{
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
 use crate::node::replica::Replica;
+use common::gate::Feature;
 use common::time::Time;
 use ring::NodeId;
 
@@ -99,8 +100,8 @@ impl Replica {
     }
 
     fn outlook_for(&self, caller: NodeId, now: Time) -> Option<Outlook> {
-        let policies = &self.vnodes.conditions.policies;
-        let fitness = policies.has_format_6.then(|| Fitness {
+        let gate = self.vnodes.conditions.gate;
+        let fitness = gate.has(Feature::LagReports).then(|| Fitness {
             caller_lags: self.peers.lags(caller),
             full_for_ms: u64::try_from(now.since(self.vnodes.grew_at).as_millis())
                 .ok()
@@ -110,7 +111,7 @@ impl Replica {
                 .awake()
                 .any(|vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode)),
         });
-        policies.has_format_5.then(|| Outlook {
+        gate.has(Feature::LastingExpiry).then(|| Outlook {
             silent: self.peers.silences(now),
             keeps_hints: !self.hints.is_empty(),
             agreed_ms: self.hlc.agreed_ms(),

@@ -81,7 +81,7 @@ impl Dispatcher {
             | Input::Served(_)
             | Input::Tick
             | Input::Dropped(_)
-            | Input::GateOpened
+            | Input::GateOpened(_)
             | Input::DiskWasLost
             | Input::Policies(_)
             | Input::StrongScope(_)

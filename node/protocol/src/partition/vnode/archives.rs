@@ -8,6 +8,7 @@ use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::vnode::{Conditions, Limits, Vnode};
+use common::gate::Feature;
 use crdt::dots::Archive;
 use crdt::{Actor, Context, Hlc, Row, Version};
 
@@ -79,7 +80,7 @@ impl Vnode {
         let used = self.archives().used();
         let is_new = |actor: &Actor| used.is_none_or(|used| !used.has_actor(*actor));
         let rest = self.state.clock.dots().bases().without_archive();
-        conditions.is_gate_open
+        conditions.gate.has(Feature::BoundedGrowth)
             && rest.actors().filter(is_new).count() >= limits.actors_per_archive
             && self.may_be_compared()
             && self

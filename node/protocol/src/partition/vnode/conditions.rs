@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::base::certainty::Certainty;
 use crate::base::disk_space::Room;
+use common::gate::Gate;
 use ring::BucketId;
 
 /// The state of the node and of the cluster that the work of a vnode depends on.
@@ -15,8 +16,8 @@ pub struct Conditions {
     pub room: Room,
     /// How far the time can be relied on. Default [`Certainty::Agreed`].
     pub certainty: Certainty,
-    /// All nodes understand archives, summaries and logs that are cut. Default false.
-    pub is_gate_open: bool,
+    /// The formats that all nodes understand. Default [`Gate::NEWEST`].
+    pub gate: Gate,
     /// What else the cluster has agreed on.
     pub policies: Arc<Policies>,
     /// The shard is below its limit of deferred records. Default true.
@@ -29,14 +30,22 @@ pub struct Conditions {
 /// The parts of the agreed state that housekeeping depends on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policies {
-    /// All nodes understand format 5.
-    pub has_format_5: bool,
-    /// All nodes understand format 6.
-    pub has_format_6: bool,
     /// An operator has paused the change of the ring.
     pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.
     pub latest_buckets: BTreeSet<BucketId>,
+}
+
+impl Conditions {
+    /// Returns the conditions of a starting node, which must not use any newer format before it
+    /// has read the agreed state.
+    #[must_use]
+    pub fn at_start() -> Self {
+        Self {
+            gate: Gate::CLOSED,
+            ..Self::default()
+        }
+    }
 }
 
 impl Default for Conditions {
@@ -44,7 +53,7 @@ impl Default for Conditions {
         Self {
             room: Room::Ample,
             certainty: Certainty::Agreed,
-            is_gate_open: false,
+            gate: Gate::NEWEST,
             policies: Arc::default(),
             may_defer_records: true,
             spare_records: 0,

@@ -13,6 +13,7 @@ use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::partition::vnode::{Conditions, Limits, State, Vnode};
+use common::gate::Feature;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use ring::VnodeId;
@@ -110,7 +111,7 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) {
         let changes = self.summarised.changes_in(&self.state);
-        if conditions.is_gate_open && changes >= limits.events_per_summary {
+        if conditions.gate.has(Feature::BoundedGrowth) && changes >= limits.events_per_summary {
             self.summarised
                 .write(&mut self.state, &self.cuts.retries, stage);
         }

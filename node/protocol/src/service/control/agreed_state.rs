@@ -7,9 +7,8 @@ use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
 use crate::node::replica::{Input, StrongScope};
 use crate::partition::vnode::Policies;
-use crate::service::cluster::{
-    BucketRecord, Changed, ClusterReply, ClusterRequest, Event, Feature, Vote,
-};
+use crate::service::cluster::{BucketRecord, Changed, ClusterReply, ClusterRequest, Event, Vote};
+use common::gate::Gate;
 use common::time::Moment;
 use ring::NodeId;
 use wire::Siblings;
@@ -141,21 +140,17 @@ impl Control {
         self.announce(now.time);
     }
 
-    /// Tells the replica once that the gate is open.
+    /// Tells the replica the format of the cluster, if that has changed.
     pub(super) fn publish_gate(&mut self) {
-        let is_open = self
-            .state()
-            .is_some_and(|state| state.gate.has(Feature::BoundedGrowth));
-        if is_open && !std::mem::replace(&mut self.is_gate_published, true) {
-            self.emit(Effect::Submit(Input::GateOpened));
+        let gate = self.state().map_or(Gate::CLOSED, |state| state.gate);
+        if std::mem::replace(&mut self.published_gate, gate) != gate {
+            self.emit(Effect::Submit(Input::GateOpened(gate)));
         }
     }
 
     /// Tells the replica its policies, if they have changed.
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
-            has_format_5: state.gate.has(Feature::LastingExpiry),
-            has_format_6: state.gate.has(Feature::PageRuns),
             is_ring_paused: state.plan.transfers().is_paused,
             latest_buckets: (state.buckets.iter())
                 .filter(|bucket| bucket.siblings == Siblings::Latest)

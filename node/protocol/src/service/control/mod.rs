@@ -64,6 +64,7 @@ use crate::service::cluster::{
     ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError,
 };
 use ballots::Ballots;
+use common::gate::Gate;
 use common::time::{Moment, Time};
 use crdt::Hlc;
 use members::Peers;
@@ -95,8 +96,8 @@ pub struct Control {
     ballots: Ballots,
     surveys: Surveys,
     serving: Serving,
-    /// The replica knows that the gate is open.
-    is_gate_published: bool,
+    /// The gate that the replica knows.
+    published_gate: Gate,
     /// This process found no agreed state on its disk.
     has_started_empty: bool,
     /// The agreed state has this node as a voter, and names no other disk for it.
@@ -173,7 +174,7 @@ impl Control {
             ballots: Ballots::new(seed),
             surveys: Surveys::default(),
             serving: Serving::default(),
-            is_gate_published: false,
+            published_gate: Gate::CLOSED,
             policies: Policies::default(),
             strong_scope: StrongScope::default(),
             effects: VecDeque::new(),

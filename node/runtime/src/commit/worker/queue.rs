@@ -139,7 +139,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::Phase(_)
         | Input::TransferLimit(_)
         | Input::Dropped(_)
-        | Input::GateOpened
+        | Input::GateOpened(_)
         | Input::DiskWasLost
         | Input::Policies(_)
         | Input::Poll { .. }

@@ -32,7 +32,7 @@ struct Owners {
 
 impl Owners {
     fn new() -> Self {
-        let mut cluster = StepCluster::new(3, 3, super::in_newest_format());
+        let mut cluster = StepCluster::new(3, 3, super::with_latest_values());
         cluster.advance(3);
         Self {
             all: cluster.nodes(),

@@ -16,6 +16,7 @@ use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::partition::vnode::Limits;
+use common::gate::Feature;
 use ring::{ReplicaCount, VnodeId};
 
 /// What is known of the indexes. It is read from the store again after a failed batch.
@@ -81,7 +82,7 @@ impl Vnodes {
         batch: &mut Batch<'_>,
     ) -> Result<bool, SourceError> {
         // A release that can still be rolled back to would not keep the index.
-        let may_build = self.conditions.policies.has_format_6 && self.takes_growth();
+        let may_build = self.conditions.gate.has(Feature::BucketIndex) && self.takes_growth();
         let has_work = |id: &VnodeId| {
             self.indexes
                 .0

@@ -15,6 +15,7 @@ use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{Call, Purpose};
 use crate::partition::vnode::Vnode;
+use common::gate::Feature;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
@@ -34,7 +35,7 @@ impl AntiEntropy<'_> {
         let mut runs = asked.len() + self.pulls.received.len();
         let is_limited = |vnode: &&Candidate| vnode.is_being_filled && asked.contains(&vnode.id);
         let mut limited = vnodes.iter().filter(is_limited).count();
-        let has_runs = self.vnodes.conditions.policies.has_format_6;
+        let has_runs = self.vnodes.conditions.gate.has(Feature::PageRuns);
         let is_paused = self.vnodes.conditions.policies.is_ring_paused;
         // Lost copies come first. Vnodes finish one after the other, and then count for reads.
         vnodes.sort_unstable_by_key(|vnode| (vnode.is_being_filled, vnode.id));
@@ -81,7 +82,7 @@ impl AntiEntropy<'_> {
         }
         let (_, mut sync) = vnode.next_page()?;
         sync.from = from.clone();
-        if !self.vnodes.conditions.policies.has_format_6 {
+        if !self.vnodes.conditions.gate.has(Feature::PageRuns) {
             return Some((source, PeerRequest::Sync(sync)));
         }
         let is_single_page = is_first || self.pace.compaction_lags;

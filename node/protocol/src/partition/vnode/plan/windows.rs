@@ -19,6 +19,7 @@ use crate::base::storage::{SourceError, versions_of};
 use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::partition::vnode::plan::{Body, Planner};
+use common::gate::Feature;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::{End, Window, WindowId};
@@ -131,7 +132,9 @@ impl Planner<'_> {
                 mutant!(DeletedEndInherited => continue);
                 // "Unset" would lose against the old end if another owner closes the window.
                 window.end = match end {
-                    End::UNSET if self.conditions.policies.has_format_5 => End::UNSET_AGAIN,
+                    End::UNSET if self.conditions.gate.has(Feature::LastingExpiry) => {
+                        End::UNSET_AGAIN
+                    }
                     End::UNSET => End::NEVER,
                     end => end,
                 };
@@ -139,8 +142,8 @@ impl Planner<'_> {
             if open.is_empty() {
                 let id = new_id(command.operation, end, &windows.before);
                 open.push(Window { id, end });
-                let is_noted =
-                    rows.windows.absence.is_some() && self.conditions.policies.has_format_5;
+                let is_noted = rows.windows.absence.is_some()
+                    && self.conditions.gate.has(Feature::LastingExpiry);
                 windows.opened = is_noted.then_some((id, began_ms));
             }
             windows.changed.extend(&open);

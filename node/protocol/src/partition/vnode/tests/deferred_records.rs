@@ -86,7 +86,6 @@ fn entries_stay_until_their_records_are_stored() {
 #[test]
 fn a_start_finds_deferred_records_in_spite_of_a_summary() {
     let [_, mut owner, _] = owners_with(2);
-    owner.conditions.is_gate_open = true;
     owner.limits.events_per_summary = 1;
     owner.vnode.handle_synced();
     let conditions = owner.conditions.clone();

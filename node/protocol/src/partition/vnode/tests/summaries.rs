@@ -40,7 +40,6 @@ fn increment(owner: &mut Owner, ops: std::ops::Range<u64>) {
 }
 
 fn summarise(owner: &mut Owner) {
-    owner.conditions.is_gate_open = true;
     owner.limits.events_per_summary = 1;
     owner.vnode.handle_synced();
     let conditions = owner.conditions.clone();

@@ -124,7 +124,7 @@ fn a_write_survives_kill_nine_at_a_majority_by_default() {
     };
     assert_eq!((operation.w, operation.durability), (2, Durability::Wal));
     assert!(matches!(format.answer, Answer::Write { .. }));
-    assert_eq!(operation.command.operation.client, (1 << 64) | 2);
+    assert_eq!(operation.command.operation.sequence, 3);
     assert!(operation.command.read_back.is_none());
 }
 

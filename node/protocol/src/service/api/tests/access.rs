@@ -3,7 +3,7 @@
 
 use serde_bytes::ByteBuf;
 
-use super::{api_of, cluster, command_of, encoded, now, put, read, write};
+use super::{api_before_gate, api_of, cluster, command_of, encoded, now, put, read, write};
 use crate::base::excerpts::Unread;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, OperationResult, ReadDone};
@@ -105,7 +105,7 @@ fn a_cursor_shows_neither_the_row_at_which_a_listing_stopped_nor_its_length() {
 
 #[test]
 fn a_listing_continues_across_the_gate_but_takes_no_chosen_position_under_enforced_rules() {
-    let closed = api_of(&cluster(3));
+    let closed = api_before_gate();
     let open = api_of(&behind_gate(1));
     let plain = cursor_at(&closed, ROW);
     let encrypted = cursor_at(&open, ROW);
@@ -142,7 +142,7 @@ fn behind_the_gate_one_bucket_cannot_use_up_the_operation_ids_of_another() {
         let increment = write("counts", Mutation::Increment(1));
         [write("values", put()), increment].map(|request| command(api, 1, request).operation)
     };
-    let [given, same] = ids(&api_of(&cluster(3)));
+    let [given, same] = ids(&api_before_gate());
     assert_eq!(given, same, "older nodes record it as it is");
     let [one, other] = ids(&api_of(&behind_gate(0)));
     assert!(one != other && one != given && one.sequence == given.sequence);
@@ -150,7 +150,7 @@ fn behind_the_gate_one_bucket_cannot_use_up_the_operation_ids_of_another() {
 
 #[test]
 fn both_operation_ids_are_looked_up_only_around_the_opening_of_the_gate() {
-    let closed = api_of(&cluster(3));
+    let closed = api_before_gate();
     let open = api_of(&behind_gate(5));
     let first = || write("values", put());
     let before = command(&closed, 1, first());

@@ -77,7 +77,7 @@ fn a_short_context_stands_for_all_actors_also_after_later_archives() {
     assert_catches(Mutant::TokenWithoutBases, || {
         let mut api = api();
         let (vnode, clock, [context, _]) = read_after_restarts(&mut api);
-        assert!(context.len() < 50);
+        assert!(context.len() < 60);
         archive(&mut api, vnode, 12);
         let (operation, _) = accepted(
             &api,

@@ -112,7 +112,7 @@ fn a_context_of_another_key_bucket_or_cluster_is_refused() {
     let sets = token_of(&api(), read("sets", Kind::Set));
     assert!(message(&api(), &request("ada", &sets)).contains("another key"));
     let mut forged = token.clone();
-    forged[12] ^= 1;
+    forged[20] ^= 1;
     assert!(message(&api(), &request("ada", &forged)).contains("changed"));
     let elsewhere = ClusterState {
         secret: Secret::new([1; 16]),

@@ -27,6 +27,7 @@ use crate::service::access::Requester;
 use crate::service::cluster::{
     BucketProperties, BucketStamp, ClusterState, InitMember, InitPlan, Secret,
 };
+use common::gate::Gate;
 use common::time::{Moment, Time};
 use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 use ring::{Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, Zone};
@@ -53,6 +54,7 @@ pub(crate) fn cluster(nodes: u64) -> ClusterState {
         gate: None,
     })
     .unwrap();
+    state.gate = Gate::NEWEST;
     let stamp = BucketStamp {
         wall_ms: 0,
         node: NodeId(1),
@@ -81,6 +83,13 @@ fn api_of(state: &ClusterState) -> ClientApi {
     api.set_cluster(state);
     api.set_state(ServingState::Serving);
     api
+}
+
+fn api_before_gate() -> ClientApi {
+    api_of(&ClusterState {
+        gate: Gate::CLOSED,
+        ..cluster(3)
+    })
 }
 
 fn api() -> ClientApi {

@@ -8,7 +8,7 @@ use super::{accepted, api_of_all_kinds, dot, row};
 use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::Selection;
-use crate::coordinator::{ClientOperation, OperationResult, ReadDone};
+use crate::coordinator::{ClientOperation, OperationResult, ReadDone, ReadOperation};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Row};
@@ -42,6 +42,17 @@ fn listing(cursor: Option<ByteBuf>) -> Request {
         timeout_ms: 1_000,
         scope: wire::Scope::Local,
     })
+}
+
+/// Returns the row key at which a listing continues.
+fn start_of(cursor: ByteBuf) -> Vec<u8> {
+    match accepted(&api_of_all_kinds(), &listing(Some(cursor))).0 {
+        ClientOperation::Read(ReadOperation {
+            selection: Selection::Keys { range, .. },
+            ..
+        }) => range.from.into_vec(),
+        other => panic!("{other:?}"),
+    }
 }
 
 fn key(sort: &str) -> KeyPrefix {
@@ -148,7 +159,10 @@ fn a_listing_names_each_visible_key_once_and_has_a_cursor() {
     let unlisted = element("c", "x");
     match answer(&listing(None), rows.clone(), Some(unlisted.clone())) {
         Response::Keys(KeysResponse { next, .. }) => {
-            assert_eq!(next.unwrap()[..], [unlisted.as_bytes(), &[0]].concat());
+            assert_eq!(
+                start_of(next.unwrap()),
+                [unlisted.as_bytes(), &[0]].concat()
+            );
         }
         other => panic!("{other:?}"),
     }
@@ -157,9 +171,11 @@ fn a_listing_names_each_visible_key_once_and_has_a_cursor() {
             let sorts: Vec<_> = keys.into_iter().map(|key| key.sort).collect();
             assert_eq!(sorts, ["a", "b"].map(ByteBuf::from));
             let next = next.expect("there is more");
-            assert_eq!(next[..], key("b").end(), "its other rows are passed over");
-            // The cursor is accepted.
-            accepted(&api_of_all_kinds(), &listing(Some(next)));
+            assert_eq!(
+                start_of(next),
+                key("b").end(),
+                "its other rows are passed over"
+            );
         }
         other => panic!("{other:?}"),
     }
