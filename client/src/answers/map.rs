@@ -1,6 +1,6 @@
 //! The result of reading a map: a tree of fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -10,9 +10,18 @@ use wire::{Field, Kind, State};
 
 /// The fields of a map, by name and kind. If writers disagree about the kind of a field, a name has
 /// one field of each kind. Each accessor looks only at fields of its own kind.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, Eq)]
 pub struct MapState {
     pub(super) fields: BTreeMap<Bytes, FieldsOfName>,
+    /// The names of the registers that show a default.
+    pub(super) defaults: BTreeSet<Bytes>,
+}
+
+/// A default equals an assignment of the same value, which is what a backup restores.
+impl PartialEq for MapState {
+    fn eq(&self, other: &Self) -> bool {
+        self.fields == other.fields
+    }
 }
 
 /// The fields of a map that share one name. There is only one field, unless writers disagree about
@@ -85,12 +94,18 @@ impl MapEntry {
 impl MapState {
     /// The recursion is bounded, because the wire format refuses messages that nest too deeply.
     pub(crate) fn new(read: Vec<Field>) -> Self {
-        let mut fields: BTreeMap<Bytes, FieldsOfName> = BTreeMap::new();
-        for Field { name, kind, state } in read {
-            let named = fields.entry(owned(name)).or_default();
-            named.push((kind, FieldState::from(state)));
+        let mut map = Self::default();
+        for field in read {
+            let name = owned(field.name);
+            if field.is_default {
+                map.defaults.insert(name.clone());
+            }
+            map.fields
+                .entry(name)
+                .or_default()
+                .push((field.kind, field.state.into()));
         }
-        Self { fields }
+        map
     }
 
     /// Returns all fields, in byte order of their names.
@@ -148,6 +163,12 @@ impl MapState {
             Some(FieldState::Register(value)) => value.as_ref(),
             _ => None,
         }
+    }
+
+    /// Returns whether a register shows the default of a [document](crate::Documents), which no
+    /// writer has chosen.
+    pub fn is_default(&self, name: impl AsRef<[u8]>) -> bool {
+        self.defaults.contains(name.as_ref())
     }
 
     /// Returns the siblings of a value. Empty if there is no such field.
@@ -257,6 +278,7 @@ mod tests {
             name: ByteBuf::from(name.as_bytes()),
             kind,
             state,
+            is_default: false,
         }
     }
 

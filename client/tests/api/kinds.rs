@@ -276,6 +276,7 @@ async fn a_map_is_read_as_a_tree() {
         name: buffer(name),
         kind,
         state,
+        is_default: false,
     };
     let city = field(
         "city",

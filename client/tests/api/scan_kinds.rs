@@ -61,6 +61,7 @@ fn state(kind: Kind) -> State {
             name: buffer("f"),
             kind: Kind::Counter,
             state: State::Counter(7),
+            is_default: false,
         }]),
     }
 }

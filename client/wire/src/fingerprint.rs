@@ -10,6 +10,10 @@
 /// The bit in the first byte of a token which says that a fingerprint follows.
 pub const FINGERPRINTED: u8 = 0x10;
 
+/// The bit in the first byte of such a token which says that the cluster has format 7. So a save
+/// knows from its own read which writes the nodes accept, however recent the upgrade is.
+pub const HAS_FORMAT_7: u8 = 0x20;
+
 /// The fingerprint of a key that shows nothing.
 pub const NOTHING_SHOWN: u64 = 0;
 
@@ -22,4 +26,12 @@ pub fn fingerprint_in(token: &[u8]) -> Option<u64> {
         .first_chunk()
         .filter(|_| version & FINGERPRINTED != 0)?;
     Some(u64::from_be_bytes(*bytes))
+}
+
+/// Returns whether a token comes from the read of a whole key, in a cluster that has format 7.
+#[must_use]
+pub fn has_format_7(token: &[u8]) -> bool {
+    token
+        .first()
+        .is_some_and(|version| version & HAS_FORMAT_7 != 0)
 }

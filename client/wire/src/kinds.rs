@@ -132,7 +132,7 @@ impl Mutation {
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Put(value) => value.len(),
+            Self::Put(value) | Self::PutDefault(value) => value.len(),
             Self::Add(all) | Self::Remove(all) | Self::Insert { items: all, .. } => {
                 all.iter().map(|bytes| bytes.len()).sum()
             }
@@ -240,6 +240,9 @@ pub enum Mutation {
     /// the edit does not matter. Beside this change, the time to live of the request is that of the
     /// elements which the write adds.
     Expire(Expiry),
+    /// `register`: stores a default. Every assignment and every earlier default wins against it.
+    /// Needs format 7.
+    PutDefault(ByteBuf),
 }
 
 #[cfg(test)]

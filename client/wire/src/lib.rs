@@ -72,7 +72,7 @@ pub use duration::{BadDuration, format_duration, parse_duration};
 pub use excerpt::{Pick, Requirement};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
-pub use fingerprint::{FINGERPRINTED, NOTHING_SHOWN, fingerprint_in};
+pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in, has_format_7};
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};

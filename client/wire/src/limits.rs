@@ -133,7 +133,9 @@ impl Mutation {
     /// If the value or an element is too large, or if there are no elements or too many.
     pub fn check(&self) -> Result<(), LimitError> {
         match self {
-            Self::Put(value) => at_most("the value has too many bytes", value.len(), MAX_VALUE),
+            Self::Put(value) | Self::PutDefault(value) => {
+                at_most("the value has too many bytes", value.len(), MAX_VALUE)
+            }
             Self::Delete
             | Self::Increment(_)
             | Self::Offer(_)

@@ -19,10 +19,18 @@
 //! Timestamps come from coordinators and never from clients, so a client with a wrong clock cannot
 //! win forever.
 //!
+//! A *default write* gives the register a value that every assignment beats. Its version has a
+//! timestamp from a reserved range, so rows keep their format. That timestamp falls as time rises,
+//! so the earlier of two defaults wins, and a generated id stays.
+//!
 //! Source: Johnson and Thomas, *Maintenance of Duplicate Databases* (RFC 677, 1975).
 
+use std::ops::Range;
+
+use crate::hlc::Hlc;
 use crate::kinds::Edit;
 use crate::kinds::rules::{Duplicates, RowLayout, Rules, Update, UpdateError};
+use crate::row::Row;
 
 /// The row of a register is assigned to.
 pub const RULES: Rules = Rules {
@@ -33,8 +41,51 @@ pub const RULES: Rules = Rules {
     ..Rules::new("register", RowLayout::One, Duplicates::Aliases)
 };
 
+/// Returns whether a version with this timestamp comes from a default write.
+#[must_use]
+pub fn is_default(timestamp: Hlc) -> bool {
+    DEFAULTS.contains(&timestamp.to_bits())
+}
+
+/// Returns the timestamp for a default write. It loses against every version in `row`, even if the
+/// clock has stood still or gone back.
+#[must_use]
+pub fn default_timestamp(row: &Row, now_ms: u64) -> Hlc {
+    let timestamps = row.versions().values().map(|version| version.hlc);
+    let defaults = timestamps.filter(|&hlc| is_default(hlc)).map(Hlc::to_bits);
+    let lowest = defaults.fold(DEFAULTS.end.saturating_sub(now_ms), u64::min);
+    Hlc::from_bits(lowest.saturating_sub(1).max(DEFAULTS.start))
+}
+
+/// Returns the timestamp for any other write. It is `now`, unless a wrong clock shows a time that
+/// is reserved for defaults.
+#[must_use]
+pub fn ordinary_timestamp(now: Hlc) -> Hlc {
+    if is_default(now) {
+        Hlc::from_bits(DEFAULTS.end)
+    } else {
+        now
+    }
+}
+
+/// Returns when a version of any kind was written, in milliseconds since the Unix epoch. Defaults
+/// that were written to one row in quick succession appear a millisecond apart.
+#[must_use]
+pub fn written_ms(timestamp: Hlc) -> u64 {
+    if is_default(timestamp) {
+        DEFAULTS.end - 1 - timestamp.to_bits()
+    } else {
+        timestamp.milliseconds()
+    }
+}
+
+/// The timestamps of defaults: one for each millisecond until the year 2248. As ordinary timestamps
+/// they would stand for 37 hours in February 1970.
+const DEFAULTS: Range<u64> = (1 << 48) - (1 << 43)..1 << 48;
+
 #[cfg(test)]
 mod tests {
+    use super::{DEFAULTS, default_timestamp, ordinary_timestamp, written_ms};
     use crate::kinds::value::latest;
     use crate::{Actor, Context, Dot, Hlc, OpId, Row, Version};
 
@@ -57,6 +108,29 @@ mod tests {
 
     fn shown(versions: &[Assigned]) -> Vec<u8> {
         latest(&assigned(versions)).unwrap().value.to_vec()
+    }
+
+    #[test]
+    fn an_assignment_beats_a_default_whatever_the_clocks_say() {
+        for (default_ms, assigned_bits) in [(0, 0), (1 << 40, DEFAULTS.start), (u64::MAX, 1 << 60)]
+        {
+            let mut row = Row::default();
+            let default = default_timestamp(&row, default_ms);
+            let assigned = ordinary_timestamp(Hlc::from_bits(assigned_bits));
+            for (node, hlc, body) in [(2, default, "default"), (1, assigned, "assigned")] {
+                let dot = Dot::new(Actor { node, nonce: 0 }, 1);
+                row.join(&Row::write(
+                    dot,
+                    Version::new(hlc, None, body.into()),
+                    Context::default(),
+                ));
+            }
+            assert_eq!(latest(&row).unwrap().value, "assigned");
+        }
+        assert_eq!(
+            written_ms(default_timestamp(&Row::default(), 1 << 40)),
+            1 << 40
+        );
     }
 
     #[test]

@@ -20,6 +20,7 @@ use bytes::Bytes;
 
 use crate::dot::Dot;
 use crate::hlc::Hlc;
+use crate::kinds::register::is_default;
 use crate::kinds::rules::{Duplicates, RowLayout, Rules};
 use crate::row::Row;
 
@@ -68,10 +69,22 @@ pub fn siblings(row: &Row) -> Vec<Sibling> {
 ///
 /// A retried write counts with the timestamp of its smallest dot, as in [`siblings`]. So a late
 /// retry does not win over a value that was written in between.
+///
+/// A [default](super::register) wins only if the row has no assignment. A retried default counts
+/// with its best timestamp, so that a late attempt does not change the winner.
 #[must_use]
 pub fn latest(row: &Row) -> Option<Sibling> {
-    let siblings = siblings(row).into_iter();
-    siblings.max_by_key(|sibling| (sibling.hlc, sibling.dot))
+    let rank = |sibling: &Sibling| (!is_default(sibling.hlc), sibling.hlc, sibling.dot);
+    let best = siblings(row).into_iter().max_by_key(rank)?;
+    if !is_default(best.hlc) {
+        return Some(best);
+    }
+    let attempts = row.versions().iter().map(|(&dot, version)| Sibling {
+        dot,
+        hlc: version.hlc,
+        value: version.body.clone(),
+    });
+    attempts.max_by_key(rank)
 }
 
 #[cfg(test)]

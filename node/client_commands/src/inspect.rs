@@ -169,7 +169,12 @@ fn label(row: &RowState) -> String {
 fn stamps(leaf: &str, version: &VersionState) -> String {
     let mut text = String::new();
     if leaf == "register" {
-        text = format!("   assigned {}", time(version.hlc_ms));
+        let origin = if version.is_default {
+            "default of"
+        } else {
+            "assigned"
+        };
+        text = format!("   {origin} {}", time(version.hlc_ms));
     }
     if let Some(expiry) = version.expires_ms {
         text = format!("{text}   expires {}", time(expiry));
@@ -189,6 +194,7 @@ fn to_json(inspection: &Inspection) -> Value {
         json!({
             "dot": version.dot,
             "hlc_ms": version.hlc_ms,
+            "default": version.is_default,
             "operation": version.operation,
             "expires_ms": version.expires_ms,
             "body": bytes_json(&version.body),
@@ -278,6 +284,7 @@ mod tests {
         let mut version = VersionState {
             dot: String::new(),
             hlc_ms: 1_500,
+            is_default: false,
             operation: String::new(),
             expires_ms: None,
             body: ByteBuf::new(),

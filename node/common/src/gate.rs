@@ -70,11 +70,13 @@ pub enum Feature {
     BucketIndex,
     /// The verdicts of peers on a node that lags.
     LagReports,
+    /// Default writes, and the other writes and requirements that documents need.
+    Documents,
 }
 
 impl Gate {
     /// The newest format of this version.
-    pub const SUPPORTED: u8 = 6;
+    pub const SUPPORTED: u8 = 7;
     /// The gate of a cluster that an earlier release has created.
     pub const CLOSED: Self = Self::of_format(Formats::UNREPORTED.in_use);
 
@@ -123,6 +125,7 @@ impl Gate {
             | Feature::AbridgedReads
             | Feature::BucketIndex
             | Feature::LagReports => 6,
+            Feature::Documents => 7,
         };
         self.format >= since
     }

@@ -13,6 +13,10 @@ pub use ring::mutant;
 pub enum Mutant {
     /// A restarted vnode continues under its last actor instead of a new one.
     ActorReused,
+    /// A default write is timestamped like an assignment.
+    DefaultHasRealTimestamp,
+    /// A default write replaces the winning default too.
+    DefaultReplacesWinner,
     /// Extending a key writes its versions again.
     ExtensionRewrites,
     /// A version is shown while any window of its key is open.

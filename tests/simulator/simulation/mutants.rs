@@ -77,6 +77,8 @@ searches! {
     Node(ExpiredShown) expiry 128 [Expiry],
     Node(VersionOutlivesWindow) windows 63 [KeyExpiry -ClockJumps -WrongClocks],
     Node(UnseenIncrementsReset) merges 1 [],
+    Node(DefaultHasRealTimestamp) merges 0 [],
+    Node(DefaultReplacesWinner) one_copy 0 [],
     Node(TwinsCancel) merges 26 [Isolation],
     Node(RetryLeavesNoRecord) one_copy 71 [Pauses],
     Node(OffersHaveNoAliases) one_copy 112 [Cuts],

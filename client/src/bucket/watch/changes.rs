@@ -71,8 +71,25 @@ pub enum Event<T = State> {
     Reset,
 }
 
-/// A state, and the version of a strong key.
-pub(super) type Raw = (State, u64);
+/// A value as the nodes report it.
+#[derive(Clone)]
+pub(super) struct Raw {
+    pub(super) state: State,
+    /// The version of a strong key; otherwise 0.
+    pub(super) version: u64,
+    /// The state is that of one register in a large map, and is a default.
+    pub(super) is_default: bool,
+}
+
+impl From<State> for Raw {
+    fn from(state: State) -> Self {
+        Self {
+            state,
+            version: 0,
+            is_default: false,
+        }
+    }
+}
 
 impl<T> Changes<T> {
     /// The number of the partition. A key always belongs to the same one.
@@ -113,9 +130,9 @@ impl<T> Changes<T> {
 impl Changes<Raw> {
     pub(super) fn convert<T>(self, bucket: &KeyTarget, convert: Convert<T>) -> Changes<T> {
         let mut target = bucket.clone();
-        let mut value = |key: &Key, (state, version)| {
+        let mut value = |key: &Key, raw: Raw| {
             target.key.clone_from(key);
-            convert(&target, state, version)
+            convert(&target, raw.state, raw.version)
         };
         let events = self.events.into_iter().map(|event| match event {
             Event::Changed {
@@ -165,18 +182,26 @@ impl Event<Raw> {
                 context,
                 expires_ms,
             } => Self::Changed {
-                value: (state, 0),
+                value: state.into(),
                 context: Some(Context::new(bucket, &key, context)),
                 expires: expires_ms
                     .and_then(|ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms))),
                 key,
             },
             WatchEvent::Removed(key) => Self::Removed { key },
-            WatchEvent::Part { key, part, state } => match state {
+            WatchEvent::Part {
+                key,
+                part,
+                state,
+                is_default,
+            } => match state {
                 Some(state) => Self::PartChanged {
                     key,
                     part,
-                    value: (state, 0),
+                    value: Raw {
+                        is_default,
+                        ..state.into()
+                    },
                 },
                 None => Self::PartRemoved { key, part },
             },

@@ -27,6 +27,7 @@ use tokio::task::JoinSet;
 use super::handle::Bucket;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
+use changes::Raw;
 use follower::{Delivery, Follower, Saving};
 use plan::{Options, Outages};
 use wire::{Key, State, WatchScope};
@@ -165,6 +166,11 @@ impl<T> Watch<T> {
     /// If the bucket does not exist or is dropped, the client may not read it, or an option or a
     /// cursor is invalid. The watch has ended then, and further calls return `None`.
     pub async fn try_next(&mut self) -> Result<Option<Changes<T>>, Error> {
+        let changes = self.next_raw().await?;
+        Ok(changes.map(|changes| changes.convert(&self.options.target, self.convert)))
+    }
+
+    async fn next_raw(&mut self) -> Result<Option<Changes<Raw>>, Error> {
         if self.has_ended {
             return Ok(None);
         }
@@ -217,7 +223,7 @@ impl<T> Watch<T> {
         }))
     }
 
-    async fn receive(&mut self) -> Result<Option<Changes<T>>, Error> {
+    async fn receive(&mut self) -> Result<Option<Changes<Raw>>, Error> {
         let running = match &mut self.running {
             Some(running) => running,
             None => self
@@ -243,7 +249,7 @@ impl<T> Watch<T> {
         } else {
             running.behind.insert(changes.partition());
         }
-        Ok(Some(changes.convert(&self.options.target, self.convert)))
+        Ok(Some(changes))
     }
 }
 

@@ -43,7 +43,10 @@ impl StrongReads {
                 events.push(match entry {
                     Some((value, _)) => Event::Changed {
                         key,
-                        value: (State::Value(vec![value]), version),
+                        value: Raw {
+                            version,
+                            ..State::Value(vec![value]).into()
+                        },
                         context: None,
                         expires: None,
                     },

@@ -117,6 +117,9 @@ pub enum WatchEvent {
         part: KeyPart,
         /// The state of the part. `None` if it was removed.
         state: Option<State>,
+        /// Whether the part is a register that shows a [default](crate::Mutation::PutDefault).
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_default: bool,
     },
     /// It is large, and much of it was removed. The parts that remain follow.
     Cleared(Key),

@@ -24,6 +24,25 @@ impl KeyPart {
         self.apply_at(&self.path, key, new)
     }
 
+    /// Marks this part as a default in the state of its key, after [`apply`](Self::apply).
+    pub fn mark_as_default(&self, mut state: &mut State) {
+        let mut names = self.path.iter().peekable();
+        while let (Some(name), State::Map(fields)) = (names.next(), state) {
+            let kind = if names.peek().is_some() {
+                Kind::Map
+            } else {
+                self.kind
+            };
+            let found =
+                fields.binary_search_by(|field| (&field.name, field.kind).cmp(&(name, kind)));
+            let Some(field) = found.ok().and_then(|at| fields.get_mut(at)) else {
+                return;
+            };
+            field.is_default = kind == Kind::Register;
+            state = &mut field.state;
+        }
+    }
+
     fn apply_at(&self, path: &[ByteBuf], old: Option<State>, new: Option<State>) -> Option<State> {
         if let Some((name, rest)) = path.split_first() {
             let kind = if rest.is_empty() {
@@ -34,7 +53,7 @@ impl KeyPart {
             let Some(State::Map(mut fields)) = old else {
                 let name = name.clone();
                 let state = self.apply_at(rest, None, new)?;
-                return Some(State::Map(vec![Field { name, kind, state }]));
+                return Some(State::Map(vec![Field::new(name, kind, state)]));
             };
             let found =
                 fields.binary_search_by(|field| (&field.name, field.kind).cmp(&(name, kind)));
@@ -42,7 +61,7 @@ impl KeyPart {
             if let Some(state) = self.apply_at(rest, old, new) {
                 let name = name.clone();
                 let (Ok(at) | Err(at)) = found;
-                fields.insert(at, Field { name, kind, state });
+                fields.insert(at, Field::new(name, kind, state));
             }
             return (!fields.is_empty()).then_some(State::Map(fields));
         }
@@ -91,7 +110,7 @@ mod tests {
 
     fn map(name: &str, kind: Kind, state: State) -> State {
         let name = ByteBuf::from(name);
-        State::Map(vec![Field { name, kind, state }])
+        State::Map(vec![Field::new(name, kind, state)])
     }
 
     #[test]

@@ -100,7 +100,7 @@ fn is_own(edit: &Edit) -> bool {
     };
     edit.path.iter().all(|name| is_named(name, FIELD))
         && match &edit.mutation {
-            Mutation::Put(value) => is_own_value(value),
+            Mutation::Put(value) | Mutation::PutDefault(value) => is_own_value(value),
             Mutation::Insert { items, .. } => items.iter().all(|item| is_own_value(item)),
             Mutation::Add(elements) => elements.iter().all(|name| is_named(name, ELEMENT)),
             Mutation::Increment(_) | Mutation::Expire(_) => true,

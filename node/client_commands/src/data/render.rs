@@ -147,6 +147,7 @@ mod tests {
             name: ByteBuf::from(name.as_bytes()),
             kind,
             state,
+            is_default: false,
         }
     }
 

@@ -197,7 +197,7 @@ impl JsonContents {
                     let all = contents.registers.get_or_insert_default();
                     all.push(JsonBytes::binary(registers));
                 }
-                Mutation::Put(value) => {
+                Mutation::Put(value) | Mutation::PutDefault(value) => {
                     contents.value = Some(JsonScalar::Bytes(JsonBytes::of(value)));
                 }
                 Mutation::Increment(number) | Mutation::Offer(number) => {

@@ -86,7 +86,7 @@ pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow:
     let mut values = Vec::new();
     for edit in &record.edits {
         match &edit.mutation {
-            Mutation::Put(value) => values.push(text(value)?),
+            Mutation::Put(value) | Mutation::PutDefault(value) => values.push(text(value)?),
             Mutation::Increment(number) | Mutation::Offer(number) => {
                 values.push(number.to_string());
             }

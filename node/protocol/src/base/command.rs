@@ -148,6 +148,8 @@ pub struct FieldEdit {
 pub enum Action {
     /// Writes a value over the versions that the context covers.
     Put(Bytes),
+    /// Gives a register a default, which loses against every version that the register has.
+    PutDefault(Bytes),
     /// Adds to a counter.
     Increment(i64),
     /// Adds to a bounded counter, or spends from it if the amount is negative.
@@ -219,7 +221,10 @@ impl Command {
                 // A version that is not overwritten would show again when this one expires.
                 Action::Update(leaf, _) => *leaf != Leaf::Item && self.ttl_ms.is_some(),
                 Action::Put(_) => target.siblings == Siblings::Latest && self.ttl_ms.is_some(),
-                Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => false,
+                Action::PutDefault(_)
+                | Action::Increment(_)
+                | Action::Bounded(_)
+                | Action::Clear(_) => false,
             };
             target.expiry.is_some()
                 || target.has_condition()
@@ -301,6 +306,11 @@ impl Command {
                 let row = |leaf, part: &[u8]| target.prefix.row_at(path, leaf, part);
                 match action {
                     Action::Put(_) => visit(target, row(Leaf::Value, &[])),
+                    Action::PutDefault(value) => {
+                        if includes(Leaf::Register, &Update::Assign(value.clone())) {
+                            visit(target, row(Leaf::Register, &[]));
+                        }
+                    }
                     Action::Update(leaf, updates) => {
                         let included = updates.iter().filter(|(_, update)| includes(*leaf, update));
                         included.for_each(|(part, _)| visit(target, row(*leaf, part)));
@@ -359,7 +369,9 @@ impl Target {
                     | Update::Observe(_) => false,
                 }
             }),
-            Action::Put(_) | Action::Increment(_) | Action::Bounded(_) => false,
+            Action::Put(_) | Action::PutDefault(_) | Action::Increment(_) | Action::Bounded(_) => {
+                false
+            }
         };
         removes && !self.only_if_current
     }
@@ -387,7 +399,11 @@ impl Action {
                 let first = updates.first();
                 first.is_none_or(|(_, update)| leaf.rules().takes(update))
             }
-            Self::Put(_) | Self::Increment(_) | Self::Bounded(_) | Self::Clear(_) => true,
+            Self::Put(_)
+            | Self::PutDefault(_)
+            | Self::Increment(_)
+            | Self::Bounded(_)
+            | Self::Clear(_) => true,
         }
     }
 
@@ -399,7 +415,7 @@ impl Action {
 
     fn size(&self) -> usize {
         match self {
-            Self::Put(value) => value.len(),
+            Self::Put(value) | Self::PutDefault(value) => value.len(),
             Self::Update(_, updates) => {
                 let sizes = updates
                     .iter()
@@ -412,7 +428,7 @@ impl Action {
 
     fn grows(&self) -> bool {
         match self {
-            Self::Put(_) | Self::Increment(_) | Self::Bounded(_) => true,
+            Self::Put(_) | Self::PutDefault(_) | Self::Increment(_) | Self::Bounded(_) => true,
             Self::Update(leaf, updates) => {
                 let rules = leaf.rules();
                 updates.iter().any(|(_, update)| rules.writes(update))

@@ -21,6 +21,7 @@ use crate::mutants::mutant;
 use crate::node::batch::Input;
 use common::time::Time;
 use crdt::dots::DotSet;
+use crdt::kinds::register;
 use crdt::{Dot, Row, Version};
 use ring::NodeId;
 use wire::Durability;
@@ -180,7 +181,7 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
         let is_duplicate = actors
             .get(&version.op)
             .is_some_and(|actors| actors.len() > 1);
-        is_duplicate || version.hlc.milliseconds().abs_diff(now_ms) > YOUNG_MS
+        is_duplicate || register::written_ms(version.hlc).abs_diff(now_ms) > YOUNG_MS
     });
     for (holder, dot, _) in rare {
         doubtful.entry(holder).or_default().insert(dot);

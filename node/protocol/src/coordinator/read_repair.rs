@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::base::keys::RowKey;
 use crate::base::messages::RowsRead;
 use crate::coordinator::join::Joined;
+use crdt::kinds::register;
 use crdt::{Dot, Row};
 use ring::NodeId;
 
@@ -37,7 +38,9 @@ pub(crate) fn repairs(
         both.add(mine.clone());
         both.add(theirs.clone());
         let versions = both.rows().flat_map(|(_, row)| row.versions().values());
-        let newest_ms = versions.map(|version| version.hlc.milliseconds()).max();
+        let newest_ms = versions
+            .map(|version| register::written_ms(version.hlc))
+            .max();
         if newest_ms.unwrap_or(0) > young_ms {
             continue;
         }

@@ -21,7 +21,7 @@ fn calls(lines: &str) -> Vec<Call> {
 
 fn field(name: &str, kind: Kind, state: State) -> Field {
     let name = name.as_bytes().to_vec().into();
-    Field { name, kind, state }
+    Field::new(name, kind, state)
 }
 
 fn stored(fields: Vec<Field>) -> Stored {
@@ -244,6 +244,7 @@ fn a_watched_increment_is_written_only_if_its_key_is_unchanged() {
 
 fn list(positions: std::ops::Range<u128>) -> Stored {
     let item = |position: u128| Field {
+        is_default: false,
         name: position.to_be_bytes().to_vec().into(),
         ..field("", Kind::Register, State::Register(Some(vec![1].into())))
     };

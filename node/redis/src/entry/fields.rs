@@ -43,7 +43,10 @@ impl Fields {
         let State::Map(all) = state else {
             return fields;
         };
-        for Field { name, kind, state } in all {
+        for Field {
+            name, kind, state, ..
+        } in all
+        {
             match (&name[..], state) {
                 (STRING | COUNTER, state) => fields.string.take(state),
                 (HASH | HASH_COUNTERS, State::Map(names)) => {

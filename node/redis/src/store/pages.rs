@@ -109,6 +109,7 @@ fn field(name: &[u8], kind: Kind, state: State) -> Field {
         name: name.to_vec().into(),
         kind,
         state,
+        is_default: false,
     }
 }
 

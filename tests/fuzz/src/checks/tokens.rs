@@ -104,6 +104,7 @@ impl Fixture {
             plain.drain(1..9);
             plain[0] &= !wire::FINGERPRINTED;
         }
+        plain[0] &= !wire::HAS_FORMAT_7;
         plain.extend(authenticator(&plain));
         assert_eq!(self.tokens.seal_dots(self.scope, &dots), Some(plain));
         assert!(self.tokens.open(&changed(token), &[self.scope]).is_err());

@@ -58,6 +58,7 @@ impl Shape {
 pub(crate) fn tiny_change(kind: Kind, random: &mut Rng) -> Mutation {
     let thing = vec![b'x'; random.usize(..3)].into();
     match kind {
+        Kind::Register if random.bool() => Mutation::PutDefault(thing),
         Kind::Value | Kind::Register => Mutation::Put(thing),
         Kind::Counter => Mutation::Increment(random.i64(-2..=2)),
         // More is sold than delivered, so the stock runs out.

@@ -19,7 +19,7 @@ pub(super) fn allows(kind: Kind, writes: &[Write<'_>], state: Option<&State>) ->
         let counting = writes.iter().filter(|write| write.is_sure || !only_sure);
         counting
             .filter_map(|write| match write.mutation {
-                Mutation::Put(value) => Some(&value[..]),
+                Mutation::Put(value) | Mutation::PutDefault(value) => Some(&value[..]),
                 Mutation::Add(all) | Mutation::Insert { items: all, .. } => Some(&all[0][..]),
                 Mutation::Switch(true) => Some(&[]),
                 _ => None,
@@ -38,10 +38,7 @@ pub(super) fn allows(kind: Kind, writes: &[Write<'_>], state: Option<&State>) ->
         }
         Kind::Max | Kind::Min => allows_extreme(kind, writes, state),
         Kind::Register => match shown[..] {
-            [value] => writes.iter().any(|write| {
-                !write.is_outdone
-                    && matches!(write.mutation, Mutation::Put(put) if put[..] == *value)
-            }),
+            [value] => allows_register(writes, value),
             _ => sure.is_empty(),
         },
         Kind::Sketch => {
@@ -84,6 +81,19 @@ pub(super) fn allows(kind: Kind, writes: &[Write<'_>], state: Option<&State>) ->
         }
         Kind::Map => unreachable!("a map is judged by its fields"),
     }
+}
+
+/// A default may show only if no assignment counts for sure.
+fn allows_register(writes: &[Write<'_>], shown: &[u8]) -> bool {
+    let is_assigned = writes
+        .iter()
+        .any(|write| write.is_sure && matches!(write.mutation, Mutation::Put(_)));
+    let mut candidates = writes.iter().filter(|write| !write.is_outdone);
+    candidates.any(|write| match write.mutation {
+        Mutation::Put(value) => value[..] == *shown,
+        Mutation::PutDefault(value) => value[..] == *shown && !is_assigned,
+        _ => false,
+    })
 }
 
 fn sums(writes: &[Write<'_>]) -> BTreeSet<i64> {

@@ -202,7 +202,7 @@ fn removes((call, edit): Change<'_>, (earlier, target): Change<'_>) -> Answer {
 /// Does the first change assign to the register of the second, and later?
 fn outdoes((call, edit): Change<'_>, (earlier, target): Change<'_>) -> Answer {
     match edit.kind == Kind::Register
-        && edit.mutation != Mutation::Delete
+        && matches!(edit.mutation, Mutation::Put(_))
         && place_of(edit) == place_of(target)
     {
         true => call.own_view.includes(earlier),

@@ -86,7 +86,9 @@ impl RetriedOperation {
     /// remove, and a maximum may already be as high.
     pub(super) fn writes(&self) -> bool {
         self.edits().any(|edit| match &edit.action {
-            Action::Put(_) | Action::Increment(_) | Action::Bounded(_) => true,
+            Action::Put(_) | Action::PutDefault(_) | Action::Increment(_) | Action::Bounded(_) => {
+                true
+            }
             Action::Update(leaf, updates) => {
                 let writes = |update: &Update| match update {
                     Update::Offer(_) => false,
@@ -223,7 +225,7 @@ fn path(names: &[&'static str]) -> Path {
 /// Returns whether all changes accept a time to live.
 pub(super) fn can_expire(edits: &[FieldEdit]) -> bool {
     edits.iter().all(|edit| match &edit.action {
-        Action::Put(_) | Action::Update(Leaf::Register, _) => true,
+        Action::Put(_) | Action::PutDefault(_) | Action::Update(Leaf::Register, _) => true,
         Action::Update(leaf, updates) => {
             let adds = |update: &Update| *leaf == Leaf::Element && *update == Update::Add;
             updates.iter().all(|(_, update)| adds(update))

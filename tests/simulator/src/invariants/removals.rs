@@ -86,6 +86,6 @@ fn removes(edit: &FieldEdit, row: &RowKey) -> bool {
             let is_removal = matches!(update, Update::Remove | Update::Switch(false));
             is_removal && !leaf.rules().vetoes && is_of(*leaf) && row.part() == part
         }),
-        Action::Put(_) | Action::Increment(_) | Action::Bounded(_) => false,
+        Action::Put(_) | Action::PutDefault(_) | Action::Increment(_) | Action::Bounded(_) => false,
     }
 }

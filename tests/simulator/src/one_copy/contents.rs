@@ -42,7 +42,10 @@ impl Contents {
                 };
                 Value::Number(number.map_or(*offer, |number| choose(number, *offer)))
             }
-            Mutation::Put(value) => Value::Things(BTreeSet::from([value.to_vec()])),
+            Mutation::PutDefault(_) if !things.is_empty() => Value::Things(things),
+            Mutation::Put(value) | Mutation::PutDefault(value) => {
+                Value::Things(BTreeSet::from([value.to_vec()]))
+            }
             Mutation::Add(added) | Mutation::Insert { items: added, .. } => {
                 things.extend(added.iter().map(|thing| thing.to_vec()));
                 Value::Things(things)

@@ -157,6 +157,7 @@ pub(crate) fn state_in(response: &Response) -> Option<&State> {
 fn mutation(action: &Action) -> Mutation {
     let updates = match action {
         Action::Put(value) => return Mutation::Put(value.to_vec().into()),
+        Action::PutDefault(value) => return Mutation::PutDefault(value.to_vec().into()),
         Action::Increment(amount) | Action::Bounded(amount) => return Mutation::Increment(*amount),
         Action::Clear(_) => return Mutation::Delete,
         Action::Update(_, updates) => updates,

@@ -66,8 +66,16 @@ impl Watcher {
             WatchEvent::Changed { key, state, .. } => ("a watcher got a key", key, Some(state)),
             WatchEvent::Removed(key) => ("a watcher got a removal", key, None),
             WatchEvent::Cleared(key) => ("a watcher got a clear", key, None),
-            WatchEvent::Part { key, part, state } => {
-                let state = part.apply(self.copy.remove(&key), state);
+            WatchEvent::Part {
+                key,
+                part,
+                state,
+                is_default,
+            } => {
+                let mut state = part.apply(self.copy.remove(&key), state);
+                if let Some(state) = state.as_mut().filter(|_| is_default) {
+                    part.mark_as_default(state);
+                }
                 ("a watcher got a part", key, state)
             }
             WatchEvent::Unreadable { key, .. } => {

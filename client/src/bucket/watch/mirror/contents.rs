@@ -129,7 +129,7 @@ impl Partition {
         for key in changed {
             if let Some(entry) = self.entries.get_mut(&key) {
                 entry.bytes =
-                    size_of_key(&key) + entry.value.as_ref().map_or(0, |(state, _)| size(state));
+                    size_of_key(&key) + entry.value.as_ref().map_or(0, |raw| size(&raw.state));
                 added += entry.bytes;
             }
         }
@@ -143,15 +143,21 @@ impl Entry {
     }
 
     fn after(old: Option<Self>, event: Event<Raw>) -> Option<Self> {
-        let with_part = |part: KeyPart, new| {
-            let old = old.map(|old| old.value.map(|(state, _)| state)).transpose();
-            let state = old.map(|old| part.apply(old, new)).transpose()?;
-            Some((state.map(|state| (state, 0)), None))
+        let with_part = |part: KeyPart, new: Option<Raw>| {
+            let is_default = new.as_ref().is_some_and(|new| new.is_default);
+            let old = old.map(|old| old.value.map(|raw| raw.state)).transpose();
+            let mut state = old
+                .map(|old| part.apply(old, new.map(|raw| raw.state)))
+                .transpose()?;
+            if is_default && let Ok(state) = &mut state {
+                part.mark_as_default(state);
+            }
+            Some((state.map(Raw::from), None))
         };
         let (value, expires) = match event {
             Event::Changed { value, expires, .. } => (Ok(value), expires),
             Event::Unreadable { error, .. } => (Err(error), None),
-            Event::PartChanged { part, value, .. } => with_part(part, Some(value.0))?,
+            Event::PartChanged { part, value, .. } => with_part(part, Some(value))?,
             Event::PartRemoved { part, .. } => with_part(part, None)?,
             Event::Removed { .. } | Event::Cleared { .. } | Event::Reset => return None,
         };
@@ -177,9 +183,9 @@ fn key_of(event: &Event<Raw>) -> Option<&Key> {
 
 fn size_of_event(event: &Event<Raw>) -> usize {
     match event {
-        Event::Changed { key, value, .. } => size_of_key(key) + size(&value.0),
+        Event::Changed { key, value, .. } => size_of_key(key) + size(&value.state),
         // Many parts are to fit where their key will.
-        Event::PartChanged { value, .. } => size(&value.0),
+        Event::PartChanged { value, .. } => size(&value.state),
         _ => OVERHEAD,
     }
 }

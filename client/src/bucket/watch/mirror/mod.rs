@@ -10,7 +10,6 @@ use futures_util::stream::{self, BoxStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::changes::Raw;
 use super::plan::{Outages, SHORT_KEEP};
 use super::{Convert, Watch};
 use crate::clock;
@@ -102,9 +101,9 @@ impl<T: 'static, M: 'static> IntoFuture for MirrorRequest<T, M> {
                 ..
             } = self.watch;
             let target = options.target.clone();
-            let mut watch: Watch<Raw> = Watch {
+            let mut watch: Watch = Watch {
                 options,
-                convert: |_, state, version| Ok((state, version)),
+                convert: |_, state, _| Ok(state),
                 outages: Arc::clone(&outages),
                 running: None,
                 has_ended: false,
@@ -132,12 +131,12 @@ impl<T: 'static, M: 'static> IntoFuture for MirrorRequest<T, M> {
 }
 
 /// Loads the first snapshot. Fails if a partition does so for longer than an operation may take.
-async fn load(watch: &mut Watch<Raw>, limit: usize) -> Result<Contents, Error> {
+async fn load(watch: &mut Watch, limit: usize) -> Result<Contents, Error> {
     let client = Arc::clone(&watch.options.target.client);
     let mut copy = Contents::new(limit);
     let timeout = client.profile().default_timeout();
     while !watch.is_caught_up() {
-        if let Ok(next) = tokio::time::timeout(timeout / 4, watch.try_next()).await {
+        if let Ok(next) = tokio::time::timeout(timeout / 4, watch.next_raw()).await {
             let Some(changes) = next? else { break };
             copy.apply(changes, client.clock().now())?;
         }
@@ -148,8 +147,8 @@ async fn load(watch: &mut Watch<Raw>, limit: usize) -> Result<Contents, Error> {
     Ok(copy)
 }
 
-async fn keep_current(mut watch: Watch<Raw>, shared: Arc<Shared>, sender: watch::Sender<()>) {
-    while let Some(next) = watch.try_next().await.transpose() {
+async fn keep_current(mut watch: Watch, shared: Arc<Shared>, sender: watch::Sender<()>) {
+    while let Some(next) = watch.next_raw().await.transpose() {
         let mut guard = lock(&shared.copy);
         let Ok(copy) = &mut *guard else { return };
         match next.and_then(|changes| copy.apply(changes, shared.target.client.clock().now())) {
@@ -181,7 +180,7 @@ impl<T> Mirror<T> {
             &target.key,
             clock::wall(),
         )?;
-        raw.map(|(state, version)| (self.convert)(&target, state, version))
+        raw.map(|raw| (self.convert)(&target, raw.state, raw.version))
             .transpose()
     }
 

@@ -124,6 +124,7 @@ fn scan_response() -> Response {
         name: ByteBuf::from(name),
         kind,
         state,
+        is_default: false,
     };
     let item = Item {
         position: ByteBuf::from(b"p"),

@@ -143,6 +143,7 @@ fn nested(depth: usize) -> State {
             name: ByteBuf::from(b"f"),
             kind: Kind::Map,
             state,
+            is_default: false,
         }])
     })
 }

@@ -11,6 +11,7 @@ use crate::base::command::{Command, PENDING};
 use crate::base::keys::RowKey;
 use crate::mutants::mutant;
 use crdt::dots::DotSet;
+use crdt::kinds::register;
 use crdt::kinds::rules::Duplicates;
 use crdt::{Context, OpId, Row};
 
@@ -67,7 +68,7 @@ impl Retry {
         }
         let mut bytes = 0;
         for (&dot, version) in row.versions() {
-            let is_newer = version.hlc.milliseconds() >= self.first_tried_ms;
+            let is_newer = register::written_ms(version.hlc) >= self.first_tried_ms;
             let is_other = dot != PENDING && version.op != Some(self.operation);
             if is_other && !seen.contains(dot) && (is_newer || !(is_strict || self.expires)) {
                 bytes += version.body.len();

@@ -13,7 +13,7 @@ use crate::base::windows::{Windows, is_in_window};
 use crate::partition::retries::RowChange;
 use crate::partition::vnode::{Conditions, State};
 use crdt::dots::DotSet;
-use crdt::kinds::{Leaf, value};
+use crdt::kinds::{Leaf, register, value};
 use crdt::{Context, Dot, Hlc, Row};
 
 /// Rows with concurrent values that may expire, each with the time at which it was first looked at.
@@ -109,7 +109,14 @@ fn outlasting(row: &Row, latest: Dot) -> DotSet {
         .keys()
         .copied()
         .filter(|&dot| operation(dot) != operation(latest));
+    // A default may belong to the next life of the key, and still lose against a value of the last.
+    let is_default = |dot| {
+        versions
+            .get(&dot)
+            .is_some_and(|version| register::is_default(version.hlc))
+    };
     others
+        .filter(|&dot| !is_default(dot))
         .filter(|&dot| window(dot) != window(latest) || end_ms(dot) > end_ms(latest))
         .collect()
 }

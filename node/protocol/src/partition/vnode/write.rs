@@ -11,8 +11,8 @@ use crate::partition::vnode::plan::{Body, Plan, Planned, Planner, Seen};
 use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::{Conditions, Limits, State, Vnode};
 use crdt::dots::DotSet;
-use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
+use crdt::kinds::{Leaf, register};
 use crdt::window::Window;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
@@ -373,7 +373,17 @@ impl Writer<'_> {
                 context.join(&Context::of(plan.beside));
             }
             let ttl_ms = command.remaining_ttl_ms();
-            let delta = delta(plan.body, &event, plan.context, ttl_ms, plan.window);
+            let timestamp = plan
+                .default_timestamp
+                .unwrap_or_else(|| register::ordinary_timestamp(hlc));
+            let delta = delta(
+                plan.body,
+                &event,
+                timestamp,
+                plan.context,
+                ttl_ms,
+                plan.window,
+            );
             if recording == Recording::Again || self.state.records.may_have_aliases(&event.row) {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 let covered = delta.context().clone();
@@ -449,10 +459,11 @@ enum Recording {
     Never,
 }
 
-/// Returns the delta of an event. Its version expires `ttl_ms` after its stamp.
+/// Returns the delta of an event. Its version has `timestamp`, and expires `ttl_ms` after the event.
 fn delta(
     body: Body,
     event: &Event,
+    timestamp: Hlc,
     context: Context,
     ttl_ms: Option<u64>,
     window: Option<Window>,
@@ -471,7 +482,7 @@ fn delta(
     };
     let ttl_ms = ttl_ms.filter(|_| may_expire);
     let version = Version {
-        hlc,
+        hlc: timestamp,
         op: event.operation.map(|operation| operation.id),
         expires_ms: ttl_ms.map(|ttl| hlc.milliseconds().saturating_add(ttl)),
         body,

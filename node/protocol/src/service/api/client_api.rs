@@ -102,7 +102,7 @@ impl ClientApi {
         let reads = |ring: &RingState| self.reads.unwrap_or_else(|| ring.oldest().id());
         self.cluster = state.ring.as_ref().map(|ring| ClusterView {
             ring: ring.ring(state.cluster, reads(ring)),
-            tokens: TokenKey::new(state.cluster, &state.secret),
+            tokens: TokenKey::new(state.cluster, &state.secret).with_gate(state.gate),
             buckets: state.buckets.clone(),
             members: state.members.clone(),
             roles: ring.roles().clone(),

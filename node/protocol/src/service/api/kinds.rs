@@ -18,7 +18,7 @@ use crdt::Row;
 use crdt::codec::DecodeError;
 use crdt::kinds::flag::{self, Wins};
 use crdt::kinds::hll::{self, Block};
-use crdt::kinds::{Leaf, bounded, counter, extremum, list, value};
+use crdt::kinds::{Leaf, bounded, counter, extremum, list, register, value};
 use wire::{Failure, Field, Item, Kind, NOTHING_SHOWN, Siblings, State};
 
 /// What the server knows of a kind.
@@ -242,11 +242,24 @@ fn fields(query: StateQuery, rows: &[VisibleRow<'_>]) -> Result<Vec<Field>, Fail
         let state = (kind_entry(kind).show)(of_field, &rows)?;
         if exists(&state, &rows)? {
             let name = ByteBuf::from(name);
-            fields.push(Field { name, kind, state });
+            fields.push(Field {
+                name,
+                kind,
+                state,
+                is_default: shows_default(kind, &rows),
+            });
         }
     }
     fields.sort_by(|a, b| (&a.name, a.kind).cmp(&(&b.name, b.kind)));
     Ok(fields)
+}
+
+/// Returns whether a field is a register whose winning version is a default.
+pub(super) fn shows_default(kind: Kind, rows: &[VisibleRow<'_>]) -> bool {
+    let mut versions = all(rows).flat_map(|row| row.versions().values());
+    kind == Kind::Register
+        && !rows.is_empty()
+        && versions.all(|version| register::is_default(version.hlc))
 }
 
 /// Returns whether a field exists. A counter that was removed leaves rows behind which say that all

@@ -30,17 +30,20 @@ use crate::base::messages::name_in;
 use crate::coordinator::context_of_reader;
 use crate::mutants::mutant;
 use crate::service::cluster::Secret;
+use common::gate::{Feature, Gate};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Context, OpId, Row};
 use ring::{BucketId, ClusterId, NodeId};
-use wire::{FINGERPRINTED, Key, MAX_CONTEXT};
+use wire::{FINGERPRINTED, HAS_FORMAT_7, Key, MAX_CONTEXT};
 
 /// Makes and opens the tokens of one cluster.
 #[derive(Debug, Clone)]
 pub struct TokenKey {
     cluster: ClusterId,
     pub(super) secret: Secret,
+    /// The bits in the first byte of a token with a fingerprint.
+    read_flags: u8,
 }
 
 /// What a token is bound to: a key, or one element of a set.
@@ -87,7 +90,16 @@ impl TokenKey {
         Self {
             cluster,
             secret: *secret,
+            read_flags: FINGERPRINTED,
         }
+    }
+
+    /// Returns the same key, whose tokens tell clients what this gate allows.
+    pub(super) fn with_gate(mut self, gate: Gate) -> Self {
+        if gate.has(Feature::Documents) {
+            self.read_flags |= HAS_FORMAT_7;
+        }
+        self
     }
 
     /// Returns the subject of a key, or of one element of it.
@@ -129,7 +141,7 @@ impl TokenKey {
     ) -> Option<Vec<u8>> {
         let mut encoder = Encoder::with_capacity(96);
         let version = dots.archive.map_or(VERSION, |_| WITH_ARCHIVE);
-        encoder.u8(fingerprint.map_or(version, |_| version | FINGERPRINTED));
+        encoder.u8(fingerprint.map_or(version, |_| version | self.read_flags));
         fingerprint.inspect(|&hash| encoder.u64(hash));
         encoder.u64(subject.0);
         dots.encode(&mut encoder);
@@ -197,7 +209,7 @@ impl TokenKey {
             return Err(BadToken::TooLarge { size: token.len() });
         }
         let first = token.first().copied().unwrap_or_default();
-        let has_archive = match first & !FINGERPRINTED {
+        let has_archive = match first & !(FINGERPRINTED | HAS_FORMAT_7) {
             VERSION => false,
             WITH_ARCHIVE => true,
             _ => return Err(BadToken::UnknownVersion { found: first }),

@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use super::accepted::Watched;
 use super::client_api::ClusterView;
 use super::failure::{self, Work};
-use super::kinds::{StateQuery, exists, kind_entry, kind_of, state, visible_rows};
+use super::kinds::{StateQuery, exists, kind_entry, kind_of, shows_default, state, visible_rows};
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{ChangePage, KeyUpdate, Refusal};
@@ -114,7 +114,13 @@ fn part(
         element: is_element.then(|| ByteBuf::from(row.part())),
     };
     let state = present(StateQuery { kind, ..query }, rows)?;
-    Ok(Some(WatchEvent::Part { key, part, state }))
+    let is_default = shows_default(kind, &visible_rows(query.now_ms, rows.iter()));
+    Ok(Some(WatchEvent::Part {
+        key,
+        part,
+        state,
+        is_default,
+    }))
 }
 
 /// Returns the state of a key or a part, if it exists.

@@ -285,6 +285,15 @@ pub(super) fn edits(
     item: WriteItem,
     operation: OpId,
 ) -> Result<Vec<FieldEdit>, Failure> {
+    let has_format_7 = location.has_format_7(&item);
+    if !has_format_7
+        && item
+            .edits
+            .iter()
+            .any(|edit| matches!(edit.mutation, Mutation::PutDefault(_)))
+    {
+        return Err(failure::gate_closed("has no default writes"));
+    }
     let mut edits: Vec<FieldEdit> = Vec::with_capacity(item.edits.len());
     for (index, edit) in item.edits.into_iter().enumerate() {
         location.check_kind(&edit.path, edit.kind)?;
@@ -338,6 +347,7 @@ fn action(edit: Edit, operation: OpId, index: usize, bucket: &str) -> Result<Act
             join_registers(leaf, &registers).ok_or_else(wrong)?
         }
         (Mutation::Put(value), _) => Action::one(leaf, Update::Assign(bytes(value))),
+        (Mutation::PutDefault(value), Kind::Register) => Action::PutDefault(bytes(value)),
         (Mutation::Offer(number), _) => Action::one(leaf, Update::Offer(number)),
         (Mutation::Switch(on), _) => Action::one(leaf, Update::Switch(on)),
         (Mutation::Add(things), Kind::Sketch) => {
@@ -363,7 +373,8 @@ fn action(edit: Edit, operation: OpId, index: usize, bucket: &str) -> Result<Act
             Mutation::Delete
             | Mutation::Increment(_)
             | Mutation::Insert { .. }
-            | Mutation::Expire(_),
+            | Mutation::Expire(_)
+            | Mutation::PutDefault(_),
             _,
         ) => {
             return Err(wrong());
@@ -456,7 +467,7 @@ fn asked_ttl(ttl_ms: Option<u64>) -> Option<u64> {
 /// omits data that a retry may have read again: the contexts, and the neighbours of new list items.
 fn digest(write: &WriteRequest) -> Result<u32, Failure> {
     let asked = write.items.iter().map(|item| {
-        let edits: Vec<_> = item.edits.iter().map(without_neighbours).collect();
+        let edits: Vec<_> = item.edits.iter().map(as_digested).collect();
         (&item.sort, item.only_if_current, edits)
     });
     let asked: Vec<_> = asked.collect();
@@ -492,14 +503,19 @@ impl io::Write for Hasher {
     }
 }
 
-fn without_neighbours(edit: &Edit) -> Cow<'_, Edit> {
-    let Mutation::Insert { items, .. } = &edit.mutation else {
+fn as_digested(edit: &Edit) -> Cow<'_, Edit> {
+    let mutation = if let Mutation::Insert { items, .. } = &edit.mutation {
+        Mutation::insert(items.clone())
+    } else if let Mutation::PutDefault(value) = &edit.mutation {
+        // A form may be sent again through a release of the program that has other defaults.
+        Mutation::Put(value.clone())
+    } else {
         return Cow::Borrowed(edit);
     };
     Cow::Owned(Edit {
         path: edit.path.clone(),
         kind: edit.kind,
-        mutation: Mutation::insert(items.clone()),
+        mutation,
     })
 }
 

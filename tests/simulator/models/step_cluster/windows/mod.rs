@@ -1,6 +1,7 @@
 //! Keys that expire as a whole, under cuts, restarts and retries. Each rule of windows has a
 //! history that ends badly without it.
 
+mod defaults;
 mod ends;
 mod outages;
 

@@ -110,7 +110,7 @@ impl TurnBucket {
             4 if self.expires => Expiry::Never,
             _ => Expiry::Default,
         };
-        let edits = match random.u32(..20) {
+        let mut edits = match random.u32(..20) {
             0..6 => return Wish::READ,
             6..8 if self.expires => Vec::new(),
             8..11 if !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter) => {
@@ -124,6 +124,10 @@ impl TurnBucket {
             )],
         };
         if self.has_expiring_values() && edits[0].mutation != Mutation::Delete {
+            // The model knows one time to live for a key, and a hidden default would have its own.
+            if let Mutation::PutDefault(value) = &edits[0].mutation {
+                edits[0].mutation = Mutation::Put(value.clone());
+            }
             expiry = [Expiry::After(ttl_ms), Expiry::Never][random.usize(..2)];
         }
         Wish {

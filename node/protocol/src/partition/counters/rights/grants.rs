@@ -86,7 +86,11 @@ impl OwnRights<'_> {
 fn spent_by(edits: &[FieldEdit]) -> u64 {
     let amounts = edits.iter().map(|edit| match edit.action {
         Action::Bounded(amount) => i128::from(amount),
-        Action::Put(_) | Action::Increment(_) | Action::Update(..) | Action::Clear(_) => 0,
+        Action::Put(_)
+        | Action::PutDefault(_)
+        | Action::Increment(_)
+        | Action::Update(..)
+        | Action::Clear(_) => 0,
     });
     u64::try_from(-amounts.sum::<i128>()).unwrap_or(0)
 }

@@ -10,6 +10,7 @@
 mod bounded;
 mod clear;
 mod conditions;
+mod defaults;
 mod disagreement;
 mod late_attempts;
 mod offers;
@@ -65,6 +66,8 @@ pub(crate) struct Plan {
     pub(super) window: Option<Window>,
     /// The value of the counter after an increment, if its event is to keep that.
     pub(super) result: Option<i64>,
+    /// The timestamp of the version, if the change is a default write.
+    pub(super) default_timestamp: Option<Hlc>,
 }
 
 /// The version that a change writes.
@@ -278,6 +281,9 @@ impl<'a> Planner<'a> {
         let row = |leaf, part: &[u8]| target.prefix.row_at(path, leaf, part);
         match &edit.action {
             Action::Put(value) => self.put(target, &row(Leaf::Value, &[]), value),
+            Action::PutDefault(value) => self
+                .put_default(target, &row(Leaf::Register, &[]), value)
+                .map(Ok),
             Action::Increment(amount) => self.increment(target, path, *amount),
             Action::Bounded(amount) => self.change_bounded(target, *amount),
             Action::Update(leaf, updates) => {
@@ -495,6 +501,7 @@ impl<'a> Planner<'a> {
             let context = Context::of(context.dots().difference(&pending));
             plan.context.join(&context);
             plan.body = body;
+            plan.default_timestamp = None;
             return;
         }
         if !self.plans.is_empty() {
@@ -510,6 +517,7 @@ impl<'a> Planner<'a> {
             beside: DotSet::default(),
             window: self.windows.joined,
             result: None,
+            default_timestamp: None,
         });
     }
 

@@ -168,7 +168,7 @@ fn assign(value: &'static str) -> Action {
 /// Another change of the same sort.
 fn other(action: &Action) -> Action {
     match action {
-        Action::Put(_) => put("b"),
+        Action::Put(_) | Action::PutDefault(_) => put("b"),
         Action::Increment(amount) => Action::Increment(amount + 1),
         Action::Bounded(amount) => Action::Bounded(amount + 1),
         Action::Update(leaf, updates) => match &updates[..] {

@@ -177,7 +177,7 @@ pub(super) fn wrong_kind(bucket: &str, holds: Kind, asked: Kind) -> Failure {
 pub(super) fn name_of(mutation: &Mutation) -> &'static str {
     match mutation {
         Mutation::Delete => "delete",
-        Mutation::Put(_) => "put",
+        Mutation::Put(_) | Mutation::PutDefault(_) => "put",
         Mutation::Increment(_) => "increment",
         Mutation::Add(_) => "add",
         Mutation::Remove(_) => "remove",

@@ -17,6 +17,7 @@ use crate::coordinator::{ClientOperation, OperationError, ReadOperation};
 use common::time::Moment;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
+use crdt::kinds::register;
 use crdt::{Actor, Dot, Row, Version};
 use ring::NodeId;
 use wire::{Failure, InspectRequest, Inspection, ReplicaState, Response, RowState, VersionState};
@@ -278,10 +279,11 @@ fn show_versions(key: &RowKey, row: &Row, space: &mut usize, cut: &mut bool) -> 
         *space -= body.len();
         VersionState {
             dot: dot.to_string(),
-            hlc_ms: version.hlc.milliseconds(),
+            hlc_ms: register::written_ms(version.hlc),
             operation: version.op.map(|op| op.to_string()).unwrap_or_default(),
             expires_ms: version.expires_ms.or_else(|| end?.time_ms()),
             body: ByteBuf::from(body),
+            is_default: register::is_default(version.hlc),
         }
     });
     shown.collect()
