@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// A part of a map that an excerpt shows. Each has the path to a field, outermost first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,12 @@ pub enum Requirement {
         /// Their bytes.
         bytes: u32,
     },
+    /// The map shows something. Otherwise the failure has the code
+    /// [`KEY_MISSING`](crate::FailureCode::KEY_MISSING). Needs format 7.
+    Exists,
+    /// The register shows a value with this [hash](hash_of_value), or with `None` no value. Needs
+    /// format 7.
+    Register(Vec<ByteBuf>, Option<u64>),
 }
 
 impl Pick {
@@ -45,4 +52,10 @@ impl Pick {
             Self::Field(path) | Self::Element(path, _) | Self::AnyOther(path) => path,
         }
     }
+}
+
+/// Returns the hash of a value for [`Requirement::Register`].
+#[must_use]
+pub fn hash_of_value(value: &[u8]) -> u64 {
+    xxh3_64(value)
 }

@@ -46,6 +46,8 @@ impl FailureCode {
     pub const TOO_MANY_ROWS: Self = Self::of("too_many_rows");
     /// The key has fewer owners than the request asks for, even with all of them up.
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
+    /// The write requires that its key exists.
+    pub const KEY_MISSING: Self = Self::of("key_missing");
 
     const fn of(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))

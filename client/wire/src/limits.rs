@@ -224,8 +224,9 @@ fn check_requirements(all: &[Requirement]) -> Result<(), LimitError> {
     all.iter().try_for_each(|requirement| match requirement {
         Requirement::Missing(path)
         | Requirement::NotAlone(path)
-        | Requirement::SmallNumber(path) => check_field(path),
-        Requirement::AtMost { .. } => Ok(()),
+        | Requirement::SmallNumber(path)
+        | Requirement::Register(path, _) => check_field(path),
+        Requirement::AtMost { .. } | Requirement::Exists => Ok(()),
     })
 }
 

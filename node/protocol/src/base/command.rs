@@ -112,6 +112,10 @@ pub enum Requirement {
     NotAlone(Path),
     /// The field shows nothing but numbers that are far from overflowing.
     SmallNumber(Path),
+    /// The key shows something.
+    Exists,
+    /// The register shows a value with this hash, or no value.
+    Register(Path, Option<u64>),
     /// The key has no more than this in the store.
     AtMost {
         /// Its rows.
@@ -514,6 +518,8 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
+    /// The write requires that its key exists.
+    KeyMissing,
     /// A removal cannot tell how much of a counter its context has seen.
     CounterChanged,
     /// The key is larger than the write allows.

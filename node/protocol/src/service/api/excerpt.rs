@@ -13,7 +13,7 @@ use crate::coordinator::{OperationError, ReadDone};
 use crate::partition::vnode::Requirement;
 use crate::service::cluster::Feature;
 use crdt::kinds::Leaf;
-use wire::{FINGERPRINTED, Failure, Kind, Pick, ReadResponse, Response, State};
+use wire::{FINGERPRINTED, Failure, Kind, Pick, ReadResponse, Response, State, WriteItem};
 
 /// Returns the rows that picks select of a key.
 pub(super) fn excerpt_of(
@@ -45,14 +45,23 @@ pub(super) fn excerpt_of(
 
 pub(super) fn requirements(
     location: &KeyLocation<'_>,
-    all: &[wire::Requirement],
+    item: &WriteItem,
 ) -> Result<Vec<Requirement>, Failure> {
-    let checked = all.iter().map(|requirement| {
+    let checked = item.requirements.iter().map(|requirement| {
         check_bucket(location)?;
         Ok(match requirement {
             wire::Requirement::Missing(field) => Requirement::Missing(path(field)?),
             wire::Requirement::NotAlone(field) => Requirement::NotAlone(path(field)?),
             wire::Requirement::SmallNumber(field) => Requirement::SmallNumber(path(field)?),
+            wire::Requirement::Exists | wire::Requirement::Register(..)
+                if !location.has_format_7(item) =>
+            {
+                return Err(failure::gate_closed(
+                    "cannot require that a key exists, or the value of a register",
+                ));
+            }
+            wire::Requirement::Exists => Requirement::Exists,
+            wire::Requirement::Register(field, hash) => Requirement::Register(path(field)?, *hash),
             wire::Requirement::AtMost { rows, bytes } => Requirement::AtMost {
                 rows: *rows as usize,
                 bytes: *bytes as usize,

@@ -7,9 +7,10 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::Accepted;
 use super::client_api::ClientApi;
+use super::edits::edits;
 use super::expiry::Lifetimes;
 use super::failure::{self, Work};
-use super::write::{digest_of, edits, op_id};
+use super::write::{digest_of, op_id};
 use crate::coordinator::{ClientOperation, OperationError};
 use crate::partition::vnode::Target;
 use common::time::Moment;

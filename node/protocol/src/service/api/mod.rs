@@ -21,6 +21,7 @@ mod client_api;
 mod contents;
 mod cursor;
 mod dispatch;
+mod edits;
 mod excerpt;
 mod expiry;
 pub(crate) mod failure;

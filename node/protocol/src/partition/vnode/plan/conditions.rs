@@ -2,13 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use crate::base::command::{Requirement, Target};
+use crate::base::command::{Rejected, Requirement, Target};
 use crate::base::excerpts::Shown;
 use crate::base::fingerprint::{shows_something, with_row};
 use crate::base::keys::{Bounds, RowKey};
 use crate::base::messages::Excerpt;
 use crate::base::storage::SourceError;
-use crate::partition::vnode::plan::Planner;
+use crate::partition::vnode::plan::{Checked, Planner};
 use crdt::Row;
 use crdt::kinds::counter::Share;
 use crdt::kinds::map::Path;
@@ -16,13 +16,22 @@ use crdt::kinds::{Leaf, value};
 use wire::NOTHING_SHOWN;
 
 impl Planner<'_> {
-    pub(super) fn meets_conditions(&self, target: &Target) -> Result<bool, SourceError> {
+    pub(super) fn check_conditions(&self, target: &Target) -> Checked<()> {
         for requirement in &target.requirements {
             if !self.meets(target, requirement)? {
-                return Ok(false);
+                return Ok(Err(if *requirement == Requirement::Exists {
+                    Rejected::KeyMissing
+                } else {
+                    Rejected::NotCurrent
+                }));
             }
         }
-        Ok(!target.only_if_current || self.is_current(target)?)
+        let is_met = !target.only_if_current || self.is_current(target)?;
+        Ok(if is_met {
+            Ok(())
+        } else {
+            Err(Rejected::NotCurrent)
+        })
     }
 
     /// Does the key have the fingerprint of the target? Without one: does the client's context
@@ -35,6 +44,10 @@ impl Planner<'_> {
         };
         if let Some(excerpt) = &read.excerpt {
             return Ok(self.fingerprint_of(excerpt)? == read.hash);
+        }
+        if read.hash == NOTHING_SHOWN && read.leaf.is_none() {
+            // A cancelled increment has a version but shows nothing. It must not block a creation.
+            return Ok(!self.find(&whole(), shows_something)?);
         }
         let mut hash = NOTHING_SHOWN;
         self.find(&whole(), |key, row| {
@@ -66,6 +79,17 @@ impl Planner<'_> {
         let field = |path| target.prefix.field_range(path);
         match requirement {
             Requirement::Missing(path) => Ok(!self.find(&field(path), shows_something)?),
+            Requirement::Exists => {
+                self.find(&target.prefix.field_range(&Path::root()), shows_something)
+            }
+            Requirement::Register(path, hash) => {
+                let mut shown = None;
+                self.find(&target.prefix.leaf_range(path, Leaf::Register), |_, row| {
+                    shown = value::latest(row).map(|latest| wire::hash_of_value(&latest.value));
+                    true
+                })?;
+                Ok(shown == *hash)
+            }
             Requirement::NotAlone(path) => {
                 let (from, to) = field(path);
                 let is_other = |key: &RowKey, row: &Row| {

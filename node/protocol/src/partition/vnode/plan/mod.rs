@@ -247,8 +247,8 @@ impl<'a> Planner<'a> {
                     return Ok(Err(rejected));
                 }
             }
-            if !self.meets_conditions(target)? {
-                return Ok(Err(Rejected::NotCurrent));
+            if let Err(rejected) = self.check_conditions(target)? {
+                return Ok(Err(rejected));
             }
             for edit in &target.edits {
                 if let Err(rejected) = self.edit(target, edit)?.and_then(|()| self.check_size()) {

@@ -231,6 +231,10 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             "the key has changes that the context does not cover, or something that was read is \
              gone; nothing was written: read it, and decide again",
         ),
+        Rejected::KeyMissing => with_code(
+            FailureCode::KEY_MISSING,
+            refused(FailureKind::NotCurrent, KEY_MISSING),
+        ),
         Rejected::CounterChanged => refused(FailureKind::NotCurrent, COUNTER_CHANGED),
         Rejected::ExpiredSinceFirstTry => expired_since_first_try(),
         Rejected::OwnersDiffer | Rejected::Unheard => {
@@ -421,3 +425,4 @@ const LAGGING: &str = "the node does not keep up with the other owners; nothing 
 
 const COUNTER_CHANGED: &str = "a counter has changed since the read that gave the context, and \
     cannot be removed in part; nothing was written: read the key again, and pass the new context";
+const KEY_MISSING: &str = "the key does not exist; nothing was written: create it first";
