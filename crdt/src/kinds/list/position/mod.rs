@@ -100,6 +100,35 @@ impl Position {
             .collect()
     }
 
+    /// Returns a short position to use instead of this one as the neighbour of an append, or `None`
+    /// if this position is short already. Each change of actor lengthens a path, so a list could
+    /// otherwise take only about 150 appends from different actors.
+    #[must_use]
+    pub fn short_successor(&self) -> Option<Self> {
+        self.on_adjacent_branch(1)
+    }
+
+    /// Does the same as [`Position::short_successor`] for the neighbour of a prepend.
+    #[must_use]
+    pub fn short_predecessor(&self) -> Option<Self> {
+        self.on_adjacent_branch(-1)
+    }
+
+    /// Returns the first slot of an invented actor whose branch lies next to the first branch of
+    /// this path. No item takes that slot, so new positions still end with their own dots.
+    fn on_adjacent_branch(&self, distance: i128) -> Option<Self> {
+        let (&tag, rest) = self
+            .bytes
+            .split_first()
+            .filter(|_| self.bytes.len() > LONG_POSITION)?;
+        let actor = u128::from_be_bytes(*rest.first_chunk()?).checked_add_signed(distance)?;
+        let mut bytes = vec![tag];
+        bytes.extend(actor.to_be_bytes());
+        push_number(&mut bytes, 1);
+        push_number(&mut bytes, SLOT);
+        Self::decode(&bytes).ok()
+    }
+
     /// Reads the bytes of a position.
     ///
     /// # Errors
@@ -355,6 +384,8 @@ fn invalid() -> DecodeError {
     DecodeError::Invalid { field: FIELD }
 }
 
+/// The length in bytes above which appends and prepends start a new path.
+const LONG_POSITION: usize = 128;
 const FIELD: &str = "position of an item";
 const BACKWARD: u8 = 1;
 const SIDE: u8 = 1;

@@ -347,3 +347,35 @@ fn invalid_positions_are_refused() {
     assert!(Position::decode(b"").is_err() && Position::decode(&good[..18]).is_err());
     assert!(Position::decode(&good.repeat(MAX_POSITION)).is_err());
 }
+
+#[test]
+fn pushes_by_ever_new_actors_stay_short_and_in_order() {
+    let dot = |number: u64| {
+        Dot::new(
+            Actor {
+                node: number.wrapping_mul(0x9e37_79b9_7f4a_7c15),
+                nonce: number,
+            },
+            u64::MAX,
+        )
+    };
+    let mut first = Position::between(None, None, dot(1)).unwrap();
+    let mut last = first.clone();
+    for number in 2..10_000 {
+        let appended = Position::between(
+            last.short_successor().as_ref().or(Some(&last)),
+            None,
+            dot(number),
+        )
+        .unwrap();
+        let prepended = Position::between(
+            None,
+            first.short_predecessor().as_ref().or(Some(&first)),
+            dot(number),
+        )
+        .unwrap();
+        assert!(prepended < first && last < appended);
+        assert!(appended.as_bytes().len().max(prepended.as_bytes().len()) < 160);
+        (first, last) = (prepended, appended);
+    }
+}

@@ -31,9 +31,13 @@ pub(super) fn edits(
         return Err(failure::gate_closed("has no default writes"));
     }
     let mut edits: Vec<FieldEdit> = Vec::with_capacity(item.edits.len());
-    for (index, edit) in item.edits.into_iter().enumerate() {
+    for (index, mut edit) in item.edits.into_iter().enumerate() {
         location.check_kind(&edit.path, edit.kind)?;
         let path = path(&edit.path)?;
+        // Older coordinators would give a retry other positions, and the items would appear twice.
+        if has_format_7 {
+            shorten_neighbour(&mut edit.mutation);
+        }
         let action = action(edit, operation, index, &location.bucket.name)?;
         edits.push(FieldEdit { path, action });
     }
@@ -181,6 +185,21 @@ fn join_registers(leaf: Leaf, registers: &[u8]) -> Option<Action> {
     let offers = ranks.filter(|&(_, rank)| rank > 0).collect();
     let update = (Bytes::from(vec![number]), Update::Observe(offers));
     (usize::from(number) < hll::BLOCKS).then(|| Action::Update(leaf, vec![update]))
+}
+
+/// Replaces the neighbour of an append or a prepend, if its position has become long.
+fn shorten_neighbour(mutation: &mut Mutation) {
+    let Mutation::Insert { after, before, .. } = mutation else {
+        return;
+    };
+    let (neighbour, shorten): (_, fn(&Position) -> _) = match (after, before) {
+        (Some(last), None) => (last, Position::short_successor),
+        (None, Some(first)) => (first, Position::short_predecessor),
+        (Some(_), Some(_)) | (None, None) => return,
+    };
+    if let Some(short) = Position::decode(neighbour).ok().as_ref().and_then(shorten) {
+        *neighbour = short.as_bytes().to_vec().into();
+    }
 }
 
 /// Returns positions between two neighbours. Positions depend only on the request, so a retry with
