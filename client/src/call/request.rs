@@ -132,7 +132,7 @@ pub(super) fn measured_access(request: &Request) -> Option<Access> {
     };
     match read.part {
         Part::Whole | Part::Element(_) | Part::Excerpt(_) => (!read.local).then_some(Access::Read),
-        Part::Page(_) | Part::Count(_) | Part::Estimate => None,
+        Part::Page(_) | Part::Slice { .. } | Part::Count(_) | Part::Estimate => None,
     }
 }
 

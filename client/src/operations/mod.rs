@@ -10,6 +10,7 @@ mod options;
 mod read;
 mod scan;
 mod send;
+mod slices;
 mod stream;
 mod ttl;
 mod update;

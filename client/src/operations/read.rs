@@ -4,12 +4,13 @@ use std::fmt;
 use std::future::IntoFuture;
 use std::time::Duration;
 
+use super::slices::{read_map, response_of};
 use crate::answers::ReadAnswer;
-use crate::call::{CallOptions, CallReply, Route};
+use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
 use ring::NodeId;
-use wire::{Kind, Outcome, Part, ReadRequest, Request, Response};
+use wire::{Kind, Part, ReadRequest, Request};
 
 /// A read, which is sent when awaited.
 #[must_use = "a read does nothing until it is awaited"]
@@ -21,6 +22,7 @@ pub struct Query<T> {
     pr: Option<u8>,
     is_local: bool,
     is_monotonic: bool,
+    may_take_slices: bool,
     node: Option<NodeId>,
     timeout: Option<Duration>,
     /// Set if the read cannot be sent.
@@ -53,10 +55,22 @@ impl<T> Query<T> {
             pr: None,
             is_local: false,
             is_monotonic: false,
+            may_take_slices: false,
             node: None,
             timeout: None,
             error: None,
             finish,
+        }
+    }
+
+    /// Returns the read of a whole map, which takes several requests if the map is very large.
+    pub(crate) fn of_document(
+        target: &KeyTarget,
+        finish: fn(ReadAnswer) -> Result<T, Error>,
+    ) -> Self {
+        Self {
+            may_take_slices: true,
+            ..Self::whole(target, Kind::Map, finish)
         }
     }
 
@@ -134,6 +148,7 @@ impl<T: 'static> IntoFuture for Query<T> {
                 pr,
                 is_local,
                 is_monotonic,
+                may_take_slices,
                 node,
                 timeout,
                 error,
@@ -143,12 +158,12 @@ impl<T: 'static> IntoFuture for Query<T> {
             target.key.check()?;
             wire::check_path(&target.path)?;
             match &part {
-                Part::Whole | Part::Estimate => {}
+                Part::Whole | Part::Estimate | Part::Slice { .. } => {}
                 Part::Excerpt(picks) => wire::check_picks(picks)?,
                 Part::Element(element) => wire::check_element(element)?,
                 Part::Page(page) | Part::Count(page) => page.check()?,
             }
-            let request = Request::Read(ReadRequest {
+            let request = ReadRequest {
                 bucket: target.bucket.clone(),
                 key: target.key.clone(),
                 path: target.path.clone(),
@@ -160,12 +175,13 @@ impl<T: 'static> IntoFuture for Query<T> {
                 pr,
                 monotonic: is_monotonic,
                 scope: target.scope,
-            });
-            let route = node.map_or(Route::Owners, Route::Node);
-            let options = CallOptions::read(route, timeout);
-            let CallReply { node, response, .. } = target.call(options, request).await?;
-            let Response::Read(response) = response else {
-                return Err(Error::unexpected(node, Outcome::NotApplied));
+            };
+
+            let (node, response) = if may_take_slices {
+                Box::pin(read_map(&target, request, node, timeout)).await?
+            } else {
+                let options = CallOptions::read(node.map_or(Route::Owners, Route::Node), timeout);
+                response_of(target.call(options, Request::Read(request)).await?)?
             };
             finish(ReadAnswer {
                 target,

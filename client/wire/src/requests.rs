@@ -252,6 +252,15 @@ pub enum Part {
     /// Some parts of a whole map. The context of the answer holds only their fingerprint. It is
     /// empty if the owners could not tell cheaply what else the map has. Older nodes refuse it.
     Excerpt(Vec<Pick>),
+    /// The next rows of a map that is too large for one message. A slice may end within a nested
+    /// map, a set or a list. Only the context of the last slice may be used for a write, and stands
+    /// for all slices. Older nodes refuse it.
+    Slice {
+        /// The cursor of the previous slice. Empty for the first.
+        cursor: ByteBuf,
+        /// The context of the previous slice. Empty for the first.
+        context: ByteBuf,
+    },
 }
 
 /// A page of something ordered.

@@ -139,6 +139,29 @@ pub enum State {
     Map(Vec<Field>),
 }
 
+impl State {
+    /// Returns about how many bytes the state takes in memory. Its encoding is not larger.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        const OVERHEAD: usize = 32;
+        let of_bytes = |bytes: &ByteBuf| bytes.len().saturating_add(OVERHEAD);
+        match self {
+            Self::Value(all) | Self::Set(all) => all.iter().map(of_bytes).sum(),
+            Self::Register(value) => value.iter().map(of_bytes).sum(),
+            Self::List(items) => items
+                .iter()
+                .flat_map(|item| [&item.position, &item.item])
+                .map(of_bytes)
+                .sum(),
+            Self::Map(fields) => fields
+                .iter()
+                .flat_map(|field| [of_bytes(&field.name), OVERHEAD, field.state.size()])
+                .sum(),
+            Self::Counter(_) | Self::Number(_) | Self::Flag(_) | Self::Estimate(_) => OVERHEAD,
+        }
+    }
+}
+
 /// An item of a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {

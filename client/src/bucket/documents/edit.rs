@@ -11,7 +11,7 @@ use super::Document;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operations::{Query, WriteOptions, conflict_pause, quorum_and_ttl_options};
-use wire::{Kind, Outcome};
+use wire::Outcome;
 
 /// An edit of a document, which runs when awaited. The timeout covers the read and the write.
 ///
@@ -86,8 +86,7 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
             let left = || deadline.saturating_sub(clock.now());
             let mut conflicts = 0;
             loop {
-                let read =
-                    Query::whole(&self.target, Kind::Map, Document::<T>::new).timeout(left());
+                let read = Query::of_document(&self.target, Document::<T>::new).timeout(left());
                 let mut document = match self.r {
                     Some(r) => read.r(r),
                     None => read,

@@ -94,14 +94,14 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
 
     /// Reads a document. Returns `None` if the key has no field.
     pub fn get(&self, key: impl Into<Key>) -> Query<Option<Document<T>>> {
-        Query::whole(&self.bucket.target(key), Kind::Map, |answer| {
+        Query::of_document(&self.bucket.target(key), |answer| {
             Ok(Some(Document::new(answer)?).filter(Document::exists))
         })
     }
 
     /// Reads a document. A missing document has its defaults, and saving creates it.
     pub fn get_or_default(&self, key: impl Into<Key>) -> Query<Document<T>> {
-        Query::whole(&self.bucket.target(key), Kind::Map, Document::new)
+        Query::of_document(&self.bucket.target(key), Document::new)
     }
 
     /// Reads the documents with this partition key, in order of their sort keys.

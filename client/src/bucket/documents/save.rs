@@ -142,7 +142,7 @@ impl Save {
             .or_else(|| Some(client.map().bucket(bucket)?.w))
             .unwrap_or(1);
         if w > 1 {
-            Query::whole(&self.target, Kind::Map, ReadAnswer::any)
+            Query::of_document(&self.target, ReadAnswer::any)
                 .monotonic()
                 .r(w)
                 .timeout(timeout)

@@ -130,6 +130,10 @@ impl Confirmation {
         let rows_shown = rows_shown.filter(|keyed| {
             !excerpt.is_some_and(|(excerpt, done)| done.unread.contains(excerpt, &keyed.key))
         });
+        // The slice of an owner may reach further than that of the answer.
+        let until = self.done.as_ref().and_then(|done| done.until.as_ref());
+        let rows_shown =
+            rows_shown.filter(|keyed| until.is_none_or(|until| keyed.key.as_bytes() <= &until[..]));
         let mut versions = rows_shown.flat_map(|keyed| keyed.row.versions());
         rows.clock.dots().covers(&self.seen)
             && versions.all(|(&dot, version)| {

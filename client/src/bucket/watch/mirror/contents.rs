@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::bucket::watch::changes::{Changes, Event, Raw};
 use crate::error::{Error, ErrorKind};
-use wire::{Key, KeyPart, State};
+use wire::{Key, KeyPart};
 
 /// The keys of a mirror, by their partitions.
 pub(super) struct Contents {
@@ -129,7 +129,7 @@ impl Partition {
         for key in changed {
             if let Some(entry) = self.entries.get_mut(&key) {
                 entry.bytes =
-                    size_of_key(&key) + entry.value.as_ref().map_or(0, |raw| size(&raw.state));
+                    size_of_key(&key) + entry.value.as_ref().map_or(0, |raw| raw.state.size());
                 added += entry.bytes;
             }
         }
@@ -183,31 +183,15 @@ fn key_of(event: &Event<Raw>) -> Option<&Key> {
 
 fn size_of_event(event: &Event<Raw>) -> usize {
     match event {
-        Event::Changed { key, value, .. } => size_of_key(key) + size(&value.state),
+        Event::Changed { key, value, .. } => size_of_key(key) + value.state.size(),
         // Many parts are to fit where their key will.
-        Event::PartChanged { value, .. } => size(&value.state),
+        Event::PartChanged { value, .. } => value.state.size(),
         _ => OVERHEAD,
     }
 }
 
 fn size_of_key(key: &Key) -> usize {
     key.partition.len() + key.sort.len() + size_of::<(Key, Entry)>()
-}
-
-fn size(state: &State) -> usize {
-    match state {
-        State::Value(all) | State::Set(all) => all.iter().map(|bytes| bytes.len() + OVERHEAD).sum(),
-        State::Register(value) => value.iter().map(|value| value.len() + OVERHEAD).sum(),
-        State::List(items) => items
-            .iter()
-            .map(|item| item.position.len() + item.item.len() + 2 * OVERHEAD)
-            .sum(),
-        State::Map(fields) => fields
-            .iter()
-            .map(|field| field.name.len() + 2 * OVERHEAD + size(&field.state))
-            .sum(),
-        State::Counter(_) | State::Number(_) | State::Flag(_) | State::Estimate(_) => OVERHEAD,
-    }
 }
 
 /// About how many bytes a piece of data takes beside its own.

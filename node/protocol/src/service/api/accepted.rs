@@ -6,6 +6,7 @@ use serde_bytes::ByteBuf;
 use super::failure::Work;
 use super::fields::FieldPage;
 use super::kinds::StateQuery;
+use super::slices::EarlierSlices;
 use super::token::Subject;
 use crate::base::certainty::Certainty;
 use crate::base::keys::StrongRow;
@@ -113,6 +114,8 @@ pub(super) enum Answer {
     Fields(Box<FieldPage>),
     /// Some parts of a map.
     Excerpt(StateQuery, Box<Excerpt>),
+    /// The next rows of a large map.
+    Slice(StateQuery, Box<EarlierSlices>),
     /// The keys of one partition key.
     Scan(ScanPage),
     /// The keys of a bucket.

@@ -85,15 +85,17 @@ pub(super) fn contents(
     }))
 }
 
-/// Returns where the next page begins. Removes the rows of a counter that the page cuts.
-fn cut(until: &[u8], rows: &mut BTreeMap<RowKey, Row>) -> Result<ByteBuf, Failure> {
+/// Returns where the next page begins. Removes the rows of a counter or sketch that the page cuts.
+pub(super) fn cut(until: &[u8], rows: &mut BTreeMap<RowKey, Row>) -> Result<ByteBuf, Failure> {
     let last = RowKey::decode(until).map_err(|error| failure::unshowable(&error.to_string()))?;
-    let is_sum = matches!(last.leaf(), Leaf::Share | Leaf::Rights);
+    let is_sum = matches!(last.leaf(), Leaf::Share | Leaf::Rights | Leaf::Sketch);
     let first = rows
         .keys()
         .position(|row| is_sum && is_same_field(row, &last));
     match first {
         None => Ok(ByteBuf::from(successor(until))),
+        // Each block of a sketch can be copied by itself.
+        Some(0) if last.leaf() == Leaf::Sketch => Ok(ByteBuf::from(successor(until))),
         Some(0) => Err(failure::key_too_large_to_scan()),
         Some(at) => {
             let first = rows.keys().nth(at).cloned().unwrap_or(last);

@@ -141,6 +141,9 @@ impl ClientApi {
             (Answer::Excerpt(query, excerpt), OperationResult::Read(done)) => {
                 excerpt_response(*query, excerpt, done)
             }
+            (Answer::Slice(query, earlier), OperationResult::Read(done)) => {
+                self.slice_response(*query, earlier, done)
+            }
             (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
             (Answer::Keys(listing), OperationResult::Read(done)) => self
                 .cluster()

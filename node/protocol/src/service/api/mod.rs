@@ -39,6 +39,7 @@ mod sample;
 mod scan;
 mod selection;
 mod session;
+mod slices;
 mod status;
 mod strong;
 #[cfg(test)]

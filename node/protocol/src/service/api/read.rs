@@ -40,14 +40,24 @@ impl ClientApi {
         let query = StateQuery {
             depth: path.names().len(),
             detail: match read.part {
-                Part::Whole | Part::Element(_) | Part::Page(_) | Part::Excerpt(_) => Detail::Values,
+                Part::Whole
+                | Part::Element(_)
+                | Part::Page(_)
+                | Part::Excerpt(_)
+                | Part::Slice { .. } => Detail::Values,
                 Part::Count(_) => Detail::Count,
                 Part::Estimate => Detail::Estimate,
             },
             reverse: matches!(&read.part, Part::Page(page) if page.reverse),
             ..StateQuery::new(read.kind, location.bucket.siblings, now)
         };
+        let mut session = None;
         let answer = match (&read.part, &selection) {
+            (Part::Slice { context, .. }, _) => {
+                let earlier = self.earlier_slices(&location, &read.key, context)?;
+                session = earlier.seen();
+                Answer::Slice(query, Box::new(earlier))
+            }
             (Part::Page(page) | Part::Count(page), Selection::Range(range))
                 if read.kind == Kind::Map =>
             {
@@ -63,7 +73,11 @@ impl ClientApi {
                         Some(location.subject(&read.key, &path, Some(element)))
                     }
                     Part::Whole => Some(location.subject(&read.key, &path, None)),
-                    Part::Page(_) | Part::Count(_) | Part::Estimate | Part::Excerpt(_) => None,
+                    Part::Page(_)
+                    | Part::Count(_)
+                    | Part::Estimate
+                    | Part::Excerpt(_)
+                    | Part::Slice { .. } => None,
                 };
                 let is_whole = *part == Part::Whole && read.path.is_empty();
                 Answer::Read {
@@ -77,6 +91,7 @@ impl ClientApi {
         let r = quorum(&location, read)?;
         let operation = ReadOperation {
             local: read.local,
+            session,
             may_abridge: read.part == Part::Whole
                 && location.cluster.gate.has(Feature::AbridgedReads),
             with_windows: location.bucket.has_key_expiry(),

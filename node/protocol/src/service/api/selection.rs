@@ -45,7 +45,7 @@ impl Field<'_> {
             (Part::Estimate, RowLayout::Elements(_) | RowLayout::Items(_)) => {
                 Ok(Selection::Sample(sample(key.leaf_range(self.path, leaf))))
             }
-            (Part::Excerpt(_), _) => Err(failure::bad_request(&NO_EXCERPT)),
+            (Part::Excerpt(_) | Part::Slice { .. }, _) => Err(failure::bad_request(&NO_EXCERPT)),
             (Part::Element(_), RowLayout::One | RowLayout::Parts | RowLayout::Items(_)) => {
                 Err(failure::bad_request(&NO_ELEMENTS))
             }
@@ -70,7 +70,18 @@ impl Field<'_> {
                 range: sample(key.field_range(self.path)),
                 depth: u8::try_from(self.path.names().len()).unwrap_or(u8::MAX),
             }),
-            Part::Excerpt(_) => Err(failure::bad_request(&NO_EXCERPT)),
+            Part::Slice { cursor, .. } if self.path.names().is_empty() => {
+                let (from, to) = key.field_range(self.path);
+                let cursor = cursor.to_vec().min(to.clone());
+                Ok(Selection::Range(rest_of_page(
+                    from,
+                    to,
+                    Some(cursor),
+                    false,
+                    ROWS_PER_PAGE,
+                )))
+            }
+            Part::Excerpt(_) | Part::Slice { .. } => Err(failure::bad_request(&NO_EXCERPT)),
             Part::Element(_) => Err(failure::bad_request(&NO_ELEMENTS)),
         }
     }
@@ -197,7 +208,7 @@ fn sample(range: (Vec<u8>, Vec<u8>)) -> Range {
 }
 
 const NO_ELEMENTS: &str = "only a set has elements; nothing was read";
-const NO_EXCERPT: &str = "only a whole key has excerpts; nothing was read";
+const NO_EXCERPT: &str = "only a whole map has excerpts and slices; nothing was read";
 const BAD_CURSOR: &str = "the cursor does not belong to a page of fields; nothing was read: start \
                           again with the first page";
 

@@ -68,7 +68,11 @@ impl ClientApi {
                 // It is linearizable, so it needs no session.
                 ClientOperation::Strong(_) | ClientOperation::Poll(_) => return Ok(accepted),
             };
-            *session = Some(self.events_of(vnode, &opened)?);
+            let mut seen = self.events_of(vnode, &opened)?;
+            if let Some(of_slices) = session {
+                seen.join(of_slices);
+            }
+            *session = Some(seen);
             format.session = Some(SessionSeal { vnode, until_ms });
         }
         Ok(accepted)

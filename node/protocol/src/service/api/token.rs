@@ -133,7 +133,7 @@ impl TokenKey {
         self.seal_with(subject, dots, None)
     }
 
-    fn seal_with(
+    pub(super) fn seal_with(
         &self,
         subject: Subject,
         dots: &SealedDots,
