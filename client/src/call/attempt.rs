@@ -200,6 +200,7 @@ impl ClientCore {
                 },
                 message: failure.message,
                 code: failure.code,
+                key: failure.key,
             }),
             Ok(response) => Ok(response),
             Err(error) => Err(failed(

@@ -7,7 +7,7 @@ use super::run::CallOptions;
 use crate::error::{Details, Error, ErrorKind, FailedAttempt};
 use crate::retry::{Access, AttemptReport, Cause, RetryState, StopReason};
 use ring::NodeId;
-use wire::{FailureCode, Outcome};
+use wire::{FailureCode, Key, Outcome};
 
 /// A failed attempt with its message.
 #[derive(Clone)]
@@ -15,6 +15,7 @@ pub(super) struct AttemptError {
     pub(super) report: AttemptReport,
     pub(super) message: String,
     pub(super) code: Option<FailureCode>,
+    pub(super) key: Option<Box<Key>>,
 }
 
 /// What has happened in a call so far.
@@ -43,6 +44,7 @@ impl AttemptError {
             report,
             message,
             code: None,
+            key: None,
         }
     }
 }
@@ -111,6 +113,7 @@ impl CallProgress {
             report,
             message,
             code,
+            key,
         } = best.unwrap_or(last);
         let unreachable = log.unreachable_message(options.access);
         let unreachable = unreachable.filter(|_| report.cause != Cause::OtherForming);
@@ -126,6 +129,7 @@ impl CallProgress {
         Error::new(Details {
             kind: report.cause.into(),
             code: code.clone(),
+            key: key.as_deref().cloned(),
             outcome: retry.outcome(),
             message,
             retry_after,

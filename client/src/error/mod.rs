@@ -12,7 +12,7 @@ use std::time::Duration;
 pub use kind::ErrorKind;
 use names::NodeNames;
 use ring::NodeId;
-use wire::{FailureCode, LimitError, OperationId, Outcome};
+use wire::{FailureCode, Key, LimitError, OperationId, Outcome};
 
 /// A failed operation. Three questions matter: what went wrong ([`kind`](Error::kind)), whether it
 /// was applied ([`outcome`](Error::outcome)), and whether the same operation can succeed later
@@ -43,6 +43,7 @@ struct Extras {
 pub(crate) struct Details {
     pub(crate) kind: ErrorKind,
     pub(crate) code: Option<FailureCode>,
+    pub(crate) key: Option<Key>,
     pub(crate) outcome: Outcome,
     pub(crate) message: String,
     pub(crate) retry_after: Option<Duration>,
@@ -98,6 +99,22 @@ impl Error {
         self
     }
 
+    /// Returns the same error as one that concerns only the content of this key.
+    pub(crate) fn of_key(self, key: &Key) -> Self {
+        self.with(|details| {
+            // The messages of decoders name their key already.
+            if details.kind != ErrorKind::Codec {
+                details.message = format!("key {key}: {}", details.message);
+            }
+            details.key = Some(key.clone());
+        })
+    }
+
+    /// Returns whether a read has failed because of what its key holds.
+    pub(crate) fn is_about_content(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Codec | ErrorKind::TooLarge)
+    }
+
     /// Returns the same error with changed details.
     pub(crate) fn with(mut self, change: impl FnOnce(&mut Details)) -> Self {
         change(&mut self.details);
@@ -126,6 +143,7 @@ impl Error {
         Self::new(Details {
             kind,
             code: None,
+            key: None,
             outcome: Outcome::NotApplied,
             message: message.into(),
             retry_after: None,
@@ -141,6 +159,7 @@ impl Error {
         Self::new(Details {
             kind: ErrorKind::Protocol,
             code: None,
+            key: None,
             outcome,
             message: "the node's response does not match the request: check that the versions of \
                       node and client are compatible"
@@ -170,6 +189,12 @@ impl Error {
     /// reworded: `error.code() == Some(&FailureCode::OVER_QUOTA)`.
     pub fn code(&self) -> Option<&FailureCode> {
         self.details.code.as_ref()
+    }
+
+    /// The key whose content cannot be decoded or is too large. After such an error, a
+    /// [scan](crate::Scan) or a listing of documents continues with the next entry.
+    pub fn key(&self) -> Option<&Key> {
+        self.details.key.as_ref()
     }
 
     /// Whether a write was applied, over all attempts. For a read it is always `NotApplied`.

@@ -74,6 +74,13 @@ impl<T> Query<T> {
         }
     }
 
+    /// Takes over the options that the program has set for an enclosing operation.
+    pub(crate) fn with_options(mut self, r: Option<u8>, timeout: Option<Duration>) -> Self {
+        self.r = r.or(self.r);
+        self.timeout = timeout;
+        self
+    }
+
     /// Returns a read that fails with this error when it is awaited. Nothing is sent.
     pub(crate) fn failing(mut self, error: Error) -> Self {
         self.error = Some(error);

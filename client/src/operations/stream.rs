@@ -8,7 +8,7 @@ use crate::error::Error;
 
 impl<T: Send + Sync + 'static> Scan<T> {
     /// Returns the remaining entries as a [`Stream`](futures_util::Stream), which ends after an
-    /// error. Use [`try_next`](Scan::try_next) to continue after one.
+    /// error without a [key](Error::key). Use [`try_next`](Scan::try_next) to continue after one.
     ///
     /// ```no_run
     /// use futures_util::TryStreamExt;
@@ -24,8 +24,11 @@ impl<T: Send + Sync + 'static> Scan<T> {
     /// # }
     /// ```
     pub fn stream(self) -> BoxStream<'static, Result<T, Error>> {
-        Box::pin(stream::try_unfold(self, async |mut scan| {
-            Ok(scan.try_next().await?.map(|item| (item, scan)))
+        Box::pin(stream::unfold(Some(self), async |scan| {
+            let mut scan = scan?;
+            let next = scan.try_next().await.transpose()?;
+            let has_ended = next.as_ref().is_err_and(|error| error.key().is_none());
+            Some((next, (!has_ended).then_some(scan)))
         }))
     }
 }

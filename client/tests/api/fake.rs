@@ -402,5 +402,6 @@ pub(crate) fn failed(kind: FailureKind, outcome: Outcome) -> Action {
         message,
         retry_after_ms: 0,
         code: None,
+        key: None,
     }))
 }

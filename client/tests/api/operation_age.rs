@@ -25,6 +25,7 @@ fn refused_for_a_while(outcome: Outcome) -> Action {
         message: String::new(),
         retry_after_ms: 60,
         code: None,
+        key: None,
     }))
 }
 

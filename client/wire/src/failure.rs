@@ -6,6 +6,8 @@ use std::fmt;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::Key;
+
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -19,6 +21,8 @@ pub struct Failure {
     pub retry_after_ms: u32,
     /// The exact cause, where the kind has several that programs need to tell apart.
     pub code: Option<FailureCode>,
+    /// The key at which a scan has failed, if the scan can continue behind that key.
+    pub key: Option<Box<Key>>,
 }
 
 /// The cause of a failure, for programs. Later versions add codes, so treat an unknown one as none:
@@ -48,6 +52,8 @@ impl FailureCode {
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
     /// The write requires that its key exists.
     pub const KEY_MISSING: Self = Self::of("key_missing");
+    /// A scan cannot return its next key. Read that key separately, and continue behind it.
+    pub const UNSCANNABLE_KEY: Self = Self::of("unscannable_key");
 
     const fn of(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))
@@ -144,6 +150,8 @@ struct FailureRecord {
     retry_after_ms: u32,
     #[serde(default)]
     code: Option<FailureCode>,
+    #[serde(default)]
+    key: Option<Box<Key>>,
 }
 
 impl Serialize for Failure {
@@ -161,12 +169,15 @@ impl Serialize for Failure {
             _ => "",
         };
         let message = self.message.strip_prefix(prefix).unwrap_or(&self.message);
-        let mut map = serializer.serialize_map(Some(5))?;
+        let mut map = serializer.serialize_map(Some(if self.key.is_some() { 6 } else { 5 }))?;
         map.serialize_entry("kind", &kind)?;
         map.serialize_entry("outcome", &self.outcome)?;
         map.serialize_entry("message", &format!("{prefix}{message}"))?;
         map.serialize_entry("retry_after_ms", &self.retry_after_ms)?;
         map.serialize_entry("code", &code)?;
+        if let Some(key) = &self.key {
+            map.serialize_entry("key", key)?;
+        }
         map.end()
     }
 }
@@ -187,6 +198,7 @@ impl<'de> Deserialize<'de> for Failure {
             message: record.message,
             retry_after_ms: record.retry_after_ms,
             code,
+            key: record.key,
         })
     }
 }
@@ -244,6 +256,7 @@ mod tests {
             message: "no".to_owned(),
             retry_after_ms: 7,
             code: Some(code),
+            key: None,
         }
     }
 

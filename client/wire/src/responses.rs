@@ -140,6 +140,22 @@ pub enum State {
 }
 
 impl State {
+    /// Returns whether the state differs from that of a key which was never written. An empty set
+    /// or map does not.
+    #[must_use]
+    pub fn is_something(&self) -> bool {
+        match self {
+            Self::Value(siblings) => !siblings.is_empty(),
+            Self::Set(elements) => !elements.is_empty(),
+            Self::Register(value) => value.is_some(),
+            Self::Number(number) => number.is_some(),
+            Self::List(items) => !items.is_empty(),
+            Self::Map(fields) => !fields.is_empty(),
+            Self::Counter(value) => *value != 0,
+            Self::Flag(_) | Self::Estimate(_) => true,
+        }
+    }
+
     /// Returns about how many bytes the state takes in memory. Its encoding is not larger.
     #[must_use]
     pub fn size(&self) -> usize {

@@ -106,7 +106,9 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
 
     /// Reads the documents with this partition key, in order of their sort keys.
     pub fn scan(&self, partition_key: impl AsRef<[u8]>) -> Scan<Entry<Document<T>>> {
-        self.bucket.scan_of(partition_key, Kind::Map, Document::new)
+        self.bucket
+            .scan_of(partition_key, Kind::Map, Document::new)
+            .with_large_maps()
     }
 
     /// Reads a document or its default, calls `change`, and saves the difference. Returns the

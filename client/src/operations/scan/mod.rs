@@ -20,13 +20,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
+use super::Query;
 use super::options::read_options;
+use crate::answers::ReadAnswer;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::Error;
 use crate::key_target::{KeyTarget, cursor};
 use ring::NodeId;
-use wire::{Key, Page, Request, Response};
+use wire::{Key, Kind, Page, Request, Response};
 
 /// A range of something ordered, read page by page. Choose the range, then call
 /// [`try_next`](Scan::try_next) until it returns `None`.
@@ -44,6 +46,9 @@ use wire::{Key, Page, Request, Response};
 /// A scan is not a snapshot. Entries that exist the whole time are returned once; entries that
 /// change meanwhile may be returned or not. If a page cannot be read, `try_next` returns an error,
 /// and the next call requests the same page again. Nothing is skipped.
+///
+/// An entry that cannot be decoded or is too large gives an error with a [key](Error::key). The
+/// next call continues behind that entry.
 #[must_use = "nothing is read until `try_next` is called"]
 pub struct Scan<T> {
     target: KeyTarget,
@@ -54,13 +59,16 @@ pub struct Scan<T> {
     timeout: Option<Duration>,
     resume: Option<String>,
     /// Entries that were read but not returned yet, each with its sort key.
-    buffer: VecDeque<(Bytes, T)>,
+    buffer: VecDeque<PageEntry<T>>,
     /// The position after the last returned entry.
     position: ScanPosition,
     /// The position after the buffered entries.
     next_page: ScanPosition,
     request: PageRequest,
     read: PageReader<T>,
+    /// `None` unless the entries are keys.
+    read_alone: Option<KeyReader<T>>,
+    may_take_slices: bool,
 }
 
 /// A key in a scan, and its content.
@@ -77,7 +85,11 @@ type PageRequest = Box<dyn Fn(Page, Option<u8>, wire::Scope) -> Request + Send +
 /// Reads the answer to such a request.
 type PageReader<T> = Box<dyn Fn(NodeId, Response) -> Result<PageEntries<T>, Error> + Send + Sync>;
 /// The entries of a page with their sort keys, and the node's cursor unless it is the last page.
-type PageEntries<T> = (Vec<(Bytes, T)>, Option<ByteBuf>);
+type PageEntries<T> = (Vec<PageEntry<T>>, Option<ByteBuf>);
+type PageEntry<T> = (Bytes, Result<T, Error>);
+/// Makes an entry of a key that did not fit into a page, and was read separately.
+type KeyReader<T> = (Kind, Box<ToEntry<T>>);
+type ToEntry<T> = dyn Fn(ReadAnswer) -> Result<T, Error> + Send + Sync;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum ScanPosition {
@@ -108,7 +120,15 @@ impl<T> Scan<T> {
             next_page: ScanPosition::Start,
             request,
             read,
+            read_alone: None,
+            may_take_slices: false,
         }
+    }
+
+    /// Also returns the maps that are too large for one message.
+    pub(crate) fn with_large_maps(mut self) -> Self {
+        self.may_take_slices = true;
+        self
     }
 
     /// Limits the scan to a range of byte strings.
@@ -189,7 +209,8 @@ impl<T> Scan<T> {
     /// is dropped before it is ready, no entry is lost.
     ///
     /// # Errors
-    /// As for a read. After an error the next call requests the same page again.
+    /// As for a read. After an error the next call requests the same page again, unless the error
+    /// has a [key](Error::key).
     pub async fn try_next(&mut self) -> Result<Option<T>, Error> {
         self.apply_cursor()?;
         if self.left == Some(0) {
@@ -203,7 +224,7 @@ impl<T> Scan<T> {
                 } else {
                     ScanPosition::After(last)
                 };
-                return Ok(Some(item));
+                return item.map(Some);
             }
             if self.position == ScanPosition::End {
                 return Ok(None);
@@ -245,8 +266,42 @@ impl<T> Scan<T> {
         page.check()?;
         let options = CallOptions::read(Route::Owners, self.timeout);
         let request = (self.request)(page, self.r, self.target.scope);
-        let reply = self.target.call(options, request).await?;
-        (self.read)(reply.node, reply.response)
+        match (self.target.call(options, request).await, &self.read_alone) {
+            (Ok(reply), _) => (self.read)(reply.node, reply.response),
+            (Err(error), Some(reader)) => {
+                let key = error.key().cloned().ok_or(error)?;
+                self.fetch_alone(key, reader).await
+            }
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    /// Returns a page with one key. A read holds more rows than a page, and skips hidden rows.
+    async fn fetch_alone(
+        &self,
+        key: Key,
+        (kind, to_entry): &KeyReader<T>,
+    ) -> Result<PageEntries<T>, Error> {
+        let target = KeyTarget {
+            key: key.clone(),
+            ..self.target.clone()
+        };
+        let query = if self.may_take_slices {
+            Query::of_document(&target, Ok)
+        } else {
+            Query::whole(&target, *kind, Ok)
+        };
+        let entry = match query.with_options(self.r, self.timeout).await {
+            Ok(answer) => answer
+                .response
+                .state
+                .is_something()
+                .then(|| to_entry(answer)),
+            Err(error) if error.is_about_content() => Some(Err(error.of_key(&key))),
+            Err(error) => return Err(error),
+        };
+        let entry = entry.map(|entry| (Bytes::copy_from_slice(&key.sort), entry));
+        Ok((Vec::from_iter(entry), Some(key.sort)))
     }
 
     /// Moves to the position of the cursor that the scan continues from.

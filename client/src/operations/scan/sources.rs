@@ -30,6 +30,11 @@ impl<T: 'static> Scan<Entry<T>> {
                 timeout_ms: 0,
             })
         });
+        let to_entry = move |answer: ReadAnswer| {
+            let key = answer.target.key.clone();
+            let read = finish(answer).map_err(|error| error.of_key(&key))?;
+            Ok(Entry { key, read })
+        };
         let of = target.clone();
         let read: PageReader<Entry<T>> = Box::new(move |node, response| {
             let Response::Scanned(response) = response else {
@@ -40,7 +45,6 @@ impl<T: 'static> Scan<Entry<T>> {
             for scanned in response.keys {
                 let mut target = of.clone();
                 target.key.sort = scanned.sort.clone();
-                let key = target.key.clone();
                 let sort = owned(scanned.sort);
                 let response = ReadResponse {
                     state: scanned.state,
@@ -49,16 +53,21 @@ impl<T: 'static> Scan<Entry<T>> {
                     next: None,
                     ttl_ms: scanned.ttl_ms,
                 };
-                let read = finish(ReadAnswer {
-                    target,
-                    node,
-                    response,
-                })?;
-                entries.push((sort, Entry { key, read }));
+                entries.push((
+                    sort,
+                    to_entry(ReadAnswer {
+                        target,
+                        node,
+                        response,
+                    }),
+                ));
             }
             Ok((entries, response.next))
         });
-        Self::new(target, request, read)
+        Self {
+            read_alone: Some((kind, Box::new(to_entry))),
+            ..Self::new(target, request, read)
+        }
     }
 }
 
@@ -77,8 +86,13 @@ impl<T: 'static> Scan<T> {
                 ..
             }) => {
                 let elements = elements.into_iter().map(owned);
-                let items = elements.map(|element| Ok((element.clone(), decode(&of, element)?)));
-                Ok((items.collect::<Result<_, Error>>()?, next))
+                let items = elements.map(|element| {
+                    (
+                        element.clone(),
+                        decode(&of, element).map_err(|error| error.of_key(&of.key)),
+                    )
+                });
+                Ok((items.collect(), next))
             }
             _ => Err(Error::unexpected(node, Outcome::NotApplied)),
         });
@@ -98,10 +112,15 @@ impl<T: 'static> Scan<ListItem<T>> {
                 ..
             }) => {
                 let items = items.into_iter().map(|item| {
-                    let item = ListItem::new(item).decoded(|bytes| decode(&of, bytes))?;
-                    Ok((item.position.to_bytes(), item))
+                    let item = ListItem::new(item);
+                    (
+                        item.position.to_bytes(),
+                        item.decoded(|bytes| {
+                            decode(&of, bytes).map_err(|error| error.of_key(&of.key))
+                        }),
+                    )
                 });
-                Ok((items.collect::<Result<_, Error>>()?, next))
+                Ok((items.collect(), next))
             }
             _ => Err(Error::unexpected(node, Outcome::NotApplied)),
         });
@@ -120,7 +139,7 @@ impl Scan<MapEntry> {
                 ..
             }) => {
                 let entries = MapEntry::all(fields).into_iter();
-                let items = entries.map(|entry| (entry.name.clone(), entry));
+                let items = entries.map(|entry| (entry.name.clone(), Ok(entry)));
                 Ok((items.collect(), next))
             }
             _ => Err(Error::unexpected(node, Outcome::NotApplied)),
@@ -138,7 +157,7 @@ impl Scan<u64> {
                 state: State::Number(Some(count)),
                 next,
                 ..
-            }) if count >= 0 => Ok((vec![(Bytes::new(), count.unsigned_abs())], next)),
+            }) if count >= 0 => Ok((vec![(Bytes::new(), Ok(count.unsigned_abs()))], next)),
             _ => Err(Error::unexpected(node, Outcome::NotApplied)),
         });
         Self::new(target, request, read)

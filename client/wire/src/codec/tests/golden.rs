@@ -169,6 +169,7 @@ fn failure() -> Response {
         message: "no".to_owned(),
         retry_after_ms: 0,
         code: None,
+        key: None,
     })
 }
 

@@ -267,7 +267,7 @@ pub(super) fn shows_default(kind: Kind, rows: &[VisibleRow<'_>]) -> bool {
 pub(super) fn exists(state: &State, rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
     match state {
         State::Counter(_) => is_reset(rows).map(|is_reset| !is_reset),
-        _ => Ok(is_something(state)),
+        _ => Ok(state.is_something()),
     }
 }
 
@@ -276,21 +276,6 @@ pub(super) fn is_reset(rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
     let shares = all(rows).map(counter::Share::of);
     let shares = shares.collect::<Result<Vec<_>, _>>().map_err(damaged)?;
     Ok(shares.iter().all(counter::Share::is_void))
-}
-
-/// Returns whether the state differs from that of a key which was never written. An empty set or
-/// map does not.
-pub(super) fn is_something(state: &State) -> bool {
-    match state {
-        State::Value(siblings) => !siblings.is_empty(),
-        State::Set(elements) => !elements.is_empty(),
-        State::Register(value) => value.is_some(),
-        State::Number(number) => number.is_some(),
-        State::List(items) => !items.is_empty(),
-        State::Map(fields) => !fields.is_empty(),
-        State::Counter(value) => *value != 0,
-        State::Flag(_) | State::Estimate(_) => true,
-    }
 }
 
 pub(super) fn damaged(error: DecodeError) -> Failure {

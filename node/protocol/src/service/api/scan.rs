@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer, ScanPage};
-use super::client_api::ClientApi;
+use super::client_api::{ClientApi, ClusterView};
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
-use super::kinds::{StateQuery, is_one_row, is_something, state, visible_rows};
+use super::kinds::{StateQuery, is_one_row, state, visible_rows};
 use super::location::deadline;
 use super::selection::keys_of_scan;
 use crate::base::keys::{KeyPrefix, RowKey};
@@ -17,8 +17,8 @@ use crate::coordinator::{
     ClientOperation, OperationError, ReadDone, ReadOperation, context_of_reader,
 };
 use common::time::Moment;
-use crdt::Row;
-use wire::{Failure, Key, Response, ScanRequest, ScanResponse, ScannedKey};
+use crdt::{Context, Row};
+use wire::{Failure, FailureCode, Key, Response, ScanRequest, ScanResponse, ScannedKey};
 
 impl ClientApi {
     pub(super) fn accept_scan(&self, now: Moment, scan: &ScanRequest) -> Result<Accepted, Failure> {
@@ -80,8 +80,8 @@ impl ClientApi {
                 if by_key.last().is_some_and(|(prefix, _)| *prefix == cut) {
                     by_key.pop();
                 }
-                // Without a complete key there is no place to continue from.
-                next = Some(last_sort_key(&by_key).ok_or_else(failure::key_too_large_to_scan)?);
+                let too_large = || unscannable(page, &cut, failure::key_too_large_to_scan());
+                next = Some(last_sort_key(&by_key).ok_or_else(too_large)?);
             }
         }
         if by_key.len() > page.limit {
@@ -89,27 +89,29 @@ impl ClientApi {
             next = last_sort_key(&by_key);
         }
         let cluster = self.cluster()?;
-        let tokens = &cluster.tokens;
-        let now_ms = page.query.now_ms;
         let mut keys = Vec::with_capacity(by_key.len());
-        for (prefix, rows) in by_key {
-            let key = Key {
-                partition: page.partition.clone(),
-                sort: ByteBuf::from(prefix.keys().1),
-            };
-            let subject = tokens.scope(page.bucket, &key, None);
-            let visible = visible_rows(now_ms, rows.iter());
-            let fingerprint = cluster.fingerprint(page.query.kind, &visible);
-            let context = context_of_reader(&done.bases, &rows);
-            let token = tokens.seal_read(subject, &context, &rows, fingerprint);
-            let state = state(page.query, &rows)?;
-            if !visible.is_empty() && is_something(&state) {
-                keys.push(ScannedKey {
-                    sort: key.sort,
-                    state,
-                    context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),
-                    ttl_ms: ttl_of(&visible, now_ms),
+        let mut bytes = 0;
+        for (index, (prefix, rows)) in by_key.iter().enumerate() {
+            let scanned = scanned_key(cluster, page, prefix, rows, &done.bases).and_then(|key| {
+                bytes += key.as_ref().map_or(0, |key| {
+                    key.sort.len() + key.context.len() + key.state.size()
                 });
+                if bytes > MAX_PAGE_BYTES {
+                    return Err(failure::key_too_large_to_scan());
+                }
+                Ok(key)
+            });
+            match scanned {
+                Ok(key) => keys.extend(key),
+                Err(failure) => {
+                    // The keys before this one are returned. The next page then begins with this
+                    // key.
+                    next = Some(
+                        last_sort_key(&by_key[..index])
+                            .ok_or_else(|| unscannable(page, prefix, failure))?,
+                    );
+                    break;
+                }
             }
         }
         Ok(Response::Scanned(ScanResponse {
@@ -120,7 +122,48 @@ impl ClientApi {
     }
 }
 
+/// Returns a key with its state and context, unless it shows nothing.
+fn scanned_key(
+    cluster: &ClusterView,
+    page: &ScanPage,
+    prefix: &KeyPrefix,
+    rows: &BTreeMap<RowKey, Row>,
+    bases: &Context,
+) -> Result<Option<ScannedKey>, Failure> {
+    let now_ms = page.query.now_ms;
+    let visible = visible_rows(now_ms, rows.iter());
+    let state = state(page.query, rows)?;
+    if visible.is_empty() || !state.is_something() {
+        return Ok(None);
+    }
+    let key = Key::new(&page.partition, prefix.keys().1);
+    let subject = cluster.tokens.scope(page.bucket, &key, None);
+    let fingerprint = cluster.fingerprint(page.query.kind, &visible);
+    let token =
+        cluster
+            .tokens
+            .seal_read(subject, &context_of_reader(bases, rows), rows, fingerprint);
+    Ok(Some(ScannedKey {
+        sort: key.sort,
+        state,
+        context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),
+        ttl_ms: ttl_of(&visible, now_ms),
+    }))
+}
+
+/// Names the key that has caused a failure, so that the client can continue behind that key.
+fn unscannable(page: &ScanPage, prefix: &KeyPrefix, failure: Failure) -> Failure {
+    Failure {
+        code: Some(FailureCode::UNSCANNABLE_KEY),
+        key: Some(Box::new(Key::new(&page.partition, prefix.keys().1))),
+        ..failure
+    }
+}
+
 fn last_sort_key<T>(by_key: &[(KeyPrefix, T)]) -> Option<ByteBuf> {
     let (last, _) = by_key.last()?;
     Some(ByteBuf::from(last.keys().1))
 }
+
+/// Leaves room in a message for the framing of 10,000 keys, and for the token of a session.
+const MAX_PAGE_BYTES: usize = wire::MAX_MESSAGE - (512 << 10);

@@ -368,6 +368,7 @@ fn refused(kind: FailureKind, message: impl Into<String>) -> Failure {
         message: message.into(),
         retry_after_ms: 0,
         code: None,
+        key: None,
     }
 }
 
