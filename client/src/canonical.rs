@@ -50,7 +50,7 @@ fn sort_data(data: &mut Data<'_>, level: Sort) {
 }
 
 /// Strings and unsigned numbers keep the order that a `BTreeMap` gives them.
-fn rank(value: &Value<'_>) -> Vec<u8> {
+pub(crate) fn rank(value: &Value<'_>) -> Vec<u8> {
     match value {
         Value::String(text) => text.as_bytes().to_vec(),
         other => rmp_serde::to_vec(other).unwrap_or_default(),

@@ -4,17 +4,21 @@
 //! |---|---|
 //! | [`Counter`] | both changes count |
 //! | [`Set`] | both apply, and an insertion wins over a removal |
+//! | [`List`] | both apply, so two pushes give two items |
+//! | [`Flag`], [`DisableFlag`] | enabling wins; disabling wins |
 //! | [`Max`], [`Min`] | the larger or smaller number wins |
 //! | a struct or a map | each field merges separately |
-//! | [`Whole`], and every other type | the later write wins |
+//! | [`Whole`], a `Vec`, and every other type | the later write wins |
 //!
 //! In other formats, such as JSON, these types look like their contents.
 
 use std::collections::{BTreeSet, btree_set};
-use std::fmt;
 use std::ops::{AddAssign, Deref, DerefMut, SubAssign};
+use std::{fmt, slice, vec};
 
 use serde::{Deserialize, Serialize};
+
+use wire::Kind;
 
 /// A number whose concurrent changes add up. Saving sends the difference from the number that was
 /// read, even if you assign a new counter. Arithmetic saturates at the limits of `i64`.
@@ -32,6 +36,56 @@ pub struct Counter(pub i64);
     bound(deserialize = "T: Deserialize<'de> + Ord")
 )]
 pub struct Set<T>(pub BTreeSet<T>);
+
+/// A list whose items are inserted and removed separately. It dereferences to a [`Vec`]. Changing
+/// an item removes it and inserts another, so two concurrent changes of one item leave both
+/// results. An item has at most 4 KiB, and one save inserts at most 1,000 adjacent items.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename = "StarlingList")]
+pub struct List<T>(pub Vec<T>);
+
+macro_rules! flag {
+    ($(#[$attribute:meta])* $name:ident) => {
+        #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        $(#[$attribute])*
+        pub struct $name(pub bool);
+
+        impl $name {
+            /// Turns the flag on.
+            pub fn enable(&mut self) {
+                self.0 = true;
+            }
+
+            /// Turns the flag off.
+            pub fn disable(&mut self) {
+                self.0 = false;
+            }
+
+            /// Returns whether the flag is on.
+            pub fn get(self) -> bool {
+                self.0
+            }
+        }
+
+        impl From<bool> for $name {
+            fn from(is_on: bool) -> Self {
+                Self(is_on)
+            }
+        }
+    };
+}
+
+flag! {
+    /// A flag that is off by default. Enabling wins over concurrent disabling.
+    #[serde(rename = "StarlingFlag")]
+    Flag
+}
+
+flag! {
+    /// A flag that is off by default. Disabling wins over concurrent enabling.
+    #[serde(rename = "StarlingDisableFlag")]
+    DisableFlag
+}
 
 /// The largest number that was offered. Assign `Max::default()` to remove it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -51,12 +105,22 @@ pub struct Min(Option<i64>);
 #[serde(rename = "StarlingWhole")]
 pub struct Whole<T>(pub T);
 
-// The encoder and the decoder recognise the types above by these names.
-pub(crate) const COUNTER: &str = "StarlingCounter";
-pub(crate) const SET: &str = "StarlingSet";
-pub(crate) const MAX: &str = "StarlingMax";
-pub(crate) const MIN: &str = "StarlingMin";
+/// The name by which serde knows [`Whole`].
 pub(crate) const WHOLE: &str = "StarlingWhole";
+
+/// Returns the kind of the merging type that serde knows by this name.
+pub(crate) fn kind_named(name: &str) -> Option<Kind> {
+    Some(match name {
+        "StarlingCounter" => Kind::Counter,
+        "StarlingSet" => Kind::Set,
+        "StarlingList" => Kind::List,
+        "StarlingMax" => Kind::Max,
+        "StarlingMin" => Kind::Min,
+        "StarlingFlag" => Kind::Flag,
+        "StarlingDisableFlag" => Kind::DisableFlag,
+        _ => return None,
+    })
+}
 
 impl Counter {
     /// Returns the number.
@@ -160,6 +224,56 @@ impl<'a, T> IntoIterator for &'a Set<T> {
 
     fn into_iter(self) -> Self::IntoIter {
         self.0.iter()
+    }
+}
+
+impl<T> Default for List<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> Deref for List<T> {
+    type Target = Vec<T>;
+
+    fn deref(&self) -> &Vec<T> {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for List<T> {
+    fn deref_mut(&mut self) -> &mut Vec<T> {
+        &mut self.0
+    }
+}
+
+impl<T> FromIterator<T> for List<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        Self(items.into_iter().collect())
+    }
+}
+
+impl<T> IntoIterator for List<T> {
+    type Item = T;
+    type IntoIter = vec::IntoIter<T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+impl<'a, T> IntoIterator for &'a List<T> {
+    type Item = &'a T;
+    type IntoIter = slice::Iter<'a, T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.iter()
+    }
+}
+
+impl<T> From<Vec<T>> for List<T> {
+    fn from(items: Vec<T>) -> Self {
+        Self(items)
     }
 }
 

@@ -244,7 +244,9 @@ pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
     Position, Read, Written,
 };
-pub use bucket::documents::{Document, DocumentEdit, Documents, Save};
+pub use bucket::documents::{
+    Document, DocumentEdit, DocumentWrite, Documents, Listing, Replace, Save,
+};
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,
     Versioned,
@@ -263,7 +265,7 @@ pub use client::{AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, New
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use key_target::{IntoBytes, MAX_SESSION_BYTES};
-pub use notice::Notice;
+pub use notice::{DocumentProblem, Notice};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use operations::{
     Adding, Batch, BatchEdits, BatchItem, Bulk, BulkReport, CounterEdits, Elements, Entry,

@@ -39,6 +39,39 @@ pub enum Notice {
         /// The region that serves it.
         serving: Region,
     },
+    /// The type of a document has a problem. A client reports each problem once.
+    Document(DocumentProblem),
+}
+
+/// A part of a type that does not work in a [document](crate::Documents::check).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct DocumentProblem {
+    /// The name of the document's type.
+    pub type_name: &'static str,
+    /// The path of the field, with `*` for any key of a map. Empty for the document itself.
+    pub path: String,
+    /// What goes wrong, and the remedy.
+    pub advice: String,
+}
+
+impl DocumentProblem {
+    pub(crate) fn new(type_name: &'static str, path: String, advice: &str) -> Self {
+        Self {
+            type_name,
+            path,
+            advice: advice.to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for DocumentProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.path.is_empty() {
+            write!(f, "field `{}` of ", self.path)?;
+        }
+        write!(f, "the document type {}: {}", self.type_name, self.advice)
+    }
 }
 
 /// Who is told of a client's notices, beside the log.
@@ -59,6 +92,7 @@ impl NoticeListener {
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Document(problem) => problem.fmt(f),
             Self::FormedAgain { old, new } => write!(
                 f,
                 "the cluster has formed again (instance {new}, before {old}) and has none of its \

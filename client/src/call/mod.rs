@@ -36,7 +36,7 @@ use crate::admission::Admission;
 use crate::clock::{self, Clock};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
-use crate::notice::{Notice, NoticeListener};
+use crate::notice::{DocumentProblem, Notice, NoticeListener};
 use crate::observer::OptionalObserver;
 use crate::operation_id::FIRST_SEQUENCE;
 use crate::retry::Budget;
@@ -55,6 +55,8 @@ pub use profile::Profile;
 pub(crate) use run::{CallOptions, CallReply, Route};
 pub(crate) use turns::Turn;
 
+type ReportedProblems = BTreeMap<&'static str, Vec<DocumentProblem>>;
+
 /// What a client shares with its clones, buckets, sessions and operations.
 pub(crate) struct ClientCore {
     clock: Clock,
@@ -68,7 +70,9 @@ pub(crate) struct ClientCore {
     budget: Mutex<Budget>,
     profile: Profile,
     observer: OptionalObserver,
-    listener: NoticeListener,
+    pub(crate) listener: NoticeListener,
+    /// The types of documents that were checked, each with the problems that were reported.
+    pub(crate) document_types: Mutex<ReportedProblems>,
     /// The nodes that cannot trace, and when to try again.
     untraced: Mutex<BTreeMap<NodeId, Duration>>,
     app_name: String,
@@ -139,6 +143,7 @@ impl ClientCore {
             profile,
             observer,
             listener,
+            document_types: Mutex::default(),
             untraced: Mutex::default(),
             app_name,
             place,

@@ -87,6 +87,10 @@ pub enum ErrorKind {
     /// A value cannot be encoded, or the stored bytes are not a value of the requested type.
     /// Nothing was sent or changed. Compare the types of writer and reader.
     Codec,
+    /// The document does not exist. Nothing was written. Create it, or use `edit`.
+    NotFound,
+    /// The document exists already. Nothing was written. Choose another key, or use `replace`.
+    AlreadyExists,
 }
 
 impl ErrorKind {
@@ -119,6 +123,8 @@ impl ErrorKind {
             | Self::Denied
             | Self::Protocol
             | Self::Setup
+            | Self::NotFound
+            | Self::AlreadyExists
             | Self::Codec => false,
         }
     }
@@ -154,6 +160,8 @@ impl fmt::Display for ErrorKind {
             Self::Protocol => "answer not understood",
             Self::Setup => "unusable settings",
             Self::Codec => "codec",
+            Self::NotFound => "not found",
+            Self::AlreadyExists => "already exists",
         })
     }
 }

@@ -115,6 +115,14 @@ impl Error {
         matches!(self.kind(), ErrorKind::Codec | ErrorKind::TooLarge)
     }
 
+    /// Returns the same error and outcome, with the kind and the message of another.
+    pub(crate) fn reworded_as(self, other: Self) -> Self {
+        self.with(|details| {
+            details.kind = other.details.kind;
+            details.message = other.details.message;
+        })
+    }
+
     /// Returns the same error with changed details.
     pub(crate) fn with(mut self, change: impl FnOnce(&mut Details)) -> Self {
         change(&mut self.details);

@@ -2,16 +2,15 @@
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
-use super::decode::decode;
-use super::difference;
-use super::encode::{Fields, encode};
-use super::mismatch::Mismatch;
+use super::mapping::{Difference, Mismatch, Reading, Rules, check_size, encode, read, reader};
 use super::save::Save;
+use super::warnings;
 use crate::answers::{Found, MapState, ReadAnswer};
 use crate::context::Context;
 use crate::error::Error;
@@ -23,8 +22,7 @@ pub struct Document<T> {
     value: T,
     target: KeyTarget,
     stored: Found<MapState>,
-    /// The value before the program's changes. Decoding again could generate other defaults.
-    before: Fields,
+    before: Reading,
 }
 
 impl<T: Serialize + DeserializeOwned> Document<T> {
@@ -32,8 +30,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
         let target = answer.target.clone();
         let stored = answer.map()?;
         let unreadable = |mismatch: Mismatch| mismatch.into_error(&target, "read");
-        let value = decode(stored.value()).map_err(unreadable)?;
-        let before = encode(&value).map_err(unreadable)?;
+        let (value, before) = read(stored.value()).map_err(unreadable)?;
         Ok(Self {
             value,
             target,
@@ -45,14 +42,58 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     /// Writes the changes since the read, atomically. This consumes the document, so that no change
     /// is sent twice.
     pub fn save(self) -> Save {
-        self.into_save().0
+        let (mut save, _) = self.into_save();
+        // Only an edit can run again if a guard fails.
+        save.requirements.clear();
+        save
     }
 
     pub(super) fn into_save(self) -> (Save, T) {
         let context = self.context().clone();
-        let edits = difference::edits(self.stored.into_value(), &self.before, &self.value)
-            .map_err(|mismatch| mismatch.into_error(&self.target, "saved"));
-        (Save::new(self.target, edits, context), self.value)
+        let rules = if wire::has_format_7(context.token()) {
+            Rules::Edit
+        } else {
+            Rules::Format6
+        };
+        let Self {
+            value,
+            target,
+            stored,
+            before,
+        } = self;
+        let planned = encode(&value).and_then(|after| {
+            let difference = Difference {
+                stored: stored.into_value(),
+                before,
+                after,
+                read: reader::<T>(),
+            };
+            Ok((difference.edits(rules)?, difference))
+        });
+        let (edits, difference) = match planned {
+            Ok(planned) => planned,
+            Err(mismatch) => {
+                let error = mismatch.into_error(&target, "saved");
+                return (Save::new(target, Err(error), Some(context)), value);
+            }
+        };
+        warnings::check_edits::<T>(&target.client, &difference, &edits);
+        let guards = if rules == Rules::Edit {
+            difference.guards(&edits)
+        } else {
+            Vec::new()
+        };
+        let edits = match check_size(&target, &difference.stored, &edits) {
+            Ok(()) => Ok(edits),
+            Err(error) => difference
+                .with_fewer_defaults(&edits)
+                .filter(|fewer| check_size(&target, &difference.stored, fewer).is_ok())
+                .ok_or(error),
+        };
+        let mut save = Save::new(target, edits, Some(context));
+        save.requirements = guards;
+        save.difference = Some(Arc::new(difference));
+        (save, value)
     }
 }
 

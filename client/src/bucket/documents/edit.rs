@@ -8,16 +8,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Document;
-use crate::error::{Error, ErrorKind};
+use super::refusals::{not_found, require_format_7};
+use super::rounds::Rounds;
+use crate::error::Error;
 use crate::key_target::KeyTarget;
-use crate::operations::{Query, WriteOptions, conflict_pause, quorum_and_ttl_options};
-use wire::Outcome;
+use crate::operations::{WriteOptions, quorum_and_ttl_options};
+use wire::Requirement;
 
 /// An edit of a document, which runs when awaited. The timeout covers the read and the write.
 ///
-/// If the edit removes a counter that has changed since the read, or its
-/// [condition](Self::only_if_unchanged) fails, it reads again and repeats the closure. The edit
-/// does so only if its write was certainly not applied.
+/// The edit reads again and repeats its closure if its [condition](Self::only_if_unchanged) fails,
+/// if it removes a counter that has changed since the read, or if it overwrites a changed register
+/// that holds a merging type. The edit does so only if its write was certainly not applied.
 ///
 /// There is no idempotency key, because a second run could compute another change. After an
 /// error, use [`resend`](super::Documents::resend).
@@ -29,6 +31,7 @@ pub struct DocumentEdit<'a, T, O = T> {
     r: Option<u8>,
     options: WriteOptions,
     is_conditional: bool,
+    must_exist: bool,
 }
 
 /// Breaks with the edit's output if the program refuses.
@@ -43,7 +46,14 @@ impl<'a, T, O> DocumentEdit<'a, T, O> {
             finish,
             r: None,
             is_conditional: false,
+            must_exist: false,
         }
+    }
+
+    /// Makes the edit refuse a missing document.
+    pub(super) fn only_if_exists(mut self) -> Self {
+        self.must_exist = true;
+        self
     }
 
     quorum_and_ttl_options!(options, target);
@@ -70,46 +80,33 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
 
     fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
-            let clock = self.target.client.clock();
-            let timeout = self
-                .options
-                .timeout
-                .unwrap_or_else(|| self.target.client.profile().default_timeout());
-            let turn = if self.is_conditional {
-                Some(self.target.wait_for_turn(timeout).await?)
-            } else {
-                None
-            };
-            let deadline = turn
-                .as_ref()
-                .map_or_else(|| clock.now().saturating_add(timeout), |turn| turn.deadline);
-            let left = || deadline.saturating_sub(clock.now());
-            let mut conflicts = 0;
+            let mut rounds = Rounds::new(&self.target, &self.options);
+            if self.is_conditional {
+                rounds.take_turn().await?;
+            }
             loop {
-                let read = Query::of_document(&self.target, Document::<T>::new).timeout(left());
-                let mut document = match self.r {
-                    Some(r) => read.r(r),
-                    None => read,
+                let mut document = rounds.read(self.r, Document::<T>::new).await?;
+                if self.must_exist {
+                    require_format_7("update", document.context())?;
+                    if !document.exists() {
+                        return Err(not_found(&self.target));
+                    }
                 }
-                .await?;
                 if let ControlFlow::Break(refusal) = (self.change)(&mut document) {
                     return Ok(refusal);
                 }
                 let (mut save, value) = document.into_save();
-                (save.options, save.is_conditional) = (self.options.clone(), self.is_conditional);
-                let Err(error) = save.run(Some(left())).await else {
-                    turn.inspect(|turn| turn.handle_success());
-                    return Ok((self.finish)(value));
-                };
-                let pause = conflict_pause(conflicts);
-                if error.kind() != ErrorKind::NotCurrent
-                    || error.outcome() != Outcome::NotApplied
-                    || pause >= left()
-                {
-                    return Err(error);
+                save.is_conditional = self.is_conditional;
+                if self.is_conditional {
+                    // The condition covers every register, so the guards are redundant.
+                    save.requirements.clear();
                 }
-                conflicts += 1;
-                tokio::time::sleep(pause).await;
+                save.requirements
+                    .extend(self.must_exist.then_some(Requirement::Exists));
+                match rounds.write(save).await {
+                    Ok(_) => return Ok((self.finish)(value)),
+                    Err(error) => rounds.handle_failure(error).await?,
+                }
             }
         })
     }

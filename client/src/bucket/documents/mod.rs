@@ -1,21 +1,17 @@
 //! Documents: serde structs that are stored as maps, and so merge field by field.
-//!
-//! ```text
-//!   map ── decode ──> struct ── the program's changes ──> struct
-//!                       └─ encode ──> difference <── encode ─┘
-//!                                         └──> one write, with the context of the read
-//! ```
 
-mod decode;
-mod difference;
 mod document;
 mod edit;
-mod encode;
-mod mismatch;
+mod listing;
+mod mapping;
+mod refusals;
+mod replace;
+mod rounds;
 mod save;
-#[cfg(test)]
-mod tests;
+mod warnings;
+mod write;
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::ControlFlow;
@@ -26,14 +22,19 @@ use serde::de::DeserializeOwned;
 use super::watch::{Live, MirrorRequest, Watch};
 use super::{Bucket, Session};
 use crate::answers::MapState;
+use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
-use crate::operations::{Entry, Plain, Query, Scan, Write};
+use crate::notice::DocumentProblem;
+use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Write};
 use wire::{Key, Kind, State, WatchScope};
 
 pub use document::Document;
 pub use edit::DocumentEdit;
+pub use listing::Listing;
+pub use replace::Replace;
 pub use save::Save;
+pub use write::DocumentWrite;
 
 /// A bucket of maps that are read and written as the struct `T`. Saving sends only what changed, so
 /// concurrent edits merge without any merge code. [`field`](crate::field) lists the rules.
@@ -76,10 +77,30 @@ pub struct Documents<T> {
 
 impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     pub(super) fn new(bucket: Bucket) -> Self {
+        warnings::check_at_first_use::<T>(&bucket.target("").client);
         Self {
             bucket,
             marker: PhantomData,
         }
+    }
+
+    /// Lists the parts of `T` that do not work in a document. It needs no cluster, so call it in a
+    /// unit test. A client also reports these problems as [notices](crate::Notice) at the first
+    /// use.
+    ///
+    /// ```
+    /// use starling::{Documents, field::Counter};
+    ///
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// #[serde(default)]
+    /// struct Poll {
+    ///     votes: Vec<Counter>,
+    /// }
+    ///
+    /// assert_eq!(Documents::<Poll>::check()[0].path, "votes");
+    /// ```
+    pub fn check() -> Vec<DocumentProblem> {
+        mapping::problems::<T>()
     }
 
     /// Returns the same handle with all its operations in a session.
@@ -104,6 +125,33 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         Query::of_document(&self.bucket.target(key), Document::new)
     }
 
+    /// Reads many documents, several at a time.
+    pub fn multi_get<K: Into<Key> + 'static, I: IntoIterator<Item = K>>(
+        &self,
+        keys: I,
+    ) -> MultiGet<Option<Document<T>>>
+    where
+        I::IntoIter: Send + 'static,
+    {
+        let documents = self.clone();
+        MultiGet::new(keys, move |key| documents.get(key))
+    }
+
+    /// Lists all documents with their keys. Like [`Bucket::keys`], it does not work in a session.
+    pub fn list(&self) -> Listing<T> {
+        Listing::new(self.clone())
+    }
+
+    /// Converts a map to a struct, for instance a map from the [raw](Self::raw) bucket.
+    ///
+    /// # Errors
+    /// [`Codec`](crate::ErrorKind::Codec) with the field's path, if the map does not fit `T`.
+    pub fn decode(map: &MapState) -> Result<T, Error> {
+        let (value, _) = mapping::decode(map)
+            .map_err(|mismatch| mismatch.into_error_about("the map", "read"))?;
+        Ok(value)
+    }
+
     /// Reads the documents with this partition key, in order of their sort keys.
     pub fn scan(&self, partition_key: impl AsRef<[u8]>) -> Scan<Entry<Document<T>>> {
         self.bucket
@@ -111,9 +159,83 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
             .with_large_maps()
     }
 
+    /// Stores a new document, and assigns every register. Fails with
+    /// [`AlreadyExists`](crate::ErrorKind::AlreadyExists) if the key has one.
+    ///
+    /// During a failover, or in two regions, two creations of one key can both succeed, and then
+    /// merge. A unique name needs a [strong key](crate::StrongBucket).
+    pub fn create(&self, key: impl Into<Key>, value: impl Borrow<T>) -> DocumentWrite {
+        DocumentWrite::of_creation(self.bucket.target(key), value.borrow())
+    }
+
+    /// Makes the key hold exactly this value, whether its document is missing, present or
+    /// unreadable. Fields that `T` does not know are removed.
+    ///
+    /// A concurrent write through another coordinator, as in a failover or another region, still
+    /// merges. Two such replacements both add their difference to a counter.
+    pub fn replace(&self, key: impl Into<Key>, value: impl Borrow<T>) -> Replace {
+        Replace::new(
+            self.bucket.target(key),
+            mapping::encode(value.borrow()),
+            mapping::reader::<T>(),
+        )
+    }
+
+    /// Works like [`edit`](Self::edit), but fails with [`NotFound`](crate::ErrorKind::NotFound) if
+    /// the document is missing at the read or at the write. Other edits do not disturb it. A
+    /// concurrent delete through another coordinator can still leave the changed fields.
+    ///
+    /// The closure returns nothing, so that no error can be ignored:
+    ///
+    /// ```compile_fail,E0308
+    /// # fn run(pages: starling::Documents<std::collections::BTreeMap<String, String>>) {
+    /// pages.update("home", |page| page.remove("draft").ok_or("no draft"));
+    /// # }
+    /// ```
+    pub fn update<'a>(
+        &self,
+        key: impl Into<Key>,
+        change: impl FnMut(&mut T) + Send + 'a,
+    ) -> DocumentEdit<'a, T> {
+        self.edit(key, change).only_if_exists()
+    }
+
+    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
+    /// the inner result is the refusal.
+    pub fn try_update<'a, E>(
+        &self,
+        key: impl Into<Key>,
+        change: impl FnMut(&mut T) -> Result<(), E> + Send + 'a,
+    ) -> DocumentEdit<'a, T, Result<T, E>> {
+        self.try_edit(key, change).only_if_exists()
+    }
+
+    /// Saves a web form: writes the fields in which `submitted` differs from `shown`, so that the
+    /// edits of other writers survive. `context` is [that](Document::context) of the read of
+    /// `shown`, in any process. Build `submitted` from a clone of `shown`, or omitted fields count
+    /// as changed.
+    ///
+    /// With an [idempotency key](DocumentWrite::idempotency_key), a form that is submitted twice
+    /// counts once. A [`List`](crate::field::List) takes only pushes. A missing document is
+    /// [`NotFound`](crate::ErrorKind::NotFound), as for [`update`](Self::update).
+    pub fn save_changes(
+        &self,
+        key: impl Into<Key>,
+        shown: &T,
+        submitted: &T,
+        context: impl Borrow<Context>,
+    ) -> DocumentWrite {
+        DocumentWrite::of_form(
+            self.bucket.target(key),
+            shown,
+            submitted,
+            context.borrow().clone(),
+        )
+    }
+
     /// Reads a document or its default, calls `change`, and saves the difference. Returns the
     /// edited struct, without concurrent edits. `change` may run [more than once](DocumentEdit),
-    /// and its result is ignored.
+    /// and **its result is ignored, even an error**: use [`try_edit`](Self::try_edit) for that.
     pub fn edit<'a, R>(
         &self,
         key: impl Into<Key>,
@@ -153,6 +275,21 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         self.bucket.map(key).clear()
     }
 
+    /// Follows all documents. Each change arrives as a whole struct, never in parts.
+    pub fn watch(&self) -> Watch<T> {
+        Watch::new(self.bucket.target(""), None, of_state).without_parts()
+    }
+
+    /// Follows one document, like [`watch`](Self::watch).
+    pub fn watch_key(&self, key: impl Into<Key>) -> Watch<T> {
+        Watch::new(
+            self.bucket.target(""),
+            Some(WatchScope::Key(key.into())),
+            of_state,
+        )
+        .without_parts()
+    }
+
     /// Keeps a copy of all documents in memory.
     pub fn mirror(&self) -> MirrorRequest<T> {
         MirrorRequest::new(
@@ -173,12 +310,13 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 }
 
-fn of_state<T: DeserializeOwned>(
+fn of_state<T: Serialize + DeserializeOwned>(
     target: &KeyTarget,
     state: State,
     _version: u64,
 ) -> Result<T, Error> {
-    decode::decode(&MapState::try_from(state)?)
+    mapping::decode(&MapState::try_from(state)?)
+        .map(|(value, _)| value)
         .map_err(|mismatch| mismatch.into_error(target, "read"))
 }
 

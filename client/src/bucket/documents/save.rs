@@ -4,14 +4,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::mapping::Difference;
+use super::refusals::{already_exists, not_found};
 use crate::answers::{ReadAnswer, Written};
 use crate::context::Context;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operations::{
     Draft, Plain, Query, Ttl, Write, WriteOptions, quorum_and_ttl_options, ttl_ms,
 };
-use wire::{Edit, Expiry, Kind, Mutation, Outcome};
+use wire::{Edit, Expiry, FailureCode, Kind, Mutation, Outcome, Requirement};
 
 /// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
@@ -23,7 +25,11 @@ use wire::{Edit, Expiry, Kind, Mutation, Outcome};
 pub struct Save {
     target: KeyTarget,
     edits: Result<Vec<Edit>, Error>,
-    context: Context,
+    /// `None` for a creation.
+    context: Option<Context>,
+    pub(super) requirements: Vec<Requirement>,
+    /// The source of the edits, in case their defaults do not fit into one write.
+    pub(super) difference: Option<Arc<Difference>>,
     pub(super) options: WriteOptions,
     pub(super) is_conditional: bool,
     /// When an attempt began that may have been applied.
@@ -34,14 +40,16 @@ impl Save {
     pub(super) fn new(
         target: KeyTarget,
         edits: Result<Vec<Edit>, Error>,
-        context: Context,
+        context: Option<Context>,
     ) -> Self {
         Self {
             options: WriteOptions::new(target.client.profile()),
             target,
             edits,
+            is_conditional: context.is_none(),
             context,
-            is_conditional: false,
+            requirements: Vec::new(),
+            difference: None,
             first_try: None,
         }
     }
@@ -62,6 +70,8 @@ impl Save {
             edits: self.edits.clone(),
             context: self.context.clone(),
             options: self.options.clone(),
+            requirements: self.requirements.clone(),
+            difference: self.difference.clone(),
             ..*self
         }
     }
@@ -73,8 +83,21 @@ impl Save {
         let timeout = time_left
             .or(self.options.timeout)
             .unwrap_or_else(|| client.profile().default_timeout());
-        let error = match self.send(self.edits.clone()?, began, timeout).await {
+        let mut result = self.send(self.edits.clone()?, began, timeout).await;
+        if let Err(error) = &result
+            && let Some(fewer) = self.with_fewer_defaults(error)
+        {
+            self.edits = Ok(fewer.clone());
+            result = self.send(fewer, began, timeout).await;
+        }
+        let error = match result {
             Ok(written) => return Ok(written),
+            Err(error) if error.code() == Some(&FailureCode::KEY_MISSING) => {
+                error.reworded_as(not_found(&self.target))
+            }
+            Err(error) if error.kind() == ErrorKind::NotCurrent && self.context.is_none() => {
+                error.reworded_as(already_exists(&self.target))
+            }
             Err(error) => error,
         };
         if error.outcome() == Outcome::NotApplied {
@@ -91,6 +114,18 @@ impl Save {
         } else {
             error
         })
+    }
+
+    /// Returns other edits to try, if this write has broken a limit and was never applied. The
+    /// limit on rows is a setting of the nodes, so the client cannot check it in advance.
+    fn with_fewer_defaults(&self, error: &Error) -> Option<Vec<Edit>> {
+        let is_refused = matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::BadRequest)
+            && error.outcome() == Outcome::NotApplied
+            && self.first_try.is_none();
+        self.difference
+            .as_ref()
+            .filter(|_| is_refused)?
+            .with_fewer_defaults(self.edits.as_ref().ok()?)
     }
 
     async fn send(
@@ -122,9 +157,12 @@ impl Save {
         }
         options.timeout =
             Some(timeout.saturating_sub(self.target.client.clock().uptime().saturating_sub(began)));
-        let write = Write::<Plain>::of_draft(self.target.clone(), Draft::new(edits))
-            .with_options(options)
-            .context(&self.context);
+        let draft = Draft {
+            context: self.context.clone(),
+            requirements: self.requirements.clone(),
+            ..Draft::new(edits)
+        };
+        let write = Write::<Plain>::of_draft(self.target.clone(), draft).with_options(options);
         if self.is_conditional {
             write.only_if_unchanged()
         } else {

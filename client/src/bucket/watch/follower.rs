@@ -7,6 +7,7 @@ use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 
 use super::changes::{Changes, Event, Raw};
 use super::checkpoint::Checkpoint;
+use super::large_maps::LargeMaps;
 use super::plan::{Plan, is_final};
 use super::strong_reads::StrongReads;
 use crate::call::PollPool;
@@ -34,6 +35,7 @@ pub(super) struct Follower {
     pool: Arc<PollPool>,
     sender: Sender,
     strong: StrongReads,
+    large_maps: LargeMaps,
 }
 
 impl Follower {
@@ -44,6 +46,7 @@ impl Follower {
             partition,
             sender,
             strong: StrongReads::default(),
+            large_maps: LargeMaps::default(),
         })
     }
 
@@ -174,6 +177,12 @@ impl Follower {
             _ => Some(Event::Reset),
         };
         events.splice(..0, first);
+        if self.plan.options.reads_large_maps {
+            return self
+                .large_maps
+                .read(&self.plan, self.partition, events)
+                .await;
+        }
         Ok(events)
     }
 

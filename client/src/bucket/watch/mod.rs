@@ -8,6 +8,7 @@
 mod changes;
 mod checkpoint;
 mod follower;
+mod large_maps;
 mod mirror;
 mod moved;
 mod plan;
@@ -105,6 +106,12 @@ impl<T> Watch<T> {
             running: None,
             has_ended: false,
         }
+    }
+
+    /// Makes a watch of maps report whole keys, however large they are.
+    pub(super) fn without_parts(mut self) -> Self {
+        self.options.reads_large_maps = true;
+        self
     }
 
     /// Follows only the partitions whose number leaves `worker` when divided by `workers`. Each

@@ -26,6 +26,8 @@ pub(super) struct Options {
     pub(super) may_have_moved: bool,
     pub(super) checkpoints: Option<KeyTarget>,
     pub(super) is_from_now: bool,
+    /// Large maps are read, instead of being reported in parts.
+    pub(super) reads_large_maps: bool,
     pub(super) r: Option<u8>,
     pub(super) keep: Duration,
 }
@@ -36,6 +38,8 @@ pub(super) struct Plan {
     pub(super) options: Options,
     /// How many owners must hold a state.
     pub(super) quorum: u8,
+    /// How many owners a read needs in order to meet one of those.
+    pub(super) overlapping_r: u8,
     /// Limits the full pages in flight and in memory.
     pub(super) backlog: Semaphore,
     outages: Arc<Outages>,
@@ -75,6 +79,7 @@ impl Options {
             may_have_moved: false,
             checkpoints: None,
             is_from_now: false,
+            reads_large_maps: false,
             r: None,
         }
     }
@@ -101,8 +106,19 @@ impl Options {
         } else {
             bucket.r
         };
+        let quorum = options.r.unwrap_or(majority);
+        // A small cluster has fewer owners than n.
+        let owners = self
+            .target
+            .client
+            .map()
+            .owners_of(&bucket.name, b"")
+            .iter()
+            .count();
+        let owners = u8::try_from(owners).unwrap_or(bucket.n);
         let plan = Plan {
-            quorum: options.r.unwrap_or(majority),
+            quorum,
+            overlapping_r: owners.saturating_sub(quorum) + 1,
             options,
             backlog: Semaphore::new(BACKLOG_POLLS),
             outages: Arc::clone(outages),

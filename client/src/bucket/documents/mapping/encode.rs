@@ -3,38 +3,89 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use serde_bytes::ByteBuf;
 use serde_content::{Data, Number, Serializer, Struct, Value};
 
+use super::hash_sets::SortHashSets;
 use super::mismatch::{Mismatch, NEEDS_WHOLE};
 use crate::canonical::{Sort, sort};
-use crate::field::{COUNTER, MAX, MIN, SET, WHOLE};
+use crate::field::{WHOLE, kind_named};
 use wire::Kind;
 
 /// The fields of a map, by name. A field that is `None` has no entry.
-pub(super) type Fields = BTreeMap<Vec<u8>, Field>;
+pub(crate) type Fields = BTreeMap<Vec<u8>, Field>;
 
-#[derive(Debug, PartialEq)]
-pub(super) enum Field {
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Field {
     Register(Leaf),
     Counter(i64),
     /// A maximum or a minimum.
     Extreme(Kind, i64),
     /// The elements, by their encoding.
     Set(BTreeMap<Vec<u8>, Leaf>),
-    Map(Fields),
+    List(Vec<Leaf>),
+    /// A flag of either kind.
+    Flag(Kind, bool),
+    Map(Fields, Presence),
+}
+
+/// Whether a program can remove a nested struct or map.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Presence {
+    /// A member of a struct exists as long as its parent.
+    Member,
+    /// An entry of a map, or the content of an `Option`, exists while one of its fields is stored.
+    Entry,
+}
+
+impl Field {
+    pub(super) fn as_map(&self) -> Option<&Fields> {
+        if let Self::Map(fields, _) = self {
+            Some(fields)
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        match self {
+            Self::Register(_) => Kind::Register,
+            Self::Counter(_) => Kind::Counter,
+            Self::Extreme(kind, _) | Self::Flag(kind, _) => *kind,
+            Self::Set(_) => Kind::Set,
+            Self::List(_) => Kind::List,
+            Self::Map(..) => Kind::Map,
+        }
+    }
+
+    fn into_entry(self) -> Self {
+        match self {
+            Self::Map(fields, _) => Self::Map(fields, Presence::Entry),
+            other => other,
+        }
+    }
+}
+
+/// Returns a field at any depth.
+pub(super) fn field_at<'a>(fields: &'a Fields, path: &[ByteBuf]) -> Option<&'a Field> {
+    let (name, parents) = path.split_last()?;
+    parents
+        .iter()
+        .try_fold(fields, |fields, name| fields.get(&name[..])?.as_map())?
+        .get(&name[..])
 }
 
 /// A value that is stored in one piece: a register, an element of a set, or a key of a map.
-#[derive(Debug, PartialEq)]
-pub(super) struct Leaf(Value<'static>);
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Leaf(Value<'static>);
 
-pub(super) fn encode<T: Serialize>(document: &T) -> Result<Fields, Mismatch> {
+pub(crate) fn encode<T: Serialize>(document: &T) -> Result<Fields, Mismatch> {
     let value = Serializer::new()
         .human_readable()
-        .serialize(document)
+        .serialize(SortHashSets(document))
         .map_err(Mismatch::new)?;
     match field(value)? {
-        Some(Field::Map(fields)) => Ok(fields),
+        Some(Field::Map(fields, _)) => Ok(fields),
         _ => Err(Mismatch::new(
             "a document must be a struct with named fields, or a map",
         )),
@@ -42,7 +93,7 @@ pub(super) fn encode<T: Serialize>(document: &T) -> Result<Fields, Mismatch> {
 }
 
 /// Returns whether serde's struct of this name is one value, whose parts must never mix.
-pub(super) fn is_indivisible(name: &str) -> bool {
+pub(crate) fn is_indivisible(name: &str) -> bool {
     matches!(
         name,
         "Duration" | "SystemTime" | "Range" | "RangeInclusive" | "RangeFrom" | "RangeTo"
@@ -53,7 +104,7 @@ fn field(value: Value<'static>) -> Result<Option<Field>, Mismatch> {
     match value {
         Value::Option(None) => Ok(None),
         Value::Option(Some(inner)) => field(*inner)?
-            .map(Some)
+            .map(|inner| Some(inner.into_entry()))
             .ok_or_else(|| Mismatch::new("`Some` of nothing would read back as `None`")),
         Value::Map(entries) => {
             let mut fields = Fields::new();
@@ -65,11 +116,11 @@ fn field(value: Value<'static>) -> Result<Option<Field>, Mismatch> {
                     })
                 });
                 let entry = entry.map_err(|error| error.within(&name))?;
-                if fields.insert(name, entry).is_some() {
+                if fields.insert(name, entry.into_entry()).is_some() {
                     return Err(Mismatch::new("two keys of the map have the same encoding"));
                 }
             }
-            Ok(Some(Field::Map(fields)))
+            Ok(Some(Field::Map(fields, Presence::Member)))
         }
         Value::Struct(inner) => of_struct(*inner),
         other => Ok(Some(Field::Register(Leaf::new(other)))),
@@ -90,7 +141,7 @@ fn of_struct(Struct { name, data }: Struct<'static>) -> Result<Option<Field>, Mi
                 let member = field(value).map_err(|error| error.within(name.as_bytes()))?;
                 fields.extend(member.map(|member| (name.as_bytes().to_vec(), member)));
             }
-            Ok(Some(Field::Map(fields)))
+            Ok(Some(Field::Map(fields, Presence::Member)))
         }
         data => Ok(Some(Field::Register(Leaf::new(Value::Struct(Box::new(
             Struct { name, data },
@@ -99,12 +150,21 @@ fn of_struct(Struct { name, data }: Struct<'static>) -> Result<Option<Field>, Mi
 }
 
 fn of_newtype(name: &str, value: Value<'static>) -> Result<Option<Field>, Mismatch> {
-    Ok(Some(match (name, value) {
-        (COUNTER, Value::Number(Number::I64(count))) => Field::Counter(count),
-        (MAX, Value::Number(Number::I64(number))) => Field::Extreme(Kind::Max, number),
-        (MIN, Value::Number(Number::I64(number))) => Field::Extreme(Kind::Min, number),
-        (MAX | MIN, Value::Option(Some(number))) => return of_newtype(name, *number),
-        (SET, Value::Seq(elements)) => {
+    Ok(Some(match (kind_named(name), value) {
+        (Some(Kind::Counter), Value::Number(Number::I64(count))) => Field::Counter(count),
+        (Some(kind @ (Kind::Max | Kind::Min)), Value::Number(Number::I64(number))) => {
+            Field::Extreme(kind, number)
+        }
+        (Some(Kind::Max | Kind::Min), Value::Option(Some(number))) => {
+            return of_newtype(name, *number);
+        }
+        (Some(kind @ (Kind::Flag | Kind::DisableFlag)), Value::Bool(is_on)) => {
+            Field::Flag(kind, is_on)
+        }
+        (Some(Kind::List), Value::Seq(items)) => {
+            Field::List(items.into_iter().map(Leaf::new).collect())
+        }
+        (Some(Kind::Set), Value::Seq(elements)) => {
             let count = elements.len();
             let elements = elements
                 .into_iter()
@@ -129,7 +189,7 @@ impl Leaf {
     }
 
     /// Strings and the names of unit variants are plain text. Everything else is JSON.
-    pub(super) fn to_bytes(&self) -> Result<Vec<u8>, Mismatch> {
+    pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, Mismatch> {
         Ok(match self.unwrapped() {
             Value::String(text) => text.as_bytes().to_vec(),
             Value::Char(letter) => letter.to_string().into_bytes(),
@@ -138,14 +198,19 @@ impl Leaf {
         })
     }
 
-    /// Returns whether the value looks like a derived default, and so not like a generated id or
-    /// time.
-    pub(super) fn is_blank(&self) -> bool {
+    /// Returns whether the value holds a counter or another merging type outside of a `Whole`. Such
+    /// a type cannot merge within a register.
+    pub(super) fn hides_merging_type(&self) -> bool {
+        has_merging_type(&self.0)
+    }
+
+    /// Returns whether the value looks like a derived default. Only saves in format 6 ask this.
+    pub(crate) fn is_blank(&self) -> bool {
         is_blank(&self.0)
     }
 
-    /// Compares without regard to the order of sequences, which differs between two `HashSet`s.
-    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
+    /// Compares without regard to the order of sequences, which some collections do not keep.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let sorted = |leaf: &Self| {
             let mut value = leaf.0.clone();
             sort(&mut value, Sort::Sequences);
@@ -181,5 +246,24 @@ fn is_blank(value: &Value<'_>) -> bool {
         Value::Unit | Value::Bool(_) | Value::Char('\0') => true,
         other => serde_json::to_string(other)
             .is_ok_and(|json| matches!(&*json, "0" | "0.0" | "\"\"" | "[]" | "{}" | "null")),
+    }
+}
+
+fn has_merging_type(value: &Value<'_>) -> bool {
+    let is_in_data = |data: &Data<'_>| match data {
+        Data::Unit => false,
+        Data::NewType { value } => has_merging_type(value),
+        Data::Tuple { values } => values.iter().any(has_merging_type),
+        Data::Struct { fields } => fields.iter().any(|(_, value)| has_merging_type(value)),
+    };
+    match value {
+        Value::Struct(inner) => {
+            inner.name != WHOLE && (kind_named(&inner.name).is_some() || is_in_data(&inner.data))
+        }
+        Value::Enum(inner) => is_in_data(&inner.data),
+        Value::Seq(values) | Value::Tuple(values) => values.iter().any(has_merging_type),
+        Value::Map(entries) => entries.iter().any(|(_, value)| has_merging_type(value)),
+        Value::Option(Some(inner)) => has_merging_type(inner),
+        _ => false,
     }
 }

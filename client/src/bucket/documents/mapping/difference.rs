@@ -1,0 +1,271 @@
+//! Finds the map edits that save a program's changes to a document.
+//!
+//! serde attributes can make almost any edit read back differently. So the edits are tried on a
+//! local copy of the map, and are refused unless the copy decodes to the program's value.
+
+use std::collections::BTreeSet;
+
+use super::Path;
+use super::changes::{Comparison, Rules};
+use super::decode::{Reader, Reading};
+use super::defaults::missing_defaults;
+use super::edit_list::EditList;
+use super::encode::{Field, Fields, field_at};
+use super::mismatch::Mismatch;
+use super::replacement::stored_form;
+use super::verify::verify;
+use crate::answers::{FieldState, MapState};
+use wire::{Edit, Kind, Mutation, Requirement, hash_of_value};
+
+/// A document as it was read, and as the program wants it.
+pub(crate) struct Difference {
+    pub(crate) stored: MapState,
+    pub(crate) before: Reading,
+    pub(crate) after: Fields,
+    pub(crate) read: Reader,
+}
+
+impl Difference {
+    /// Returns the difference between two structs, as if all of the first were stored.
+    pub(crate) fn of_form(
+        shown: Fields,
+        submitted: Fields,
+        read: Reader,
+    ) -> Result<Self, Mismatch> {
+        let stored = stored_form(&shown)?;
+        let before = Reading {
+            fields: shown,
+            names: read(&stored)?.names,
+        };
+        Ok(Self {
+            stored,
+            before,
+            after: submitted,
+            read,
+        })
+    }
+
+    /// Returns the edits that save the document.
+    pub(crate) fn edits(&self, rules: Rules) -> Result<Vec<Edit>, Mismatch> {
+        let stored = self.before.renamed_or(&self.stored);
+        let document = Comparison {
+            rules,
+            read: self.read,
+            stored: Some(stored).filter(|stored| !stored.is_empty()),
+            before: Some(&self.before.fields),
+            defaults: None,
+        };
+        let mut list = EditList::default();
+        document.compare(&self.after, &mut list)?;
+        let mut edits = list.edits;
+        if rules == Rules::Edit {
+            edits.extend(missing_defaults(stored, &edits, &self.after)?);
+        }
+        let mut edits = self.before.names.aliases.with_removals(edits);
+        let mut left_out = BTreeSet::new();
+        let mut first_mismatch = None;
+        loop {
+            let mismatch = match self.try_out(&edits, rules, &left_out) {
+                Ok(more) => {
+                    edits.extend(more);
+                    return Ok(edits);
+                }
+                Err(mismatch) => mismatch,
+            };
+            // Some defaults cannot be stored, such as infinity. They must not fail the save.
+            let suspects = take_nearest_defaults(&mut edits, &mismatch.path);
+            if suspects.first() != Some(&mismatch.path) {
+                let mismatch = first_mismatch.take().unwrap_or(mismatch);
+                if suspects.is_empty() {
+                    return Err(mismatch);
+                }
+                first_mismatch = Some(mismatch);
+            }
+            left_out.extend(suspects);
+        }
+    }
+
+    /// Returns the edits with only those defaults that a save in format 6 stores. So a save that
+    /// fitted into one write before the upgrade still fits. `None` if no default would go.
+    pub(crate) fn with_fewer_defaults(&self, edits: &[Edit]) -> Option<Vec<Edit>> {
+        let needed: BTreeSet<Path> = self
+            .edits(Rules::Format6)
+            .ok()?
+            .into_iter()
+            .map(|edit| edit.path)
+            .collect();
+        let fewer = edits
+            .iter()
+            .filter(|edit| !is_default(edit) || needed.contains(&edit.path));
+        Some(Vec::from_iter(fewer.cloned())).filter(|fewer| fewer.len() < edits.len())
+    }
+
+    /// Returns the assigned registers that hold a counter or another merging type.
+    pub(crate) fn unmergeable<'a>(&self, edits: &'a [Edit]) -> impl Iterator<Item = &'a Path> {
+        let assigned = edits
+            .iter()
+            .filter(|edit| matches!(edit.mutation, Mutation::Put(_)));
+        let hides = |fields, path: &Path| {
+            let field = field_at(fields, path);
+            matches!(field, Some(Field::Register(leaf)) if leaf.hides_merging_type())
+        };
+        assigned
+            .map(|edit| &edit.path)
+            .filter(move |path| hides(&self.before.fields, path) || hides(&self.after, path))
+    }
+
+    /// Returns the requirements that those registers are as they were read.
+    pub(crate) fn guards(&self, edits: &[Edit]) -> Vec<Requirement> {
+        self.unmergeable(edits)
+            .flat_map(|path| unchanged(&self.stored, &self.before, path))
+            .collect()
+    }
+
+    /// Moves the pushes of a form to the present ends of their lists, and returns the form's
+    /// [guards](Self::guards). Nodes ignore both when they compare two attempts of a write.
+    pub(crate) fn fit_form(
+        &self,
+        edits: &mut [Edit],
+        current: &MapState,
+    ) -> Result<Vec<Requirement>, Mismatch> {
+        let reading = (self.read)(current)?;
+        for edit in &mut *edits {
+            if let Mutation::Insert { after, .. } = &mut edit.mutation {
+                *after = match reading.renamed_or(current).at(&edit.path, Kind::List) {
+                    Some(FieldState::List(items)) => {
+                        items.last().map(|last| last.position.to_wire())
+                    }
+                    _ => None,
+                };
+            }
+        }
+        let guards = self.unmergeable(edits).flat_map(|path| {
+            // The shown value may be an unstored default, or be stored in another encoding.
+            if field_at(&reading.fields, path) == field_at(&self.before.fields, path) {
+                unchanged(current, &reading, path)
+            } else {
+                unchanged(&self.stored, &self.before, path)
+            }
+        });
+        Ok(guards.collect())
+    }
+
+    /// Applies edits to a copy of the map, and reads that back. Returns the further edits without
+    /// which an entry or the document would not exist.
+    fn try_out(
+        &self,
+        edits: &[Edit],
+        rules: Rules,
+        left_out: &BTreeSet<Path>,
+    ) -> Result<Vec<Edit>, Mismatch> {
+        let check = |saved: &MapState, read_back: &Reading| {
+            verify(
+                read_back,
+                &self.after,
+                &|path, field| match (rules, field) {
+                    // A default that stays unstored may be generated again by each read.
+                    (Rules::Edit, Field::Register(_)) => {
+                        !left_out.contains(path)
+                            && field_at(&read_back.fields, path).is_some()
+                            && read_back
+                                .renamed_or(saved)
+                                .at(path, Kind::Register)
+                                .is_none()
+                    }
+                    // A form removes an entry together with its last field.
+                    (Rules::Form, Field::Map(..)) => field_at(&self.before.fields, path).is_some(),
+                    _ => false,
+                },
+            )
+        };
+        let mut saved = self.stored.clone();
+        saved.apply(edits);
+        let read_back = (self.read)(&saved)?;
+        let is_missing = self.stored.is_empty() && saved.is_empty();
+        let mut more = EditList::default();
+        if is_missing || check(&saved, &read_back).is_err() {
+            let found = Some(&read_back.fields).filter(|_| !is_missing);
+            store_missing(
+                Some(read_back.renamed_or(&saved)),
+                found,
+                &self.after,
+                rules,
+                &mut more,
+            )?;
+            saved.apply(&more.edits);
+            check(&saved, &(self.read)(&saved)?)?;
+        }
+
+        // A concurrent delete leaves only these edits, and the document must still be readable
+        // then.
+        let mut remains = MapState::default();
+        remains.apply(edits);
+        remains.apply(&more.edits);
+        (self.read)(&remains)?;
+        Ok(more.edits)
+    }
+}
+
+/// Writes the unstored counters that would not read back as zero. In format 6, does the same for
+/// registers.
+fn store_missing(
+    stored: Option<&MapState>,
+    read_back: Option<&Fields>,
+    wanted: &Fields,
+    rules: Rules,
+    list: &mut EditList,
+) -> Result<(), Mismatch> {
+    wanted.iter().try_for_each(|(name, field)| {
+        let found = read_back.and_then(|fields| fields.get(name));
+        list.within(name, |list| match field {
+            _ if found == Some(field) => Ok(()),
+            Field::Map(fields, _) => store_missing(
+                stored.and_then(|stored| stored.map(name)),
+                found.and_then(Field::as_map),
+                fields,
+                rules,
+                list,
+            ),
+            _ if stored.is_some_and(|stored| stored.contains(name)) => Ok(()),
+            Field::Register(leaf) if rules == Rules::Format6 => list.assign(leaf),
+            Field::Counter(0) => list.count(0, 0),
+            _ => Ok(()),
+        })
+    })
+}
+
+/// Removes the default writes in a field, or else in its nearest parent that has any. Returns their
+/// paths.
+fn take_nearest_defaults(edits: &mut Vec<Edit>, path: &Path) -> Vec<Path> {
+    for depth in (0..=path.len()).rev() {
+        let taken = edits.extract_if(.., |edit| {
+            is_default(edit) && edit.path.starts_with(&path[..depth])
+        });
+        let taken = Vec::from_iter(taken.map(|edit| edit.path));
+        if !taken.is_empty() {
+            return taken;
+        }
+    }
+    Vec::new()
+}
+
+/// Returns the requirements that a register is as in `stored`, under all of its names.
+fn unchanged(stored: &MapState, reading: &Reading, path: &Path) -> Vec<Requirement> {
+    let requirement = |path: Path| match stored.at(&path, Kind::Register) {
+        Some(FieldState::Register(Some(value))) => {
+            Requirement::Register(path, Some(hash_of_value(value)))
+        }
+        _ => Requirement::Register(path, None),
+    };
+    reading
+        .names
+        .aliases
+        .spellings(path)
+        .into_iter()
+        .map(requirement)
+        .collect()
+}
+
+fn is_default(edit: &Edit) -> bool {
+    matches!(edit.mutation, Mutation::PutDefault(_))
+}

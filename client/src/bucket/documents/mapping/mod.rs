@@ -1,0 +1,36 @@
+//! Converts between structs and maps, and finds the edits that save a struct. Nothing here does
+//! I/O.
+//!
+//! ```text
+//!   map ── decode ──> struct ── the program's changes ──> struct
+//!                       └─ encode ──> difference <── encode ─┘
+//!                                         └──> edits, tried on a local copy of the map
+//! ```
+
+mod aliases;
+mod changes;
+mod check;
+mod decode;
+mod defaults;
+mod difference;
+mod edit_list;
+mod encode;
+mod hash_sets;
+mod mismatch;
+mod replacement;
+mod size;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub(super) use changes::Rules;
+pub(super) use check::{CANNOT_MERGE, problems};
+pub(super) use decode::{Reader, Reading, decode, read, reader};
+pub(super) use difference::Difference;
+pub(super) use encode::{Fields, encode};
+pub(super) use mismatch::{Mismatch, dotted};
+pub(super) use replacement::replacement;
+pub(super) use size::check_size;
+
+/// The names on the way to a field, outermost first.
+type Path = Vec<serde_bytes::ByteBuf>;
