@@ -14,6 +14,7 @@ use anyhow::{Context, ensure};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
+use starling::{FailureCode, Kind};
 use starling_tests::cluster::{Cluster, Options, starling};
 use starling_tests::environment::number;
 use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
@@ -55,6 +56,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
                 write_and_read(command, &cluster.url(), &key).await?;
             }
             change_a_bucket(&cluster, &format!("b-{round}-{at}"), format).await?;
+            use_a_document(&client, &format!("{round}-{at}"), format).await?;
             if (round, at) == (0, 0) {
                 let refused = cluster.run_line("upgrade finish").await?;
                 refused.expect(1, &["nothing was changed", "n2", "n3"])?;
@@ -62,6 +64,15 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
         }
     }
     finish_and_enforce(&mut cluster, &old, format).await?;
+    use_a_document(&client, "finished", format_of(&cluster).await?).await?;
+    let mut get = Command::new(&old);
+    get.env("STARLING_URL", cluster.url())
+        .args(["get", "accounts", "finished"]);
+    let output = get.output().await?;
+    ensure!(
+        String::from_utf8_lossy(&output.stdout).contains("newsletter"),
+        "{output:?}"
+    );
     back_up(&cluster, [&new, &old, &new], format).await?;
     shared.attempts_more(ATTEMPTS, MAX_WAIT).await;
     shared.stop();
@@ -127,6 +138,7 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path, format: u64) -> a
 async fn make_buckets(cluster: &Cluster) -> anyhow::Result<starling::Client> {
     let client = cluster.client().await?;
     client.create_bucket("commands").await?;
+    make_bucket(cluster, &client, "accounts", Kind::Map).await?;
     for (bucket, kind) in BUCKETS {
         make_bucket(cluster, &client, bucket, *kind).await?;
     }
@@ -171,6 +183,25 @@ async fn change_a_bucket(cluster: &Cluster, name: &str, format: u64) -> anyhow::
     for line in lines {
         cluster.run_line(&line).await?.expect(0, &[])?;
     }
+    Ok(())
+}
+
+/// An edit works in every format. Defaults and `update` begin with format 7.
+async fn use_a_document(client: &starling::Client, key: &str, format: u64) -> anyhow::Result<()> {
+    #[derive(Default, serde::Serialize, serde::Deserialize)]
+    #[serde(default)]
+    struct Account {
+        age: u8,
+        newsletter: bool,
+    }
+
+    let accounts = client.documents::<Account>("accounts");
+    accounts.edit(key, |account| account.age = 36).await?;
+    let stored = accounts.raw().map(key).read().await?.into_value();
+    ensure!(stored.contains("age") && stored.is_default("newsletter") == (format >= 7));
+    let refusal = accounts.update(key, |account| account.age += 1).await.err();
+    let expected = (format < 7).then_some(Some(FailureCode::UPGRADE_NOT_FINISHED));
+    ensure!(refusal.map(|error| error.code().cloned()) == expected);
     Ok(())
 }
 

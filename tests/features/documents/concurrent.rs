@@ -38,6 +38,13 @@ async fn random_edits_by_two_versions_merge_as_the_manual_says() -> anyhow::Resu
     for seed in 0..20 {
         let (random, key) = (&mut Rng::with_seed(seed), &*seed.to_string());
         let mut history = History::default();
+        // The first save of each history creates the document.
+        let default = edit(
+            &["name"],
+            Kind::Register,
+            Mutation::PutDefault(Vec::new().into()),
+        );
+        history.calls.push(Call::at(0, vec![default], None));
         let mut unsaved = Vec::new();
         for time in 1..50 {
             if unsaved.is_empty() || random.bool() {

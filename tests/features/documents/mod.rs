@@ -1,6 +1,9 @@
 //! Structs that are stored as maps.
 
+mod application;
 mod concurrent;
+mod defaults;
+mod limits;
 #[path = "../../../client/examples/tower_sessions/store.rs"]
 mod store;
 
@@ -14,7 +17,7 @@ use tower_sessions_core::SessionStore;
 use tower_sessions_core::session::Record;
 
 use starling::field::{Counter, Set};
-use starling::{ErrorKind, KeyExpiry, Kind};
+use starling::{Client, ErrorKind, KeyExpiry, Kind};
 use starling_tests::cluster::{Cluster, Options, Signal, until};
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +29,14 @@ struct Customer {
 }
 
 const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Starts three nodes with a bucket of maps that is named `orders`.
+async fn cluster_with_orders() -> anyhow::Result<(Cluster, Client)> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("orders").kind(Kind::Map).await?;
+    Ok((cluster, client))
+}
 
 fn add_milk(customer: &mut Customer) {
     *customer.cart.entry("milk".into()).or_default() += 1;
