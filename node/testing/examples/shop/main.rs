@@ -1,14 +1,18 @@
-//! A small shop on axum: carts, stock that is never oversold, and a session token in a header.
+//! A small shop on axum: carts, stock that is never oversold, orders with a form and a listing, and
+//! a session token in a header.
 //!
 //! ```console
 //! $ STARLING_URL=... cargo run -p starling-testing --example shop
 //! $ curl -X POST localhost:3000/stock/tea/10
 //! $ curl -i -X POST localhost:3000/carts/ada/tea/2
 //! $ curl localhost:3000/carts/ada -H 'Shop-Session: ...'
+//! $ curl localhost:3000/orders/17 --json '{"address": "Paris"}'
+//! $ curl localhost:3000/orders
 //! ```
 //!
 //! Only its tests need `starling-testing`.
 
+mod orders;
 #[cfg(test)]
 mod tests;
 
@@ -41,7 +45,9 @@ async fn shop(client: Client) -> Result<Router, Error> {
         .create_bucket("shop-stock")
         .kind(Kind::BoundedCounter)
         .await?;
+    client.create_bucket(orders::BUCKET).kind(Kind::Map).await?;
     Ok(Router::new()
+        .merge(orders::routes(&client))
         .route("/stock/{item}/{count}", post(deliver))
         .route("/carts/{user}", get(show_cart))
         .route("/carts/{user}/{item}/{count}", post(reserve))
@@ -116,9 +122,12 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         match self.0.kind() {
             _ if self.0.is_sold_out() => (StatusCode::CONFLICT, "sold out\n"),
-            ErrorKind::BadRequest | ErrorKind::BadContext => {
-                (StatusCode::BAD_REQUEST, "bad request\n")
-            }
+            ErrorKind::NotFound => (StatusCode::NOT_FOUND, "no such order\n"),
+            ErrorKind::AlreadyExists => (StatusCode::CONFLICT, "the order exists\n"),
+            ErrorKind::BadRequest
+            | ErrorKind::BadContext
+            | ErrorKind::BadOperation
+            | ErrorKind::TooLarge => (StatusCode::BAD_REQUEST, "bad request\n"),
             _ => (StatusCode::SERVICE_UNAVAILABLE, "try again\n"),
         }
         .into_response()

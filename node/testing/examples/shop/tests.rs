@@ -1,9 +1,12 @@
 //! The shop on a real cluster.
 
 use reqwest::{Method, RequestBuilder, StatusCode};
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
+use super::orders::Order;
 use super::{SESSION, shop};
+use starling::Documents;
 use starling_testing::TestCluster;
 
 /// Starts an instance of the shop. Returns a function that makes requests to it.
@@ -50,4 +53,41 @@ async fn a_forged_token_is_refused_and_an_outage_is_reported() {
     cluster.pause(0);
     let response = shop(Method::GET, "/carts/ada").send().await.unwrap();
     assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+}
+
+#[tokio::test]
+async fn two_browsers_edit_one_order_and_the_listing_shows_both_changes() {
+    assert_eq!(Documents::<Order>::check(), []);
+    let cluster = TestCluster::start(3).await.unwrap();
+    let shop = open(&cluster).await;
+    let get = async |path| -> Value {
+        let response = shop(Method::GET, path).send().await.unwrap();
+        response.text().await.unwrap().parse().unwrap()
+    };
+    let post = async |path, body: &Value| {
+        let request = shop(Method::POST, path).header("content-type", "application/json");
+        request
+            .body(body.to_string())
+            .send()
+            .await
+            .unwrap()
+            .status()
+    };
+    let order = json!({"address": "London"});
+    assert_eq!(post("/orders/17", &order).await, StatusCode::OK);
+    assert_eq!(post("/orders/17", &order).await, StatusCode::CONFLICT);
+
+    let (mut first, mut second) = (get("/orders/17").await, get("/orders/17").await);
+    first["address"] = json!("Paris");
+    second["is_gift"] = json!(true);
+    second["new_note"] = json!("Ring twice");
+    for _ in 0..2 {
+        assert_eq!(post("/orders/17/forms/a", &first).await, StatusCode::OK);
+        assert_eq!(post("/orders/17/forms/b", &second).await, StatusCode::OK);
+    }
+    let merged = json!({"address": "Paris", "is_gift": true, "notes": ["Ring twice"]});
+    assert_eq!(
+        get("/orders").await,
+        json!({"orders": {"17": merged}, "next": null})
+    );
 }
