@@ -72,6 +72,8 @@ pub enum Feature {
     LagReports,
     /// Default writes, and the other writes and requirements that documents need.
     Documents,
+    /// Comparisons that say whether their vnode counts for reads, and whether their node lags.
+    OwnFitness,
 }
 
 impl Gate {
@@ -125,7 +127,7 @@ impl Gate {
             | Feature::AbridgedReads
             | Feature::BucketIndex
             | Feature::LagReports => 6,
-            Feature::Documents => 7,
+            Feature::Documents | Feature::OwnFitness => 7,
         };
         self.format >= since
     }

@@ -2,6 +2,7 @@
 
 use serde::ser::SerializeTuple;
 use serde::{Deserialize, Serialize, Serializer};
+use serde_bytes::Bytes;
 
 use super::encoded;
 use crdt::Clock;
@@ -106,13 +107,22 @@ impl Differences {
         self.pulls_from_afar |= other.pulls_from_afar;
     }
 
+    /// Before format 7, a node only says that some of its vnodes have lost data. That may be any
+    /// vnode which is not fully synced.
+    pub(crate) fn infer_catch_ups(&mut self) {
+        let has_lost_data = self.fitness().is_some_and(|fitness| fitness.has_lost_data);
+        for difference in &mut self.differing {
+            difference.is_catching_up |= has_lost_data && !difference.whole;
+        }
+    }
+
     pub(crate) fn fitness(&self) -> Option<Fitness> {
         self.outlook.as_ref()?.fitness
     }
 }
 
 /// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Difference {
     /// The vnode.
     pub vnode: VnodeId,
@@ -128,8 +138,34 @@ pub struct Difference {
     /// heard.
     pub whole: bool,
     /// The name of the archive that was left out of both clocks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub archive: Option<u64>,
+    /// The vnode did not count for reads when it had this clock. Only sent from format 7 on.
+    #[serde(default)]
+    pub is_catching_up: bool,
+}
+
+/// Leaves out the last fields while they are empty, because earlier releases do not accept them.
+impl Serialize for Difference {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.is_catching_up {
+            true => 7,
+            false => 5 + usize::from(self.archive.is_some()),
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.vnode)?;
+        fields.serialize_element(&self.incarnation)?;
+        fields.serialize_element(Bytes::new(&self.clock.encode()))?;
+        fields.serialize_element(Bytes::new(&self.durable.encode()))?;
+        fields.serialize_element(&self.whole)?;
+        if length > 5 {
+            fields.serialize_element(&self.archive)?;
+        }
+        if length > 6 {
+            fields.serialize_element(&self.is_catching_up)?;
+        }
+        fields.end()
+    }
 }
 
 /// What an owner has of a vnode.

@@ -1,9 +1,10 @@
 //! Which vnodes this node owns, and who else owns them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::node::batch::StrongScope;
 use crate::node::shards::Shard;
+use crate::partition::owners::OwnersByRegion;
 use crate::partition::vnode::Vnode;
 use ring::change::Phase;
 use ring::{NodeId, QBits, Ring, VnodeId};
@@ -91,6 +92,29 @@ impl Topology {
         owners
             .filter(|&node| !self.is_distant(node) && !ring.is_removed(node))
             .collect()
+    }
+
+    pub(crate) fn owners_by_region(&self, id: VnodeId) -> OwnersByRegion {
+        let Some(ring) = &self.ring else {
+            return OwnersByRegion::default();
+        };
+        let mut regions: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
+        for owner in ring
+            .owners(id.n, id.partition)
+            .iter()
+            .flat_map(|list| list.iter())
+        {
+            regions
+                .entry(ring.region_of(owner))
+                .or_default()
+                .push(owner);
+        }
+        OwnersByRegion {
+            local: regions
+                .remove(&ring.region_of(self.node))
+                .unwrap_or_default(),
+            distant: regions.into_values().collect(),
+        }
     }
 
     /// Returns the nodes in other regions.

@@ -273,7 +273,7 @@ impl Vnodes {
                 && let Some(mut vnode) = self.start(id, batch.now.time, &batch.stage)
             {
                 if new_counts.contains(&id.n) && vnode.clock() == &Clock::default() {
-                    vnode.end_catch_up();
+                    vnode.mark_unused();
                 }
                 self.serve(vnode, batch);
             }
@@ -414,7 +414,7 @@ impl Vnodes {
     ) -> Result<Vnode, SourceError> {
         let mut vnode = Vnode::recover(id, self.vnode_setup(may_lack_writes), source)?;
         vnode.set_owners(self.topology.other_owners(id));
-        vnode.set_distant(self.topology.distant());
+        vnode.set_regions(self.topology.distant(), self.topology.owners_by_region(id));
         vnode.set_first_owner(self.topology.stable_first_owner(id));
         vnode.set_dropped(&self.dropped);
         vnode.set_filling(self.topology.is_filling(id));

@@ -433,9 +433,10 @@ impl Replica {
             let others = self.vnodes.other_owners(id);
             peers.extend(&others);
             let first_owner = self.vnodes.topology.stable_first_owner(id);
+            let regions = self.vnodes.topology.owners_by_region(id);
             if let Some(vnode) = self.vnodes.get_mut(&id) {
                 vnode.set_owners(others);
-                vnode.set_distant(&distant);
+                vnode.set_regions(&distant, regions);
                 vnode.set_first_owner(first_owner);
             }
         }

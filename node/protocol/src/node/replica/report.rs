@@ -170,7 +170,7 @@ impl Replica {
         let awaited = self
             .awake()
             .filter(is_refilled)
-            .flat_map(|vnode| vnode.owners().awaited_neighbours());
+            .flat_map(|vnode| vnode.owners().awaited());
         awaited
             .filter(|&owner| self.peers.is_silent(owner))
             .collect()

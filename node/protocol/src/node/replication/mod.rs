@@ -26,6 +26,7 @@ use crate::mutants::mutant;
 use crate::node::batch::{Batch, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::partition::owners::PeerView;
+use common::gate::Feature;
 use common::time::Time;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
@@ -355,6 +356,11 @@ impl Replication<'_> {
                     differences.differing.extend(vnode.difference(print));
                 }
                 None => differences.unknown.push(print.vnode),
+            }
+        }
+        if !self.vnodes.conditions.gate.has(Feature::OwnFitness) {
+            for difference in &mut differences.differing {
+                difference.is_catching_up = false;
             }
         }
         differences

@@ -6,14 +6,19 @@
 //! so. An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
 //! bucket is the first to use count at once.
 //!
-//! A vnode that has lost its data may have been one of only two copies of a write. So it skips
-//! owners in its region only while the remaining ones meet every write majority: none of three,
-//! and one of four or five.
+//! A vnode that has *lost data* proves nothing by what it lacks, so empty vnodes must not count on
+//! each other's word. Such a vnode also needs one of these:
+//!
+//! - It has caught up with half of one region's owners, which all counted when they sent their
+//!   clocks. Those owners meet every write majority of that region. To skip a neighbour, this must
+//!   hold for the vnode's own region, and n must be at least 4.
+//! - It has caught up with all owners in all regions. No better copy exists then, but the vnode
+//!   reports a possible loss.
 //!
 //! After `kill -9` or an orderly stop a vnode lacks nothing that it acknowledged as `wal` or
 //! `synced`, so it counts at once.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use crate::base::keys::{catch_up_key, catch_up_key_beside, checkpoint_range};
@@ -29,11 +34,31 @@ pub(crate) struct CatchUp {
     is_marked: bool,
     /// The vnode is new, was emptied, or comes from a copy of the disk.
     has_lost_data: bool,
-    /// The unreachable owners in this region that such a vnode does without.
-    skipped: usize,
-    /// The owners that this vnode no longer waits for: it has seen what they had, or they are
-    /// unreachable.
-    finished: BTreeSet<NodeId>,
+    /// The catch-up has ended without enough intact owners.
+    may_have_lost_writes: bool,
+    /// The owners that this vnode no longer waits for.
+    progress: BTreeMap<NodeId, Progress>,
+    regions: OwnersByRegion,
+}
+
+/// Why a vnode no longer waits for an owner. Later variants prove more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Progress {
+    /// The owner is unreachable, and in the same region.
+    SkippedNeighbour,
+    /// The owner is unreachable, and in another region.
+    SkippedDistant,
+    /// The vnode has all events of the owner, which was catching up itself.
+    Merged,
+    /// The vnode has all events of the owner, which counted for reads.
+    Intact,
+}
+
+/// The owners that reads ask, including removed ones, which were part of earlier majorities.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OwnersByRegion {
+    pub(crate) local: Vec<NodeId>,
+    pub(crate) distant: Vec<Vec<NodeId>>,
 }
 
 impl CatchUp {
@@ -44,8 +69,9 @@ impl CatchUp {
             is_under_way: must_catch_up || is_marked,
             is_marked,
             has_lost_data: false,
-            skipped: 0,
-            finished: BTreeSet::new(),
+            may_have_lost_writes: false,
+            progress: BTreeMap::new(),
+            regions: OwnersByRegion::default(),
         }
     }
 
@@ -73,19 +99,43 @@ impl CatchUp {
         self.is_under_way && self.has_lost_data
     }
 
-    /// Does the vnode still wait for an owner?
-    pub(crate) fn awaits(&self, owner: NodeId) -> bool {
-        self.is_under_way && !self.finished.contains(&owner)
+    /// Has the vnode begun to count although too few intact owners were left?
+    pub(crate) fn may_have_lost_writes(&self) -> bool {
+        self.may_have_lost_writes
     }
 
-    /// Stops waiting for an unreachable owner in this region, if that is safe with `n` copies.
-    pub(crate) fn skip(&mut self, owner: NodeId, n: usize) {
-        mutant!(RecoveredFromSome => return self.finish_with(owner));
+    pub(crate) fn set_regions(&mut self, regions: OwnersByRegion) {
+        self.regions = regions;
+    }
+
+    /// Does the vnode still wait for an owner?
+    pub(crate) fn awaits(&self, owner: NodeId) -> bool {
+        self.is_under_way
+            && match self.progress.get(&owner) {
+                None => true,
+                Some(Progress::SkippedNeighbour) => !self.may_skip_neighbours(),
+                Some(Progress::SkippedDistant) => self.has_lost_data && !self.has_intact_region(),
+                Some(Progress::Merged | Progress::Intact) => false,
+            }
+    }
+
+    fn may_skip_neighbours(&self) -> bool {
+        mutant!(RecoveredFromSome => return true);
+        let local = &self.regions.local;
+        let is_skipped = |progress: &&Progress| **progress == Progress::SkippedNeighbour;
+        let skipped = self.progress.values().filter(is_skipped).count();
         // Beside this vnode, n / 2 owners hold each majority write. One of them must be heard.
-        if self.awaits(owner) && (!self.has_lost_data || self.skipped + 1 < n / 2) {
-            self.skipped += 1;
-            self.finish_with(owner);
-        }
+        !self.has_lost_data || (skipped < local.len() / 2 && self.has_intact_half(local))
+    }
+
+    fn has_intact_region(&self) -> bool {
+        let mut regions = self.regions.distant.iter().chain([&self.regions.local]);
+        regions.any(|owners| self.has_intact_half(owners))
+    }
+
+    fn has_intact_half(&self, owners: &[NodeId]) -> bool {
+        let is_intact = |owner: &&NodeId| self.progress.get(owner) == Some(&Progress::Intact);
+        2 * owners.iter().filter(is_intact).count() >= owners.len().max(1)
     }
 
     /// Is the vnode catching up?
@@ -99,18 +149,32 @@ impl CatchUp {
         !self.is_under_way && !self.is_marked
     }
 
-    /// Stops waiting for an owner.
-    pub(crate) fn finish_with(&mut self, owner: NodeId) {
+    /// Records progress with an owner, unless more is known already.
+    pub(super) fn record(&mut self, owner: NodeId, progress: Progress) {
         if self.is_under_way {
-            self.finished.insert(owner);
+            let known = self.progress.entry(owner).or_insert(progress);
+            *known = progress.max(*known);
         }
+    }
+
+    /// Waits again for a skipped owner, because that owner has answered.
+    pub(super) fn handle_answer(&mut self, owner: NodeId) {
+        self.progress
+            .retain(|node, progress| *node != owner || *progress >= Progress::Merged);
     }
 
     /// Ends the catch-up when no other owner is left to wait for.
     pub(crate) fn end_if_done(&mut self, mut others: impl Iterator<Item = NodeId>) {
-        if self.is_under_way && others.all(|other| self.finished.contains(&other)) {
+        if self.is_under_way && !others.any(|other| self.awaits(other)) {
+            self.may_have_lost_writes = self.has_lost_data && !self.has_intact_region();
             self.is_under_way = false;
         }
+    }
+
+    /// Lets a vnode count whose partition has never had a write.
+    pub(crate) fn end_as_unused(&mut self) {
+        self.is_under_way = false;
+        self.may_have_lost_writes = false;
     }
 
     /// Ends the catch-up. Returns whether it was under way.
@@ -176,7 +240,7 @@ const LOST_DATA: &[u8] = &[1];
 
 #[cfg(test)]
 mod tests {
-    use super::CatchUp;
+    use super::{CatchUp, Progress};
     use crate::base::keys::catch_up_key;
     use crate::base::storage::empty::EmptyStore;
     use crate::base::storage::{Source, Stage, Table};
@@ -197,11 +261,11 @@ mod tests {
             !catch_up.update_marker(ID, &mut stage),
             "it is written once"
         );
-        catch_up.finish_with(others[0]);
+        catch_up.record(others[0], Progress::Intact);
         catch_up.end_if_done(others.into_iter());
         assert!(catch_up.is_under_way());
         assert!(stage.get(Table::Meta, &catch_up_key(ID)).unwrap().is_some());
-        catch_up.finish_with(others[1]);
+        catch_up.record(others[1], Progress::Intact);
         catch_up.end_if_done(others.into_iter());
         assert!(!catch_up.is_under_way() && !catch_up.update_marker(ID, &mut stage));
         assert!(stage.get(Table::Meta, &catch_up_key(ID)).unwrap().is_none());

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use crate::base::messages::Difference;
 use crate::mutants::mutant;
+use catch_up::Progress;
 use clock_history::ClockHistory;
 use common::time::Time;
 use crdt::dots::{Archive, DotSet};
@@ -21,7 +22,7 @@ use crdt::{Clock, Dot, Row};
 use incarnations::Incarnations;
 use ring::NodeId;
 
-pub(crate) use catch_up::CatchUp;
+pub(crate) use catch_up::{CatchUp, OwnersByRegion};
 pub use catch_up::{mark_all_catching_up, mark_all_restored};
 pub(crate) use clocks::Clocks;
 pub(crate) use filling::Filling;
@@ -61,6 +62,8 @@ pub struct PeerView {
     missing_since: Time,
     /// It was fully synced when it reported its clock.
     pub(crate) is_fully_synced: bool,
+    /// It counted for reads when it reported its clock. `None` before its first report.
+    has_counted: Option<bool>,
     /// It has answered the last comparison that it does not have the vnode in use.
     pub(crate) lacks_vnode: bool,
     /// It is in another region.
@@ -258,6 +261,8 @@ impl Owners {
         view.durable = difference.durable;
         view.is_fully_synced = difference.whole;
         view.is_new &= !difference.whole;
+        view.has_counted = Some(!difference.is_catching_up);
+        self.catch_up.handle_answer(peer);
         self.catch_up_with(peer, clock);
         true
     }
@@ -273,33 +278,30 @@ impl Owners {
         view.lacks_vnode = false;
         view.is_fully_synced = true;
         view.is_new = false;
+        view.has_counted = Some(true);
         let incarnation = view.incarnation;
-        self.stop_waiting_for(peer);
+        self.record_progress(peer, Progress::Intact);
         Some(incarnation)
     }
 
-    /// Stops waiting for a peer before this vnode counts for reads.
-    pub(crate) fn stop_waiting_for(&mut self, peer: NodeId) {
-        self.catch_up.finish_with(peer);
+    fn record_progress(&mut self, peer: NodeId, progress: Progress) {
+        self.catch_up.record(peer, progress);
         self.catch_up.end_if_done(self.peers.keys().copied());
     }
 
     /// Stops waiting for an unreachable peer, unless that may have the last copy of a lost write.
-    pub(crate) fn skip(&mut self, peer: NodeId, n: usize) {
-        if self.peer(peer).is_none_or(|view| view.is_distant) {
-            return self.stop_waiting_for(peer);
+    pub(crate) fn skip(&mut self, peer: NodeId) {
+        match self.peer(peer).map(|view| view.is_distant) {
+            Some(true) => self.record_progress(peer, Progress::SkippedDistant),
+            Some(false) => self.record_progress(peer, Progress::SkippedNeighbour),
+            None => {}
         }
-        let neighbours = self.peers.values().filter(|view| !view.is_distant).count();
-        self.catch_up.skip(peer, n.min(neighbours + 1));
-        self.catch_up.end_if_done(self.peers.keys().copied());
     }
 
-    /// Returns the owners in this region with which this vnode has yet to catch up.
-    pub(crate) fn awaited_neighbours(&self) -> impl Iterator<Item = NodeId> {
-        let neighbours = self.peers().filter(|(_, view)| !view.is_distant);
-        neighbours
-            .map(|(node, _)| node)
-            .filter(|&node| self.catch_up.awaits(node))
+    /// Returns the owners with which this vnode has yet to catch up.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        let owners = self.peers.keys().copied();
+        owners.filter(|&node| self.catch_up.awaits(node))
     }
 
     /// Checks whether this vnode has caught up with a peer.
@@ -307,9 +309,11 @@ impl Owners {
         let view = self
             .peers
             .get(&peer)
-            .filter(|_| self.catch_up.is_under_way());
-        if view.is_some_and(|view| clock.covers(&view.clock)) {
-            self.stop_waiting_for(peer);
+            .filter(|view| self.catch_up.is_under_way() && clock.covers(&view.clock));
+        match view.and_then(|view| view.has_counted) {
+            Some(true) => self.record_progress(peer, Progress::Intact),
+            Some(false) => self.record_progress(peer, Progress::Merged),
+            None => {}
         }
     }
 

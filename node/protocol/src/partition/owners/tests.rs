@@ -47,6 +47,7 @@ fn difference(seen: &[u64], durable: &[u64]) -> Difference {
         durable: clock(durable),
         whole: true,
         archive: None,
+        is_catching_up: false,
     }
 }
 

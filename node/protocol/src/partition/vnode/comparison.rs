@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::base::messages::{Difference, Fingerprint, Pull, name_in};
 use crate::base::storage::Stage;
 use crate::mutants::mutant;
-use crate::partition::owners::{Filling, PeerView};
+use crate::partition::owners::{Filling, OwnersByRegion, PeerView};
 use crate::partition::vnode::Vnode;
 use common::time::Time;
 use crdt::{Clock, Dot};
@@ -38,8 +38,9 @@ impl Vnode {
     }
 
     /// Sets which nodes are in other regions, after the owners.
-    pub(crate) fn set_distant(&mut self, distant: &BTreeSet<NodeId>) {
+    pub(crate) fn set_regions(&mut self, distant: &BTreeSet<NodeId>, regions: OwnersByRegion) {
         self.state.owners.set_distant(distant);
+        self.state.owners.catch_up_mut().set_regions(regions);
     }
 
     /// The other owners and what is known of them.
@@ -65,11 +66,12 @@ impl Vnode {
     }
 
     /// Returns how this vnode differs from the fingerprint of another owner; `None` if the clocks
-    /// are equal. A vnode that is not fully synced always differs.
+    /// are equal. A vnode that is not fully synced or is catching up always differs.
     #[must_use]
     pub fn difference(&self, fingerprint: &Fingerprint) -> Option<Difference> {
         let whole = self.awaited().is_none();
         let is_equal = whole
+            && !self.is_catching_up()
             && fingerprint.clock == hash(&self.state.clock)
             && fingerprint.known_durable == hash(self.durable_clock());
         let difference = (!is_equal).then(|| Difference {
@@ -79,6 +81,7 @@ impl Vnode {
             durable: self.durable_clock().clone(),
             whole,
             archive: None,
+            is_catching_up: self.is_catching_up(),
         });
         difference.map(|difference| difference.shortened(fingerprint.archive))
     }
@@ -133,12 +136,7 @@ impl Vnode {
     /// Handles a peer that has been unreachable for so long that this vnode no longer waits for it
     /// to catch up.
     pub fn handle_unreachable(&mut self, peer: NodeId) {
-        self.state.owners.skip(peer, self.state.id.n.into());
-        self.resume_sync_without(peer);
-    }
-
-    /// Lets an interrupted full sync go on although a peer is unreachable.
-    pub(crate) fn resume_sync_without(&mut self, peer: NodeId) {
+        self.state.owners.skip(peer);
         self.full_sync.resume_without(peer, &self.state.owners);
     }
 
@@ -260,6 +258,11 @@ impl Vnode {
             .owners
             .catch_up_mut()
             .update_marker(self.state.id, stage)
+    }
+
+    /// Lets a vnode count for reads at once, because its partition has never had a write.
+    pub(crate) fn mark_unused(&mut self) {
+        self.state.owners.catch_up_mut().end_as_unused();
     }
 
     /// Lets a filled vnode count for reads at once. Returns whether it was catching up.

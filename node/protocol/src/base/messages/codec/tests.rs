@@ -227,6 +227,7 @@ fn replies() -> Vec<PeerReply> {
         durable: clock(),
         whole: true,
         archive: None,
+        is_catching_up: false,
     };
     let differences = Differences {
         differing: vec![difference],

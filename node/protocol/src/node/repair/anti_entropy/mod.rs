@@ -41,6 +41,7 @@ use crate::node::replication::{
 use crate::partition::owners::PeerView;
 use crate::partition::transfer::Progress;
 use crate::partition::vnode::Vnode;
+use common::gate::Feature;
 use common::time::Time;
 use crdt::Clock;
 use pull_order::{Candidate, PullOrder};
@@ -308,9 +309,12 @@ impl AntiEntropy<'_> {
     pub(crate) fn handle_differences(
         &mut self,
         from: NodeId,
-        differences: Differences,
+        mut differences: Differences,
         batch: &mut Batch<'_>,
     ) {
+        if !self.vnodes.conditions.gate.has(Feature::OwnFitness) {
+            differences.infer_catch_ups();
+        }
         self.pulls.may_pull = true;
         self.update_far_behind(from, &differences.differing, batch);
         let Some(peer) = self.peers.get_mut(&from) else {
@@ -473,19 +477,8 @@ impl AntiEntropy<'_> {
             }
         };
         if is_unreachable {
-            // Two new disks must not count each other among the owners that remember.
-            let has_lost_data = |(node, _)| {
-                self.peers
-                    .fitness(node)
-                    .is_some_and(|fitness| fitness.has_lost_data)
-            };
-            let is_another_new = self.peers.iter().any(has_lost_data);
-            let is_needed = is_another_new && !self.vnodes.topology.is_distant(peer);
             self.vnodes
-                .visit_awake(|vnode| match is_needed && vnode.has_lost_data() {
-                    true => vnode.resume_sync_without(peer),
-                    false => vnode.handle_unreachable(peer),
-                });
+                .visit_awake(|vnode| vnode.handle_unreachable(peer));
         }
     }
 
