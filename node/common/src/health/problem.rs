@@ -52,6 +52,8 @@ pub enum Problem {
     },
     /// Vnodes that have lost their data do not count for reads until they have heard these owners.
     AwaitsOwners(Vec<String>),
+    /// This number of vnodes has lost data, and too few intact owners were left to refill them.
+    PossibleLoss(u64),
     /// The peers agree that this node does not keep up.
     Lagging,
     /// Expired keys stay on the disk because these running owners do not keep up.
@@ -105,6 +107,7 @@ impl Problem {
             Self::CatchingUp { .. } => codes::CATCHING_UP,
             Self::Damaged(_) => codes::DAMAGED,
             Self::AwaitsOwners(_) => "awaits_owners",
+            Self::PossibleLoss(_) => codes::POSSIBLE_LOSS,
             Self::Lagging => "lagging",
             Self::TooManyClients(_) => "too_many_clients",
             Self::SweepWaits(_) => codes::SWEEP_WAITS,
@@ -140,8 +143,12 @@ impl Problem {
             }
             Self::AwaitsOwners(owners) => format!(
                 "this node has lost data, and only {} may have some of it; majority reads need \
-                 the other owners meanwhile, but reads with r = 1 and plain writes still work",
+                 the other owners meanwhile, but `--local` reads and plain writes still work",
                 some_of(owners)
+            ),
+            Self::PossibleLoss(vnodes) => format!(
+                "acknowledged writes may be lost: {vnodes} vnodes have lost data, and fewer than \
+                 half of their owners were intact; they now serve everything that any owner had"
             ),
             Self::Lagging => "this node does not keep up, so clients use other owners".to_owned(),
             Self::SweepWaits(owners) => format!(
@@ -233,9 +240,14 @@ impl Problem {
             Self::AwaitsOwners(owners) => {
                 let missing = owners.first().map_or("", String::as_str);
                 return format!(
-                    "start {missing}; if it is lost for good, give up its writes with `starling \
-                     ring remove {missing} --apply --accept-data-loss`"
+                    "start {missing}, or repair the link to it; only if that machine is gone for \
+                     good, give up its writes with `starling ring remove {missing} --apply \
+                     --accept-data-loss`"
                 );
+            }
+            Self::PossibleLoss(_) => {
+                "check recent writes, and see `starling restore --help` for missing keys; \
+                 a restart of the node clears this note"
             }
             Self::Lagging => "check its disk, its CPU and its network; it recovers by itself",
             Self::SweepWaits(_) => "wait if that node is being refilled; otherwise fix or stop it",
@@ -282,6 +294,7 @@ impl Problem {
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
             | Self::AwaitsOwners(_)
+            | Self::PossibleLoss(_)
             | Self::Lagging
             | Self::TooManyClients(_)
             | Self::SweepWaits(_)

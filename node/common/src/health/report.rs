@@ -37,6 +37,8 @@ pub mod codes {
     pub const LONG_EVENT_LOG: &str = "long_event_log";
     /// Expired keys stay because another owner lags.
     pub const SWEEP_WAITS: &str = "sweep_waits";
+    /// Vnodes were refilled from too few intact owners. They serve requests again.
+    pub const POSSIBLE_LOSS: &str = "possible_loss";
 }
 
 /// The reports of the nodes that answered, by node id.
@@ -169,6 +171,7 @@ pub fn is_urgent(reason: &Reason) -> bool {
         codes::CERTIFICATE_ENDS,
         codes::LONG_EVENT_LOG,
         codes::SWEEP_WAITS,
+        codes::POSSIBLE_LOSS,
     ]
     .contains(&reason.code.as_str())
 }

@@ -57,6 +57,8 @@ pub struct Statistics {
     pub peers_ahead: BTreeSet<NodeId>,
     /// The silent owners without which vnodes that have lost their data do not count for reads.
     pub needed_owners: BTreeSet<NodeId>,
+    /// The vnodes that were refilled from too few intact owners.
+    pub possible_losses: u64,
     /// The running owners that keep expired keys from being removed.
     pub sweep_blockers: BTreeSet<NodeId>,
 
@@ -193,6 +195,7 @@ impl Statistics {
             lags: replica.lags(now),
             peers_ahead: replica.peers_ahead(),
             needed_owners: replica.needed_owners(),
+            possible_losses: count(replica.possible_losses()),
             sweep_blockers: replica
                 .awake()
                 .flat_map(|vnode| vnode.sweep_blockers(now))
@@ -274,6 +277,7 @@ impl Statistics {
         }
         self.peers_ahead.extend(&other.peers_ahead);
         self.needed_owners.extend(&other.needed_owners);
+        self.possible_losses += other.possible_losses;
         self.sweep_blockers.extend(&other.sweep_blockers);
         for (region, &lag) in &other.region_lags {
             let known = self.region_lags.entry(region.clone()).or_default();

@@ -176,6 +176,14 @@ impl Replica {
             .collect()
     }
 
+    /// Returns how many vnodes were refilled from too few intact owners.
+    #[must_use]
+    pub fn possible_losses(&self) -> usize {
+        self.vnodes()
+            .filter(|vnode| vnode.owners().catch_up().may_have_lost_writes())
+            .count()
+    }
+
     /// Returns how far each peer and this node are apart.
     #[must_use]
     pub fn lags(&self, now: Time) -> BTreeMap<NodeId, Lag> {

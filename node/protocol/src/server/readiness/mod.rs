@@ -84,6 +84,10 @@ impl Health {
             .extend(statistics.connections_at_limit.map(Problem::TooManyClients));
         let long_log = long_event_log(statistics, &self.names);
         readiness.problems.extend(long_log);
+        let losses = statistics.possible_losses;
+        readiness
+            .problems
+            .extend((losses > 0).then_some(Problem::PossibleLoss(losses)));
         readiness.add_certificates(certificates);
         readiness
     }
@@ -160,6 +164,7 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
         | Problem::Lagging
         | Problem::TooManyClients(_)
         | Problem::AwaitsOwners(_)
+        | Problem::PossibleLoss(_)
         | Problem::SweepWaits(_)
         | Problem::LacksVoters(_)
         | Problem::LongEventLog { .. }
