@@ -206,13 +206,15 @@ fn is_removed(key: &RowKey, dot: Dot, replies: &Replies) -> bool {
     })
 }
 
-/// Will the answer show a version that fewer than `r` owners have?
+/// Will the answer show a version that fewer than `r` intact owners have?
 fn is_rare(key: &RowKey, dot: Dot, r: u8, replies: &Replies) -> bool {
     let shows = |reply: &&RowsRead| {
         reply.clock.contains(dot)
             || row_in(reply, key).is_some_and(|row| row.versions().contains_key(&dot))
     };
-    replies.values().filter(shows).count() < r.into() && !is_removed(key, dot, replies)
+    // A new disk may have pulled a first attempt without the record of its retry.
+    let witnesses = replies.values().filter(|reply| !reply.catching_up);
+    witnesses.filter(shows).count() < r.into() && !is_removed(key, dot, replies)
 }
 
 /// Returns the versions of a row that share their operation, if other owners have removed only some

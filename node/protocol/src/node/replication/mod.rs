@@ -14,7 +14,7 @@ mod wall_clock;
 
 use std::collections::BTreeSet;
 
-use crate::base::command::{Command, Sending, Written};
+use crate::base::command::{Command, Rejected, Sending, Written};
 use crate::base::event::Event;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{
@@ -26,6 +26,7 @@ use crate::mutants::mutant;
 use crate::node::batch::{Batch, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::partition::owners::PeerView;
+use crate::partition::vnode::Vnode;
 use common::gate::Feature;
 use common::time::Time;
 use crdt::kinds::Leaf;
@@ -63,6 +64,13 @@ impl Replication<'_> {
             .map(|target| target.prefix.as_bytes());
         if keys.any(|key| self.vnodes.dropped().has_key(key)) {
             return Ok(Err(WriteError::Refused(Refusal::Dropped)));
+        }
+        // Without a hearing, this vnode alone would decide what the key holds.
+        if !command.can_hear
+            && self.vnodes.get(&id).is_some_and(Vnode::has_lost_data)
+            && (command.removes_blindly() || command.needs_recent_state())
+        {
+            return Ok(Err(WriteError::Rejected(Rejected::OwnersDiffer)));
         }
         if command.read_back.is_some() && batch.read_back_bytes >= READ_BACK_BYTES {
             return Ok(Err(WriteError::Refused(Refusal::Overloaded)));

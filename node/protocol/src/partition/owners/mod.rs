@@ -377,13 +377,18 @@ impl Owners {
     }
 
     /// Do all owners but the absent ones hold these events durably, and has this vnode all that
-    /// they had by then?
+    /// they had by then? An owner that has lost data cannot tell.
     pub(crate) fn have_passed(&self, barrier: &DotSet, clock: &Clock, absent: &[NodeId]) -> bool {
         let mut present = self.peers().filter(|(node, _)| !absent.contains(node));
+        let has_passed = |view: &PeerView| {
+            (view.is_fully_synced || view.has_counted == Some(true))
+                && view.durable.dots().covers(barrier)
+                && clock.covers(&view.clock)
+        };
         self.are_known
+            && !self.catch_up.has_lost_data()
             && self.durable.dots().covers(barrier)
-            && present
-                .all(|(_, view)| view.durable.dots().covers(barrier) && clock.covers(&view.clock))
+            && present.all(|(_, view)| has_passed(view))
     }
 
     /// Returns the events that every owner is known to hold durably.
@@ -438,7 +443,7 @@ impl Owners {
         let knows = |view: &&PeerView| {
             view.is_fully_synced && view.clock.contains(dot) && clock.covers(&view.clock)
         };
-        near.filter(knows).take(needed).count() == needed
+        !self.catch_up.has_lost_data() && near.filter(knows).take(needed).count() == needed
     }
 
     /// Is an event of this vnode known to be at a majority of its region?
