@@ -2,19 +2,23 @@
 //! in order.
 //!
 //! ```text
-//! boot = "7a1c8ed0-5a0e-4f4c-9d54-3f1c9e2a7b10/4294967345"
+//! boot = "7a1c8ed0-5a0e-4f4c-9d54-3f1c9e2a7b10/4294967345/21873"
 //! clean = false
 //! ```
 //!
-//! `boot` is the kernel's boot id, which Linux draws at every start, and the id of the mount that
-//! holds the directory. If both are the same, the page cache has outlived the process, and with it
-//! everything that was written but not synced. A file system that was unmounted in between may have
-//! lost some of that, with the same kernel.
+//! `boot` has the kernel's boot id, the id of the mount that holds the directory, and the id of the
+//! file system's superblock. If the kernel and the superblock are the same, the page cache has
+//! outlived the process, and with it everything that was written but not synced. A file system that
+//! was unmounted in between may have lost some of that, with the same kernel.
+//!
+//! The mount decides only where the superblock is unknown. That errs on the safe side: under
+//! systemd or in a container, each start has new mounts of the same superblock.
 //!
 //! After a failed sync nobody knows what the page cache is worth: the kernel marks the pages as
 //! clean although they are not on the disk. The record then names no boot, which equals none.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -24,7 +28,7 @@ use super::error::DirectoryError;
 use super::files::{read_text, replace_file};
 use atomic_file::FileAccess;
 
-/// The kernel's boot id and the mount; empty where they are not known, and then equal to no other.
+/// The kernel's boot id, the mount and the superblock. An empty id equals no other.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(transparent)]
 pub(super) struct BootId(String);
@@ -35,8 +39,10 @@ impl BootId {
         let Ok(boot) = fs::read_to_string(BOOT_ID) else {
             return Self::unknown();
         };
-        let boot = boot.trim();
-        Self(mount_of(directory).map_or_else(|| boot.to_owned(), |id| format!("{boot}/{id}")))
+        let ids = [mount_of(directory), superblock_of(directory)];
+        let mut parts = vec![boot.trim().to_owned()];
+        parts.extend(ids.into_iter().map_while(|id| Some(id?.to_string())));
+        Self(parts.join("/"))
     }
 
     /// Equals no page cache, not even itself.
@@ -49,11 +55,16 @@ impl BootId {
         Self(id.to_owned())
     }
 
-    /// Whether what was written under `self` is still there under `other`. A record of the first
-    /// release names no mount.
+    /// Whether what was written under `self` is still there under `other`. Records of earlier
+    /// releases have fewer parts.
     fn survives_in(&self, other: &Self) -> bool {
-        let is_of_boot = || !self.0.contains('/') && other.0.split('/').next() == Some(&self.0);
-        !self.0.is_empty() && (self.0 == other.0 || is_of_boot())
+        let [before, now] = [self, other].map(|id| Vec::from_iter(id.0.split('/')));
+        match (&before[..], &now[..]) {
+            ([boot, _, superblock], [boot_now, _, superblock_now]) => {
+                boot == boot_now && superblock == superblock_now
+            }
+            _ => !self.0.is_empty() && now.starts_with(&before),
+        }
     }
 }
 
@@ -108,6 +119,18 @@ fn mount_of(directory: &Path) -> Option<u64> {
 #[cfg(not(target_os = "linux"))]
 fn mount_of(_directory: &Path) -> Option<u64> {
     None
+}
+
+/// Identifies the superblock by its directory in sysfs. The kernel creates that directory when the
+/// device is first mounted, and does not reuse its inode number.
+fn superblock_of(directory: &Path) -> Option<u64> {
+    let device = rustix::fs::stat(directory).ok()?.st_dev;
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let name = link.file_name()?;
+    ["/sys/fs/ext4", "/sys/fs/xfs", "/sys/fs/f2fs"]
+        .into_iter()
+        .find_map(|driver| Some(fs::metadata(Path::new(driver).join(name)).ok()?.ino()))
 }
 
 /// Replaces the record.

@@ -97,6 +97,20 @@ fn a_file_system_that_was_mounted_again_counts_as_a_machine_crash() {
 }
 
 #[test]
+fn a_new_mount_of_the_same_superblock_is_no_machine_crash() {
+    let parent = directory();
+    drop(open(parent.path(), "kernel/7/100"));
+    for (now, expected) in [
+        ("kernel/8/100", LastShutdown::ProcessCrash),
+        ("kernel/7/101", LastShutdown::MachineCrash),
+        ("kernel/8", LastShutdown::MachineCrash),
+        ("other/7/100", LastShutdown::MachineCrash),
+    ] {
+        assert_eq!(open(parent.path(), now).1, expected, "{now}");
+    }
+}
+
+#[test]
 fn a_failed_sync_counts_as_a_machine_crash() {
     let parent = directory();
     let (opened, _) = open(parent.path(), "kernel");
