@@ -57,8 +57,8 @@ impl Opened {
         let opened = DataDirectory::open(&config.node.data_dir, owner);
         let (directory, last) = opened.map_err(StartError::Directory)?;
         let storage = config.storage.for_machine(directory.path());
-        let store = match config.storage.engine {
-            EngineKind::Memory => SharedStore::fixed(memory),
+        let (store, last) = match config.storage.engine {
+            EngineKind::Memory => (SharedStore::fixed(memory), last),
             EngineKind::Rocksdb => open_rocksdb(&storage, &directory, last)?,
         };
         let engine = store.borrow();
@@ -127,12 +127,13 @@ fn has_rows(engine: &dyn Engine) -> Result<bool, StartError> {
     scanned.map(|()| has_rows).map_err(StartError::Read)
 }
 
+/// Opens the store. Also returns `last`, or `Restored` if the log has lost synced writes.
 #[cfg(feature = "rocksdb")]
 fn open_rocksdb(
     storage: &StorageSection,
     directory: &DataDirectory,
-    last: LastShutdown,
-) -> Result<SharedStore, StartError> {
+    mut last: LastShutdown,
+) -> Result<(SharedStore, LastShutdown), StartError> {
     use store::{LogRecovery, RocksConfig, RocksEngine};
 
     let database = directory.database();
@@ -154,19 +155,33 @@ fn open_rocksdb(
         compactions = rocks.compactions(),
         "the store is sized for this machine"
     );
-    let open = move |recovery| -> Result<Arc<dyn Engine>, StoreError> {
-        let rocks = RocksConfig { recovery, ..rocks };
-        Ok(Arc::new(RocksEngine::open(&database, rocks)?))
-    };
-    let engine = open(match last {
+    let open = move |recovery| RocksEngine::open(&database, RocksConfig { recovery, ..rocks });
+    let mut engine = open(match last {
         LastShutdown::Fresh | LastShutdown::Clean => LogRecovery::Whole,
-        LastShutdown::ProcessCrash => LogRecovery::Interrupted,
-        LastShutdown::MachineCrash | LastShutdown::Restored => LogRecovery::Beginning,
+        LastShutdown::ProcessCrash | LastShutdown::MachineCrash => LogRecovery::Interrupted,
+        LastShutdown::Restored => LogRecovery::Beginning,
     });
+    // Unsynced pages reach the disk in any order, so a power failure can leave holes in the log.
+    let has_hole =
+        last == LastShutdown::MachineCrash && engine.as_ref().is_err_and(StoreError::is_corruption);
+    if has_hole {
+        tracing::warn!("after a power failure, the log is used up to its first unreadable record");
+        engine = open(LogRecovery::Beginning);
+    }
     let engine = engine.map_err(|error| failed(directory, error))?;
+    if last != LastShutdown::Restored && engine.lacks_synced_writes().unwrap_or(has_hole) {
+        tracing::error!(
+            "the log is damaged, and has lost synced writes; this node does not count for reads \
+             until it has caught up with the other owners: check its disk, and `starling status`"
+        );
+        directory.mark_data_lost().map_err(StartError::Directory)?;
+        last = LastShutdown::Restored;
+    }
     // After a full disk the log ends with an incomplete record.
-    let reopen = Arc::new(move || open(LogRecovery::Interrupted));
-    Ok(SharedStore::new(engine, reopen))
+    let reopen = Arc::new(move || -> Result<Arc<dyn Engine>, StoreError> {
+        Ok(Arc::new(open(LogRecovery::Interrupted)?))
+    });
+    Ok((SharedStore::new(Arc::new(engine), reopen), last))
 }
 
 #[cfg(not(feature = "rocksdb"))]
@@ -174,7 +189,7 @@ fn open_rocksdb(
     _: &StorageSection,
     _: &DataDirectory,
     _: LastShutdown,
-) -> Result<SharedStore, StartError> {
+) -> Result<(SharedStore, LastShutdown), StartError> {
     Err(StartError::NoSuchEngine { engine: "rocksdb" })
 }
 

@@ -143,6 +143,13 @@ pub(super) fn write(directory: &Path, record: &BootRecord) -> Result<(), Directo
     replace_file(&file, text.as_bytes(), FileAccess::Everyone)
 }
 
+/// Removes the record, so that the directory counts as an old copy.
+pub(super) fn remove(directory: &Path) -> Result<(), DirectoryError> {
+    let file = directory.join(NAME);
+    fs::remove_file(&file).map_err(DirectoryError::io("remove", &file))?;
+    Ok(atomic_file::sync_parent(&file)?)
+}
+
 const NAME: &str = "boot.toml";
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

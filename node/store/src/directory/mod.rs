@@ -137,6 +137,15 @@ impl DataDirectory {
         )
     }
 
+    /// Records that synced data is missing. Each opening says [`LastShutdown::Restored`] from now
+    /// on, until [`mark_begun`](Self::mark_begun).
+    ///
+    /// # Errors
+    /// The operating system refuses.
+    pub fn mark_data_lost(&self) -> Result<(), DirectoryError> {
+        boot::remove(&self.path)
+    }
+
     /// Records that everything is on the disk, and closes the directory.
     ///
     /// Call it after the last sync of the store, when nothing writes to it any more.

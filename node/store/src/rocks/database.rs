@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use rocksdb::{CStrLike, ColumnFamily, DB, Error, WriteBatch, WriteOptions};
 
 use super::errors::{Failure, LogFailure};
+use super::watermark::Watermark;
 use crate::error::StoreError;
 use protocol::storage::Table;
 
@@ -16,11 +17,19 @@ pub(super) struct Database {
     pub(super) path: PathBuf,
     pub(super) db: DB,
     log_failure: LogFailure,
+    watermark: Watermark,
+    /// See [`RocksEngine::lacks_synced_writes`](super::RocksEngine::lacks_synced_writes).
+    pub(super) lacks_synced_writes: Option<bool>,
 }
 
 impl Database {
     pub(super) fn new(path: PathBuf, db: DB) -> Self {
+        let watermark = Watermark::new(&path);
         Self {
+            lacks_synced_writes: watermark
+                .read()
+                .map(|synced| db.latest_sequence_number() < synced),
+            watermark,
             path,
             db,
             log_failure: LogFailure::default(),
@@ -61,7 +70,10 @@ impl Database {
 
     /// Writes the log to the disk.
     pub(super) fn sync_log(&self) -> Result<(), StoreError> {
-        self.use_log(|| self.db.flush_wal(true), |failure| failure.to_sync())
+        let sequence = self.db.latest_sequence_number();
+        self.use_log(|| self.db.flush_wal(true), |failure| failure.to_sync())?;
+        self.watermark.advance(sequence);
+        Ok(())
     }
 
     /// Writes all write buffers to files. A log is deleted once no buffer has rows of it.

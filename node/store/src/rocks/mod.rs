@@ -54,6 +54,7 @@ mod row_count;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod watermark;
 
 /// A database on disk, open in this process alone.
 ///
@@ -113,6 +114,14 @@ impl RocksEngine {
             row_counter,
             background_errors: AtomicU64::new(0),
         })
+    }
+
+    /// Returns whether the database was opened with fewer writes than an earlier process had
+    /// synced. `None` if that is unknown, as after a release before 0.5.0. The next sync erases the
+    /// evidence on the disk.
+    #[must_use]
+    pub fn lacks_synced_writes(&self) -> Option<bool> {
+        self.database.lacks_synced_writes
     }
 
     fn unreadable(&self, error: &rocksdb::Error) -> SourceError {

@@ -1,0 +1,66 @@
+//! The file `SYNCED`: how far the log is known to have reached the disk.
+//!
+//! ```text
+//!   u64 sequence number | u64 XXH3 of those bytes       big endian
+//! ```
+//!
+//! After a power failure, a log alone cannot tell a torn tail from damage to synced writes. The
+//! watermark is written after each sync of the log, so it is never ahead of the log. A database
+//! that recovers less has lost synced writes.
+//!
+//! The file itself is left to the kernel's writeback, because a second sync would double the
+//! latency of `synced` writes. So a power failure may set it back by about half a minute.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+#[derive(Debug)]
+pub(super) struct Watermark {
+    path: PathBuf,
+    /// The sequence number that this process has written last.
+    written: Mutex<Option<u64>>,
+}
+
+impl Watermark {
+    pub(super) fn new(database: &Path) -> Self {
+        Self {
+            path: database.join("SYNCED"),
+            written: Mutex::default(),
+        }
+    }
+
+    /// Returns `None` if the file is missing or damaged.
+    pub(super) fn read(&self) -> Option<u64> {
+        let stored = fs::read(&self.path).ok()?;
+        let sequence = u64::from_be_bytes(*stored.first_chunk()?);
+        stored.starts_with(&encode(sequence)).then_some(sequence)
+    }
+
+    /// Records a successful sync of everything up to `sequence`.
+    pub(super) fn advance(&self, sequence: u64) {
+        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        // The log is synced either way, and the next sync tries again.
+        if *written < Some(sequence) && self.write(sequence).is_ok() {
+            *written = Some(sequence);
+        }
+    }
+
+    fn write(&self, sequence: u64) -> io::Result<()> {
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&self.path)?;
+        file.write_all_at(&encode(sequence), 0)
+    }
+}
+
+fn encode(sequence: u64) -> Vec<u8> {
+    let bytes = sequence.to_be_bytes();
+    [bytes, xxh3_64(&bytes).to_be_bytes()].concat()
+}
