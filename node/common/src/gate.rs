@@ -74,6 +74,8 @@ pub enum Feature {
     Documents,
     /// Comparisons that say whether their vnode counts for reads, and whether their node lags.
     OwnFitness,
+    /// Pulls that leave out the events of other keys.
+    NarrowPulls,
 }
 
 impl Gate {
@@ -127,7 +129,7 @@ impl Gate {
             | Feature::AbridgedReads
             | Feature::BucketIndex
             | Feature::LagReports => 6,
-            Feature::Documents | Feature::OwnFitness => 7,
+            Feature::Documents | Feature::OwnFitness | Feature::NarrowPulls => 7,
         };
         self.format >= since
     }

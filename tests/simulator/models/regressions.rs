@@ -76,6 +76,7 @@ fn a_duplicate_increment_is_cancelled_at_once_and_pulled_with_the_winning_copy()
         incarnation: 2,
         want: [cancellation].into_iter().collect(),
         have: loser.vnode.clock().clone(),
+        need: None,
     };
     let stage = Stage::new(&winner.engine);
     let pulled = winner.vnode.answer_pull(&pull, &Limits::default(), &stage);
@@ -98,6 +99,7 @@ fn a_pulled_row_comes_with_every_event_that_changed_it() {
         incarnation: 2,
         want: dots(&second),
         have,
+        need: None,
     };
     let disk = &source.engine;
     let pulled = source

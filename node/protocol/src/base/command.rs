@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::base::keys::{KeyPrefix, RowKey};
-use crate::base::messages::{Change, Excerpt, RowsRead, Selection};
+use crate::base::messages::{Change, Excerpt, Need, RowsRead, Selection};
 use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -50,6 +50,8 @@ pub struct Heard {
     pub by_any: DotSet,
     /// The events that all of them have.
     pub by_all: DotSet,
+    /// Events of other keys that a full disk has not pulled. They are not part of `by_any`.
+    pub unrelated: DotSet,
     /// Every owner was heard, so an event that none of them has is lost.
     pub is_everyone: bool,
     /// The events that cannot have followed this write, unless `by_any` has an attempt of it.
@@ -208,6 +210,15 @@ impl Command {
     #[must_use]
     pub fn grows(&self) -> bool {
         self.targets.iter().any(Target::grows)
+    }
+
+    /// Returns the rows that a full disk may fetch for it. `None` unless it only removes.
+    pub(crate) fn need(&self) -> Option<Box<Need>> {
+        let keys = self.targets.iter().map(|target| &target.prefix);
+        match self.grows() {
+            true => None,
+            false => Some(Need::of_removal(keys.clone().min()?, keys.max()?)),
+        }
     }
 
     /// Do its keys expire as a whole?

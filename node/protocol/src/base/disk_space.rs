@@ -128,6 +128,13 @@ impl RoomGauge {
         self.room.takes_writes() && free >= log_bytes.saturating_add(Self::LEAST / 4)
     }
 
+    /// Whether reads may fetch rows while `free` bytes are free. They get the upper half of the
+    /// space between the reserve and the end of all writes. The lower half is for deletes.
+    #[must_use]
+    pub fn has_room_for_reads(&self, free: u64) -> bool {
+        free >= self.reserve / 8 * 5
+    }
+
     /// The result of the last measurement.
     #[must_use]
     pub fn room(&self) -> Room {

@@ -1,6 +1,7 @@
 //! What the coordinator is told about the state of its peers and of its own node.
 
 use super::{Coordinator, PeerHealth};
+use common::gate::{Feature, Gate};
 use ring::NodeId;
 
 impl Coordinator {
@@ -26,6 +27,11 @@ impl Coordinator {
     /// their rights, their bucket, its owners, or that this node hears of all changes.
     pub fn interrupt_polls(&mut self) {
         self.polls.interrupt(&mut self.outbox);
+    }
+
+    /// Sets the formats that all nodes understand.
+    pub(crate) fn set_gate(&mut self, gate: Gate) {
+        self.outbox.has_narrow_pulls = gate.has(Feature::NarrowPulls);
     }
 
     /// Sets the share of the writes that this node must refuse because its store lags, in

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::keys::RowKey;
-use crate::base::messages::{Again, KeyedRow, PeerRequest, RowsRead, Selection};
+use crate::base::messages::{Again, KeyedRow, Need, PeerRequest, RowsRead, Selection};
 use crate::coordinator::ReadOperation;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read_repair::dots;
@@ -85,6 +85,7 @@ impl Doubts {
         let (here, vnode) = (out.node(), operation.vnode);
         let mut pulls = 0;
         for (holder, dots) in doubtful {
+            let need = Need::of_read(&operation.selection).filter(|_| out.has_narrow_pulls);
             if holder == here {
                 let others = replies.keys().copied().filter(|&node| node != here);
                 let others: Vec<NodeId> = others.collect();
@@ -93,6 +94,7 @@ impl Doubts {
                     vnode,
                     durability,
                     dots,
+                    need,
                 });
                 out.call(ticket, &others, request, operation.deadline);
                 pulls += others.len();
@@ -102,6 +104,7 @@ impl Doubts {
                     ticket,
                     vnode,
                     dots,
+                    need,
                     from,
                 });
                 pulls += 1;

@@ -56,6 +56,8 @@ pub(crate) struct Hearing {
     /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
     /// answered.
     pulls: Option<Vec<NodeId>>,
+    /// The events that a full disk has not pulled, because they belong to other keys.
+    unrelated: DotSet,
     failed: Option<OperationError>,
 }
 
@@ -118,6 +120,7 @@ impl Hearing {
             ask_all_at: Some(ask_all_at),
             replies: BTreeMap::new(),
             pulls: None,
+            unrelated: DotSet::default(),
             failed: (possible < required).then_some(OperationError::Unavailable {
                 reachable: possible,
                 required,
@@ -239,10 +242,15 @@ impl Hearing {
             out.submit(Input::Hold {
                 ticket: self.ticket,
                 vnode: self.operation.vnode,
-                dots: self.lacking_of(from),
+                dots: self.lacking_of(from).difference(&self.unrelated),
+                need: self.operation.command.need(),
                 from: Some(from),
             });
         }
+    }
+
+    pub(super) fn handle_unrelated(&mut self, events: &DotSet) {
+        self.unrelated.join(events);
     }
 
     /// Handles the end of a pull, complete or not.
@@ -303,6 +311,9 @@ impl Hearing {
         for reply in self.replies.values() {
             by_any.join(reply.clock.dots());
         }
+        if !self.unrelated.is_empty() {
+            by_any = by_any.difference(&self.unrelated);
+        }
         // An empty new disk must not make every event look disputed, so a complete quorum overrules
         // it.
         let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
@@ -323,6 +334,7 @@ impl Hearing {
             waited_before_ms: u64::try_from(self.begun.since(begun).as_millis()).unwrap_or(0),
             by_any,
             by_all,
+            unrelated: self.unrelated.clone(),
             is_everyone: self.owners.all().iter().all(has_answered),
         }
     }

@@ -23,6 +23,7 @@ use crate::coordinator::{OperationError, OperationResult};
 use crate::node::batch::{Held, Input, WriteError};
 use crate::partition::vnode::Written;
 use common::time::{Moment, Time};
+use crdt::dots::DotSet;
 use ring::{LayoutId, NodeId};
 
 /// An operation in flight.
@@ -68,6 +69,15 @@ impl InFlight {
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
             Self::Read(read) => read.handle_pulled(acked),
             Self::ClocksFirst(_) | Self::Hearing(_) | Self::Inspect(_) => {}
+        }
+    }
+
+    /// Handles events that a full disk has not pulled, because they belong to other keys.
+    pub(crate) fn handle_unrelated(&mut self, events: &DotSet) {
+        match self {
+            Self::Hearing(hearing) => hearing.handle_unrelated(events),
+            Self::Confirmation(confirmation) => confirmation.handle_unrelated(events),
+            Self::Write(_) | Self::Read(_) | Self::ClocksFirst(_) | Self::Inspect(_) => {}
         }
     }
 

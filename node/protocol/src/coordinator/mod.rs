@@ -381,8 +381,13 @@ impl Coordinator {
                 let rows = result.map_err(OperationError::Refused);
                 self.handle_rows(now, ticket, self.node, rows);
             }
-            Output::Held { ticket, held } => {
+            Output::Held {
+                ticket,
+                held,
+                unrelated,
+            } => {
                 self.update(now, ticket, |operation, out| {
+                    operation.handle_unrelated(&unrelated);
                     operation.handle_held(now.time, held, out);
                 });
             }
@@ -409,6 +414,12 @@ impl Coordinator {
         let failed = match reply {
             Some(PeerReply::Rows(rows)) => return self.handle_rows(now, ticket, from, Ok(rows)),
             Some(PeerReply::Acked) => return self.handle_ack(now, ticket, from, true),
+            Some(PeerReply::AckedExcept(unrelated)) => {
+                return self.update(now, ticket, |operation, out| {
+                    operation.handle_unrelated(&unrelated);
+                    operation.handle_ack(now.time, from, true, out);
+                });
+            }
             Some(PeerReply::Relayed(acked)) => {
                 return self.update(now, ticket, |operation, out| {
                     operation.handle_relayed(from, &acked, out);

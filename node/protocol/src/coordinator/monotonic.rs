@@ -15,12 +15,13 @@
 //! An owner holds the answer if its clock has every event that any of the joined clocks has, and
 //! its rows show no such event that the answer does not show. Its reply is as durable as the read
 //! asks. Clocks are those of the whole partition, so writes to other keys at the same moment often
-//! cost the extra round trips too.
+//! cost the extra round trips too. An owner with a full disk pulls only the events of the key, and
+//! names the others, which then no longer count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::base::messages::{Again, PeerRequest, RowsRead};
+use crate::base::messages::{Again, Need, PeerRequest, RowsRead};
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
 use crate::mutants::mutant;
@@ -143,6 +144,10 @@ impl Confirmation {
             })
     }
 
+    pub(super) fn handle_unrelated(&mut self, events: &DotSet) {
+        self.seen = self.seen.difference(events);
+    }
+
     /// Handles an owner's answer whether it has pulled what it lacked. If it has, its rows are read
     /// again.
     pub(crate) fn handle_ack(&mut self, now: Time, owner: NodeId, acked: bool, out: &mut Outbox) {
@@ -223,11 +228,13 @@ impl Confirmation {
         }
         let vnode = self.operation.vnode;
         let dots = self.seen.clone();
+        let need = Need::of_read(&self.operation.selection).filter(|_| out.has_narrow_pulls);
         if is_here {
             let again = Again {
                 vnode,
                 durability: Durability::Memory,
                 dots,
+                need,
             };
             let request = PeerRequest::Again(again);
             out.call(self.ticket, &asked, request, self.operation.deadline);
@@ -236,6 +243,7 @@ impl Confirmation {
                 ticket: self.ticket,
                 vnode,
                 dots,
+                need,
                 from: Some(from),
             });
         }

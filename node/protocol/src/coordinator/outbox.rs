@@ -58,6 +58,9 @@ pub(crate) struct Outbox {
     pub(crate) pace: LatencyTracker,
     /// The nodes in other regions.
     pub(crate) distant: BTreeSet<NodeId>,
+    /// All nodes accept a [`Need`](crate::base::messages::Need). Set before any request is
+    /// accepted.
+    pub(super) has_narrow_pulls: bool,
     /// How fast those answer.
     distant_pace: LatencyTracker,
     /// The number of hedged reads.
@@ -88,6 +91,7 @@ impl Outbox {
             archives: FxHashMap::default(),
             pace,
             distant: BTreeSet::new(),
+            has_narrow_pulls: true,
             distant_pace: LatencyTracker::new(LONGEST_CROSSING),
             hedged: 0,
             values_fetched: 0,

@@ -7,7 +7,7 @@
 //! context becomes a sibling. Removals without a context, conditional writes and removals of whole
 //! collections are refused.
 
-use crate::base::messages::{Again, Kept, PeerRequest, Refusal, Replicate, RowsRead};
+use crate::base::messages::{Again, Kept, Need, PeerRequest, Refusal, Replicate, RowsRead};
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
@@ -53,6 +53,8 @@ pub(crate) struct Write {
     owners_until: Option<Time>,
     /// Fetches the session's events that this node lacks. `None` once none is missing.
     catch_up: Option<CatchUp>,
+    /// The rows that an owner with a full disk may pull for a removal.
+    need: Option<Box<Need>>,
     entered: Option<Entered>,
     failed: Option<OperationError>,
     timed_out: bool,
@@ -119,14 +121,18 @@ impl Write {
             failed = failed.or(Some(OperationError::SessionBehind));
         }
         let is_other = |node: &NodeId| *node != here && !stands_in && !owners.is_removed(*node);
+        let need = operation.command.need().filter(|_| out.has_narrow_pulls);
         Self {
             ticket,
             here,
             owners: count(owners.read().len()),
             other_owners: all.into_iter().filter(is_other).collect(),
             relays: relays.filter(|_| !stands_in),
-            late_owners: (owners.are_changing() || operation.command.read_back.is_some())
-                .then(LateOwners::default),
+            late_owners: (owners.are_changing()
+                || operation.command.read_back.is_some()
+                || need.is_some())
+            .then(LateOwners::default),
+            need,
             stands_in,
             tally,
             stand_ins: StandIns::new(stand_ins),
@@ -196,6 +202,7 @@ impl Write {
                 ticket: self.ticket,
                 vnode: self.operation.vnode,
                 dots: catch_up.missing().clone(),
+                need: None,
                 from,
             });
         }
@@ -292,6 +299,7 @@ impl Write {
                     vnode,
                     durability,
                     dots,
+                    need: self.need.clone(),
                 };
                 self.kept = self.operation.sloppy.then(|| Kept::Again(again.clone()));
                 self.send_to_owners(PeerRequest::Again(again), out);
@@ -498,6 +506,7 @@ impl Write {
                 vnode: self.operation.vnode,
                 durability: self.operation.durability,
                 dots: entered.dots.clone(),
+                need: self.need.clone(),
             };
             let request = PeerRequest::Again(again);
             out.call(self.ticket, &owners, request, self.operation.deadline);

@@ -54,7 +54,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         needed: 1,
     })));
     requests.extend(writes.into_iter().map(PeerRequest::Replicate));
-    let mut replies = vec![PeerReply::Refused(Refusal::Dropped)];
+    let mut replies = vec![
+        PeerReply::Refused(Refusal::Dropped),
+        PeerReply::AckedExcept(crdt::dots::DotSet::default()),
+    ];
     for request in requests.clone() {
         replies.extend(cluster.ask(c, a, request));
     }
@@ -110,6 +113,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
     assert_every_variant!(
         replies,
         PeerReply::Acked
+            | PeerReply::AckedExcept(_)
             | PeerReply::Rows(_)
             | PeerReply::Differences(_)
             | PeerReply::Pulled(_)
@@ -294,6 +298,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
             vnode,
             durability: Durability::Wal,
             dots: want.clone(),
+            need: None,
         }),
         PeerRequest::Compare(vec![Fingerprint {
             vnode,
@@ -313,6 +318,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
             incarnation,
             want,
             have: have.clone(),
+            need: None,
         }),
         PeerRequest::PullKey(PullKey {
             vnode,

@@ -139,6 +139,7 @@ fn a_stand_in_does_not_count_as_a_copy_of_a_write_that_it_will_not_deliver() {
             vnode: logged.vnode,
             durability: logged.durability,
             dots: changes.map(|change| change.event.dot).collect(),
+            need: None,
         })
     };
 

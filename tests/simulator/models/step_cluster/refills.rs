@@ -195,6 +195,7 @@ fn a_node_with_clients_sends_a_backlog_in_small_parts() {
             incarnation: 0,
             want,
             have: Clock::default(),
+            need: None,
         };
         match cluster.ask(asker, owner, PeerRequest::Pull(pull)) {
             Some(PeerReply::Pulled(pulled)) => pulled.bundle.events.len(),

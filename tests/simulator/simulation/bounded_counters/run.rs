@@ -211,6 +211,7 @@ impl CounterRun {
                 vnode,
                 durability,
                 dots,
+                need: None,
             }),
             Sending::Held(holders) => {
                 if !holders.is_empty() {

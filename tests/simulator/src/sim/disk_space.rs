@@ -43,8 +43,8 @@ impl Simulation {
         if let Some(process) = &mut here.process
             && (self.plan.has(Feature::FullDisks) || self.plan.has(Feature::SickNode))
         {
-            let room = process.gauge.handle_free(here.free_bytes);
-            process.replica.set_space(here.free_bytes, room);
+            process.gauge.handle_free(here.free_bytes);
+            process.replica.set_space(here.free_bytes, &process.gauge);
         }
     }
 

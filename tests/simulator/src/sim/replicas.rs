@@ -1,7 +1,7 @@
 //! The replicas of a simulated node: one, or one for each of its shards. They are used like a
 //! single one, and write their batches together.
 
-use protocol::disk_space::Room;
+use protocol::disk_space::RoomGauge;
 use protocol::messages::Refusal;
 use protocol::repair::hints::Hints;
 use protocol::replica::{
@@ -135,10 +135,11 @@ impl Replicas {
         outputs
     }
 
-    pub(crate) fn set_space(&mut self, free_bytes: u64, room: Room) {
+    pub(crate) fn set_space(&mut self, free_bytes: u64, gauge: &RoomGauge) {
         for replica in &mut self.shards {
             replica.handle_free(free_bytes);
-            replica.set_room(room);
+            replica.set_room(gauge.room());
+            replica.set_room_for_reads(gauge.has_room_for_reads(free_bytes));
         }
     }
 

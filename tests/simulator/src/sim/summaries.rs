@@ -84,7 +84,7 @@ impl fmt::Display for RequestSummary<'_> {
 impl fmt::Display for ReplySummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            PeerReply::Acked => f.write_str("acked"),
+            PeerReply::Acked | PeerReply::AckedExcept(_) => f.write_str("acked"),
             PeerReply::Rows(rows) => {
                 let suffix = if rows.catching_up {
                     ", catching up"

@@ -25,6 +25,7 @@ mod comparison;
 mod encoded;
 mod excerpt;
 mod full_sync;
+mod need;
 mod reading;
 mod shortened;
 mod strong;
@@ -45,6 +46,7 @@ use wire::{Durability, Finished};
 pub use comparison::{Difference, Differences, Fingerprint, Fitness, Holdings, Outlook};
 pub use excerpt::Excerpt;
 pub use full_sync::{Cursor, Page, Run, Sync};
+pub use need::Need;
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{
@@ -151,6 +153,8 @@ pub enum PeerReply {
     Surveyed(Option<Box<Holdings>>),
     /// Answers [`PeerRequest::SyncRun`].
     Run(Box<Run>),
+    /// Answers [`PeerRequest::Again`]: all events are stored but these, which are not needed.
+    AckedExcept(#[serde(with = "encoded")] DotSet),
 }
 
 impl PeerReply {
@@ -352,6 +356,9 @@ pub struct Pull {
     /// The sender's clock. All other events that it lacks of the same rows are sent too.
     #[serde(with = "encoded")]
     pub have: Clock,
+    /// The sender wants only the events of these keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub need: Option<Box<Need>>,
 }
 
 /// Asks for all missing events of one key.
@@ -383,6 +390,9 @@ pub struct Pulled {
     pub trimmed: DotSet,
     /// There is more: ask again.
     pub more: bool,
+    /// Requested events that were left out, because they lie outside of [`Pull::need`].
+    #[serde(default, with = "encoded", skip_serializing_if = "DotSet::is_empty")]
+    pub unrelated: DotSet,
 }
 
 /// The record of an operation, as it is stored.
@@ -413,6 +423,9 @@ pub struct Again {
     /// Their dots.
     #[serde(with = "encoded")]
     pub dots: DotSet,
+    /// A receiver with a full disk may leave out the events of other keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub need: Option<Box<Need>>,
 }
 
 /// Rows with their events, for a vnode.

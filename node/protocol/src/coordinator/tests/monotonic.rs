@@ -71,7 +71,11 @@ impl Harness {
                         has_answered: true,
                     };
                     let ticket = self.operations;
-                    let output = Output::Held { ticket, held };
+                    let output = Output::Held {
+                        ticket,
+                        held,
+                        unrelated: DotSet::default(),
+                    };
                     self.coordinator.handle_output(moment(ms), output);
                 }
             }
@@ -158,7 +162,11 @@ fn a_node_that_refuses_reads_gives_up_as_soon_as_it_cannot_pull() {
         has_answered: false,
     };
     let ticket = harness.operations;
-    let output = Output::Held { ticket, held };
+    let output = Output::Held {
+        ticket,
+        held,
+        unrelated: DotSet::default(),
+    };
     harness.coordinator.handle_output(moment(2), output);
     harness.drain(2);
     let holding = 1;
@@ -186,7 +194,11 @@ fn a_node_that_is_only_slow_pulls_from_another_peer_when_one_cannot_be_asked() {
         has_answered: false,
     };
     let ticket = harness.operations;
-    let output = Output::Held { ticket, held };
+    let output = Output::Held {
+        ticket,
+        held,
+        unrelated: DotSet::default(),
+    };
     harness.coordinator.handle_output(moment(201), output);
     (201..1_500).for_each(|ms| harness.pass(ms));
     assert_eq!(harness.failed, []);

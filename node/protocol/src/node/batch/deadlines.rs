@@ -13,6 +13,7 @@ use crate::base::messages::{
 use crate::mutants::mutant;
 use crate::node::batch::{Held, Input, Output, WriteError};
 use common::time::Time;
+use crdt::dots::DotSet;
 
 impl Input {
     /// Has the deadline of this input passed?
@@ -75,6 +76,7 @@ impl Input {
             Self::Hold { ticket, from, .. } => Some(Output::Held {
                 ticket,
                 held: Held::refused(from),
+                unrelated: DotSet::default(),
             }),
             Self::Request { from, call, .. } => Some(Output::Answer {
                 to: from,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::base::archives::Archives;
 use crate::base::keys::{DroppedBuckets, KeyPrefix};
 use crate::base::messages::{
-    PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Refusal, RowsRead, StrongCommand,
+    Need, PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Refusal, RowsRead, StrongCommand,
     StrongFailure,
 };
 use crate::base::proposals::AcceptedLoss;
@@ -54,6 +54,8 @@ pub enum Input {
         vnode: VnodeId,
         /// The events.
         dots: DotSet,
+        /// A replica with a full disk leaves out the events of other keys.
+        need: Option<Box<Need>>,
         /// The peer to pull missing events from; `None` to pull nothing.
         from: Option<NodeId>,
     },
@@ -259,6 +261,8 @@ pub enum Output {
         ticket: u64,
         /// The result.
         held: Held,
+        /// The events that it has left out, because they are not needed.
+        unrelated: DotSet,
     },
     /// The answer to [`Input::Strong`].
     Decided {

@@ -2,6 +2,7 @@
 
 use crate::base::messages::{PeerReply, Refusal, StrongError, StrongFailure};
 use crate::node::batch::{Held, Input, Output, WriteError};
+use crdt::dots::DotSet;
 use ring::NodeId;
 
 /// A request that is answered when the current batch is written.
@@ -64,6 +65,7 @@ impl Pending {
             Self::Hold(ticket, from) => Output::Held {
                 ticket,
                 held: Held::refused(from),
+                unrelated: DotSet::default(),
             },
             Self::Strong(ticket) => Output::Decided {
                 ticket,

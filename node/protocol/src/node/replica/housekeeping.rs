@@ -99,6 +99,11 @@ impl Replica {
         self.housekeeping.allowance = Allowance::of(bytes, self.shard().count());
     }
 
+    /// Sets whether reads may fetch rows into the reserve of a nearly full disk.
+    pub fn set_room_for_reads(&mut self, has_room: bool) {
+        self.vnodes.conditions.has_room_for_reads = has_room;
+    }
+
     /// Takes the next step of housekeeping, if it is due and the disk has room for it.
     pub(super) fn keep_house(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let mut config = self.pace.background(&self.config, batch.now.time);

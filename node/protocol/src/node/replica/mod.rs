@@ -291,10 +291,11 @@ impl Replica {
                 ticket,
                 vnode,
                 dots,
+                need,
                 from,
             } => self
                 .replication()
-                .confirm_for_write(ticket, from, vnode, dots, batch),
+                .confirm_for_write(ticket, from, vnode, dots, need, batch),
             Input::Request {
                 from,
                 call,

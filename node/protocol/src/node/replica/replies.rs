@@ -29,7 +29,7 @@ impl Replica {
         } else if let Purpose::Again(waiting) = call.purpose {
             return self
                 .replication()
-                .handle_missing_events(&waiting, reply, batch);
+                .handle_missing_events(*waiting, reply, batch);
         } else if let Purpose::Scrub(id) = call.purpose {
             return self.scrubber().handle_compared(id, from, reply, batch);
         } else if let Purpose::Strong(id, purpose) = call.purpose {

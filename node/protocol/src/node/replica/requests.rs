@@ -7,6 +7,7 @@ use crate::base::messages::{
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
 use crate::node::replica::Replica;
+use crate::partition::vnode::Vnode;
 use common::gate::Feature;
 use common::time::Time;
 use ring::NodeId;
@@ -126,10 +127,12 @@ impl Replica {
         batch: &mut Batch<'_>,
     ) -> Result<Result<RowsRead, Refusal>, SourceError> {
         if let Some(durability) = read.durable {
-            if !self.vnodes.conditions.room.takes_writes() {
+            let is_synced = |vnode: &Vnode| vnode.owners().durable() == vnode.clock();
+            if self.vnodes.conditions.room.takes_writes() {
+                batch.barrier = batch.barrier.max(durability);
+            } else if !self.vnodes.get(&read.vnode).is_some_and(is_synced) {
                 return Ok(Err(Refusal::DiskFull));
             }
-            batch.barrier = batch.barrier.max(durability);
         }
         if let Selection::Keys { .. } = read.selection {
             self.vnodes.update_indexes(&mut batch.stage)?;

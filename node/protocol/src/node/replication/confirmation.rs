@@ -16,12 +16,14 @@
 //! make them slower.
 
 use crate::base::disk_space::Room;
-use crate::base::messages::{Again, PeerReply, PeerRequest, Pull, Pulled, Refusal};
+use crate::base::event::Event;
+use crate::base::messages::{Again, Need, PeerReply, PeerRequest, Pull, Pulled, Refusal};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Held, Output};
 use crate::node::replication::Replication;
 use crate::node::replication::peers::Purpose;
-use crate::partition::vnode::Vnode;
+use crate::partition::vnode::{Conditions, Vnode};
+use common::gate::Feature;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
@@ -35,6 +37,9 @@ pub(crate) struct WaitingRequest {
     pub vnode: VnodeId,
     pub dots: DotSet,
     pub durability: Durability,
+    pub need: Option<Box<Need>>,
+    /// The events that were taken out of `dots`, because they are not needed.
+    pub unrelated: DotSet,
 }
 
 /// Who gets the answer.
@@ -47,6 +52,18 @@ pub(crate) enum AnswerTo {
 }
 
 impl WaitingRequest {
+    pub(crate) fn new(from: NodeId, answer_to: AnswerTo, events: Again) -> Self {
+        Self {
+            from,
+            answer_to,
+            vnode: events.vnode,
+            dots: events.dots,
+            durability: events.durability,
+            need: events.need,
+            unrelated: DotSet::default(),
+        }
+    }
+
     /// Answers the request after the peer has sent what was missing.
     pub(crate) fn answer(&self, reply: PeerReply, batch: &mut Batch<'_>) {
         self.send(reply, true, batch);
@@ -54,7 +71,15 @@ impl WaitingRequest {
 
     fn send(&self, reply: PeerReply, has_answered: bool, batch: &mut Batch<'_>) {
         let to = self.from;
+        let unrelated = self.unrelated.clone();
         batch.outputs.push(match self.answer_to {
+            AnswerTo::Peer(call) if reply == PeerReply::Acked && !unrelated.is_empty() => {
+                Output::Answer {
+                    to,
+                    call,
+                    reply: PeerReply::AckedExcept(unrelated),
+                }
+            }
             AnswerTo::Peer(call) => Output::Answer { to, call, reply },
             AnswerTo::Write(ticket) => Output::Held {
                 ticket,
@@ -63,6 +88,7 @@ impl WaitingRequest {
                     is_held: reply == PeerReply::Acked,
                     has_answered,
                 },
+                unrelated,
             },
         });
     }
@@ -77,7 +103,10 @@ impl Replication<'_> {
         events: &Again,
         batch: &mut Batch<'_>,
     ) -> Option<PeerReply> {
-        self.confirm(from, AnswerTo::Peer(call), events, batch)
+        self.confirm(
+            WaitingRequest::new(from, AnswerTo::Peer(call), events.clone()),
+            batch,
+        )
     }
 
     /// Confirms the events that a session has seen, for a write of this node's coordinator. Pulls
@@ -88,15 +117,20 @@ impl Replication<'_> {
         from: Option<NodeId>,
         vnode: VnodeId,
         dots: DotSet,
+        need: Option<Box<Need>>,
         batch: &mut Batch<'_>,
     ) {
-        let events = &Again {
+        let events = Again {
             vnode,
             durability: Durability::Memory,
             dots,
+            need,
         };
         let reply = match from {
-            Some(from) => self.confirm(from, AnswerTo::Write(ticket), events, batch),
+            Some(from) => self.confirm(
+                WaitingRequest::new(from, AnswerTo::Write(ticket), events),
+                batch,
+            ),
             None => Some(self.confirm_held(AnswerTo::Write(ticket), vnode, &events.dots, batch)),
         };
         if let Some(reply) = reply {
@@ -105,34 +139,40 @@ impl Replication<'_> {
                 is_held: reply == PeerReply::Acked,
                 has_answered: false,
             };
-            batch.outputs.push(Output::Held { ticket, held });
+            batch.outputs.push(Output::Held {
+                ticket,
+                held,
+                unrelated: DotSet::default(),
+            });
         }
     }
 
-    fn confirm(
-        &mut self,
-        from: NodeId,
-        answer_to: AnswerTo,
-        events: &Again,
-        batch: &mut Batch<'_>,
-    ) -> Option<PeerReply> {
-        let Again {
+    /// Returns the reply to a request, or `None` if the request waits for a pull.
+    fn confirm(&mut self, mut waiting: WaitingRequest, batch: &mut Batch<'_>) -> Option<PeerReply> {
+        let WaitingRequest {
+            from,
+            answer_to,
             vnode: id,
-            durability,
-            dots,
-        } = events;
-        let Some(vnode) = self.vnodes.get(id) else {
-            return Some(PeerReply::Refused(self.vnodes.refusal(*id)));
+            ..
+        } = waiting;
+        let Some(vnode) = self.vnodes.get(&id) else {
+            return Some(PeerReply::Refused(self.vnodes.refusal(id)));
         };
-        let want = dots.difference(vnode.clock().dots());
+        let want = waiting.dots.difference(vnode.clock().dots());
         if want.is_empty() {
-            batch.barrier = batch.barrier.max(*durability);
-            return Some(self.confirm_held(answer_to, *id, dots, batch));
+            batch.barrier = batch.barrier.max(waiting.durability);
+            return Some(self.confirm_held(answer_to, id, &waiting.dots, batch));
         }
-        let has_room = match self.vnodes.conditions.room {
+        let Conditions { room, gate, .. } = self.vnodes.conditions;
+        waiting.need.take_if(|_| {
+            room.takes_growth() || !gate.has(Feature::NarrowPulls) || self.has_healthy_majority(id)
+        });
+        let has_room = match room {
             Room::Ample => true,
-            // A delete needs a coordinator with all events, even if every disk is full. The owner
-            // that has most of them completes its copy, which takes the least space.
+            // Only the answer tells whether anything has to be stored.
+            Room::Scarce | Room::Spent if waiting.need.is_some() => true,
+            // Without a narrow pull, a delete needs a coordinator with all events. The
+            // owner that has most of them completes its copy, which takes the least space.
             Room::Scarce => {
                 let view = vnode.owners().peer(from);
                 matches!(answer_to, AnswerTo::Write(_))
@@ -144,22 +184,16 @@ impl Replication<'_> {
             return Some(PeerReply::Refused(Refusal::DiskFull));
         }
         let page = u64::try_from(self.config.limits.events_per_pull).unwrap_or(u64::MAX);
-        if want.len() > page {
+        if want.len() > page && waiting.need.is_none() {
             // One pull would not bring all of it. Anti-entropy is pulling it anyway.
             return Some(PeerReply::Refused(Refusal::Behind));
         }
         let pull = Pull {
-            vnode: *id,
+            vnode: id,
             incarnation: vnode.actor().nonce,
             want,
             have: vnode.clock().clone(),
-        };
-        let waiting = WaitingRequest {
-            from,
-            answer_to,
-            vnode: *id,
-            dots: dots.clone(),
-            durability: *durability,
+            need: waiting.need.clone(),
         };
         let purpose = Purpose::Again(Box::new(waiting));
         self.peers
@@ -170,22 +204,30 @@ impl Replication<'_> {
     /// Stores the events that were missing, and answers the request that waits for them.
     pub(crate) fn handle_missing_events(
         &mut self,
-        waiting: &WaitingRequest,
+        mut waiting: WaitingRequest,
         reply: Option<PeerReply>,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let has_answered = matches!(reply, Some(PeerReply::Pulled(_)));
-        if let Some(PeerReply::Pulled(pulled)) = reply
-            && let Err(refusal) = self.absorb_pulled(
-                waiting.from,
-                waiting.vnode,
-                &pulled,
-                waiting.durability,
-                batch,
-            )?
-        {
-            waiting.send(PeerReply::Refused(refusal), has_answered, batch);
-            return Ok(());
+        if let Some(PeerReply::Pulled(pulled)) = reply {
+            let missing_before = self.count_missing(&waiting);
+            waiting.dots = waiting.dots.difference(&pulled.unrelated);
+            waiting.unrelated.join(&pulled.unrelated);
+            if let Err(refusal) = self.absorb_needed(&waiting, &pulled, batch)? {
+                waiting.answer(PeerReply::Refused(refusal), batch);
+                return Ok(());
+            }
+            // Anti-entropy pulls nothing onto a full disk, so the request searches the whole
+            // backlog.
+            if pulled.more
+                && waiting.need.is_some()
+                && self.count_missing(&waiting) < missing_before
+            {
+                if let Some(reply) = self.confirm(waiting.clone(), batch) {
+                    waiting.answer(reply, batch);
+                }
+                return Ok(());
+            }
         }
         let reply = self.confirm_held(waiting.answer_to, waiting.vnode, &waiting.dots, batch);
         if reply == PeerReply::Acked {
@@ -193,6 +235,47 @@ impl Replication<'_> {
         }
         waiting.send(reply, has_answered, batch);
         Ok(())
+    }
+
+    /// Can the other owners do without this one? Then a full disk fetches nothing, because each
+    /// fetch makes the sweeps of those owners wait for this node again.
+    fn has_healthy_majority(&self, id: VnodeId) -> bool {
+        let owners = self.vnodes.topology.local_read_owners(id);
+        let healthy = owners.iter().filter(|&&owner| self.peers.keeps_up(owner));
+        2 * healthy.count() > owners.len()
+    }
+
+    fn count_missing(&self, waiting: &WaitingRequest) -> u64 {
+        let vnode = self.vnodes.get(&waiting.vnode);
+        vnode.map_or(0, |vnode| {
+            waiting.dots.difference(vnode.clock().dots()).len()
+        })
+    }
+
+    /// Stores pulled rows, unless a read would take the space that is kept for removals.
+    fn absorb_needed(
+        &mut self,
+        waiting: &WaitingRequest,
+        pulled: &Pulled,
+        batch: &mut Batch<'_>,
+    ) -> Result<Result<(), Refusal>, SourceError> {
+        if let Some(need) = &waiting.need {
+            let events = &pulled.bundle.events;
+            if events.is_empty() {
+                return Ok(Ok(()));
+            }
+            let may_grow = need.is_removal || self.vnodes.conditions.has_room_for_reads;
+            if !may_grow && events.iter().any(Event::grows) {
+                return Ok(Err(Refusal::DiskFull));
+            }
+        }
+        self.absorb_pulled(
+            waiting.from,
+            waiting.vnode,
+            pulled,
+            waiting.durability,
+            batch,
+        )
     }
 
     /// Stores the answer to a pull that a request waits for, unless it is outdated or has no room.

@@ -85,6 +85,7 @@ impl RightsHandler<'_> {
                     vnode: *id,
                     durability: Durability::Synced,
                     dots: new.clone(),
+                    need: None,
                 });
                 let tag = self.peers.call(owner, Purpose::Sync(*id), request, batch);
                 release.calls.insert(tag, (owner, now));

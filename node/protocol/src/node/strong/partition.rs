@@ -279,6 +279,7 @@ impl Owner<'_, '_> {
                 incarnation: vnode.actor().nonce,
                 want: clock.missing_from(vnode.clock()),
                 have: vnode.clock().clone(),
+                need: None,
             });
             self.peers.call(
                 peer,

@@ -103,6 +103,7 @@ impl Round {
                     vnode: id,
                     durability: Durability::Wal,
                     dots,
+                    need: None,
                 };
                 peers.call(node, Purpose::Confirm(id), PeerRequest::Again(again), batch);
             }

@@ -221,6 +221,7 @@ impl Vnode {
             incarnation: self.state.actor.nonce,
             want,
             have: self.state.clock.clone(),
+            need: None,
         })
     }
 

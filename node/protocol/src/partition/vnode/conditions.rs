@@ -14,6 +14,8 @@ pub struct Conditions {
     /// How much free disk space there is: it decides which writes are accepted. Default
     /// [`Room::Ample`].
     pub room: Room,
+    /// Reads may fetch rows into the reserve, and still leave room for deletes. Default true.
+    pub has_room_for_reads: bool,
     /// How far the time can be relied on. Default [`Certainty::Agreed`].
     pub certainty: Certainty,
     /// The formats that all nodes understand. Default [`Gate::NEWEST`].
@@ -52,6 +54,7 @@ impl Default for Conditions {
     fn default() -> Self {
         Self {
             room: Room::Ample,
+            has_room_for_reads: true,
             certainty: Certainty::Agreed,
             gate: Gate::NEWEST,
             policies: Arc::default(),

@@ -126,7 +126,10 @@ impl Update {
             coordinator.interrupt_polls();
         }
         match self {
-            Self::Cluster(state) => api.set_cluster(state),
+            Self::Cluster(state) => {
+                coordinator.set_gate(state.gate);
+                api.set_cluster(state);
+            }
             Self::Ring {
                 ring, coordinates, ..
             } => {

@@ -168,6 +168,9 @@ impl Worker {
                 disk.free = Some(free);
                 disk.gauge.handle_free(free);
                 self.parts.replica.handle_free(free);
+                self.parts
+                    .replica
+                    .set_room_for_reads(disk.gauge.has_room_for_reads(free));
                 let log_bytes = || self.parts.store.borrow().statistics().log_bytes;
                 has_room = disk.stall.is_some() && disk.gauge.allows_reopening(free, log_bytes());
             }

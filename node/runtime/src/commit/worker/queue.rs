@@ -186,6 +186,7 @@ mod tests {
             vnode: VNODE,
             dots: DotSet::default(),
             from: None,
+            need: None,
         };
         Queued { input, bytes: 1 }
     }
@@ -269,6 +270,7 @@ mod tests {
                 incarnation: 1,
                 want,
                 have: Clock::default(),
+                need: None,
             })
         };
         assert!(!is_large(&request(pull(FEW_DOTS))));

@@ -118,6 +118,7 @@ fn hints_stay_available_if_reads_succeed_in_between() {
         incarnation: 0,
         want,
         have: Clock::default(),
+        need: None,
     });
     for _ in 0..25 {
         make_hint_unreadable(cluster.engine(stand_in));

@@ -147,6 +147,7 @@ fn requests() -> Vec<PeerRequest> {
             vnode,
             durability,
             dots: dots(),
+            need: None,
         }),
         PeerRequest::Absorb(Box::new(Absorb {
             vnode,
@@ -174,6 +175,7 @@ fn requests() -> Vec<PeerRequest> {
             incarnation,
             want: dots(),
             have: clock(),
+            need: None,
         }),
         PeerRequest::PullKey(pull_key),
         PeerRequest::Sync(Sync {
@@ -252,6 +254,7 @@ fn replies() -> Vec<PeerReply> {
         bundle: bundle(),
         trimmed,
         more: true,
+        unrelated: DotSet::default(),
     };
     let page = Page {
         vnode,
@@ -298,6 +301,7 @@ fn the_bytes_of_version_1_stay() {
         incarnation: 8,
         want: dots(),
         have: Clock::default(),
+        need: None,
     };
     let mut expected = vec![1, 0x81, 0xa4];
     expected.extend_from_slice(b"Pull");

@@ -240,6 +240,7 @@ impl HintStore {
             incarnation: 0,
             want: self.vnode.clock().missing_from(&have),
             have,
+            need: None,
         };
         if pull.want.is_empty() {
             return Ok(None);

@@ -87,6 +87,7 @@ impl Hints {
                     incarnation: store.vnode.actor().nonce,
                     want,
                     have: store.vnode.clock().clone(),
+                    need: None,
                 })))
             }
         }

@@ -102,6 +102,8 @@ impl StandIn<'_> {
                     vnode,
                     dots,
                     durability,
+                    need: None,
+                    unrelated: DotSet::default(),
                 };
                 let purpose = Purpose::Hint(HintCall::Complete(Box::new(waiting)));
                 self.peers.call(from, purpose, pull, batch);

@@ -129,6 +129,7 @@ impl Question {
                     | PeerReply::Pulled(_)
                     | PeerReply::Page(_)
                     | PeerReply::Run(_)
+                    | PeerReply::AckedExcept(_)
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
                     | PeerReply::Surveyed(_)

@@ -48,13 +48,19 @@ impl Donor<'_> {
             lacked.beyond.join(&pull.want);
         }
         let mut builder = BundleBuilder::new(self, lacked, &pull.have, stage);
-        let is_full = builder.add_events(found.events, limits)?;
+        let (wanted, unrelated): (Vec<_>, Vec<_>) = found.events.into_iter().partition(|event| {
+            pull.need
+                .as_ref()
+                .is_none_or(|need| need.contains(&event.row))
+        });
+        let is_full = builder.add_events(wanted, limits)?;
         Ok(Pulled {
             vnode: self.id,
             incarnation: pull.incarnation,
             bundle: builder.finish(),
             trimmed: found.unlogged,
             more: found.is_cut || is_full,
+            unrelated: unrelated.iter().map(|event| event.dot).collect(),
         })
     }
 
@@ -80,6 +86,7 @@ impl Donor<'_> {
             bundle: builder.finish(),
             trimmed: DotSet::default(),
             more: is_cut || is_full,
+            unrelated: DotSet::default(),
         })
     }
 

@@ -116,7 +116,10 @@ impl Planner<'_> {
             mutant!(DeleteCoversOnlyRowsHere => {
                 return context.intersection(self.vnode.clock.dots());
             });
-            return context.clone();
+            return self.heard.map_or_else(
+                || context.clone(),
+                |heard| context.difference(&heard.unrelated),
+            );
         }
         let mut seen = self.vnode.clock.dots().clone();
         if let Some(disagreement) = self

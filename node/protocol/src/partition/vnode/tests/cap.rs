@@ -63,6 +63,7 @@ fn an_owner_that_lacks_a_removal_is_not_trusted_during_a_full_sync() {
             incarnation: refilling.vnode.actor().nonce,
             want: stale.vnode.clock().dots().clone(),
             have: refilling.vnode.clock().clone(),
+            need: None,
         };
         let pulled = stale
             .vnode

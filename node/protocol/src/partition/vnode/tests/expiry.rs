@@ -136,6 +136,7 @@ fn the_dot_of_an_expired_version_stays_in_the_context_until_the_clock_explains_i
         incarnation: b.vnode.actor().nonce,
         want: a.vnode.clock().dots().clone(),
         have: b.vnode.clock().clone(),
+        need: None,
     };
     let stage = Stage::new(&a.disk);
     let pulled = a.vnode.answer_pull(&pull, &a.limits, &stage).unwrap();

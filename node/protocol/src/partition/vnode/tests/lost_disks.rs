@@ -39,6 +39,7 @@ fn pull_one(owners: &mut [Owner; 3], (asking, from): (usize, usize), change: &Ch
         incarnation: owners[asking].vnode.actor().nonce,
         want,
         have: owners[asking].vnode.clock().clone(),
+        need: None,
     };
     let source = &owners[from];
     let answered = source

@@ -215,6 +215,7 @@ impl Owner {
             incarnation: self.vnode.actor().nonce,
             want,
             have: self.vnode.clock().clone(),
+            need: None,
         };
         let stage = Stage::new(&from.disk);
         let pulled = from.vnode.answer_pull(&pull, &from.limits, &stage).unwrap();

@@ -22,6 +22,7 @@ fn answering_a_pull_of_a_wide_operation_reads_each_event_only_a_few_times() {
         incarnation: 7,
         want: owner.vnode.clock().missing_from(&Clock::default()),
         have: Clock::default(),
+        need: None,
     };
     owner.disk.1.set(0);
     let stage = Stage::new(&owner.disk);
@@ -68,6 +69,7 @@ fn operations_that_lead_from_one_to_the_next_are_pulled_in_messages_that_can_be_
             incarnation: lagging.vnode.actor().nonce,
             want: donor.vnode.clock().missing_from(lagging.vnode.clock()),
             have: lagging.vnode.clock().clone(),
+            need: None,
         };
         let stage = Stage::new(&donor.disk);
         let pulled = donor.vnode.answer_pull(&pull, &donor.limits, &stage);

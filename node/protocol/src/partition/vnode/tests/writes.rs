@@ -199,6 +199,7 @@ fn the_events_of_one_write_are_pulled_together() {
         incarnation: 7,
         want,
         have: b.vnode.clock().clone(),
+        need: None,
     };
     let stage = Stage::new(&a.disk);
     let pulled = a.vnode.answer_pull(&pull, &a.limits, &stage).unwrap();

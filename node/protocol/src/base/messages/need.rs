@@ -1,0 +1,48 @@
+//! The keys on which a request depends.
+//!
+//! Clocks name the events of a whole partition. An owner with a full disk cannot pull all of those,
+//! so it pulls only the events of these keys, into its reserve.
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::Selection;
+use crate::base::keys::{KeyPrefix, RowKey};
+
+/// The range of rows that a read or a removal needs. Only sent from format 7 on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Need {
+    from: ByteBuf,
+    to: ByteBuf,
+    /// Removals may use more of the reserve than reads.
+    pub(crate) is_removal: bool,
+}
+
+impl Need {
+    /// Returns the need of a read. A part of a key also depends on that key's clears and windows.
+    pub(crate) fn of_read(selection: &Selection) -> Option<Box<Self>> {
+        if let Some(key) = selection.key() {
+            Some(Self::new(key.as_bytes(), &key.end(), false))
+        } else if let Selection::Range(range) = selection {
+            Some(Self::new(&range.from, &range.to, false))
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn of_removal(first: &KeyPrefix, last: &KeyPrefix) -> Box<Self> {
+        Self::new(first.as_bytes(), &last.end(), true)
+    }
+
+    fn new(from: &[u8], to: &[u8], is_removal: bool) -> Box<Self> {
+        Box::new(Self {
+            from: ByteBuf::from(from),
+            to: ByteBuf::from(to),
+            is_removal,
+        })
+    }
+
+    pub(crate) fn contains(&self, row: &RowKey) -> bool {
+        (&self.from[..]..&self.to[..]).contains(&row.as_bytes())
+    }
+}
