@@ -143,7 +143,7 @@ impl ClientCore {
         let mut was_refused = false;
         loop {
             let result = self
-                .transmit(node, connection, request, envelope, timeout)
+                .transmit(node, connection, request, envelope, timing.insists, timeout)
                 .await;
             let is_refused = result.as_ref().is_err_and(|error| {
                 error.report.cause == Cause::Failed(FailureKind::BadRequest)
@@ -167,10 +167,12 @@ impl ClientCore {
         connection: &Connection,
         request: &Request,
         envelope: Envelope,
+        insists: bool,
         timeout: Duration,
     ) -> Result<Response, AttemptError> {
         let failed = |cause, outcome, message| AttemptError::new(node, cause, outcome, message);
         let mut body = BytesMut::new();
+        body.extend(insists.then_some(wire::INSISTS));
         wire::encode(request, &mut body)
             .map_err(|error| failed(Cause::TooLarge, Outcome::NotApplied, error.to_string()))?;
         let reply = connection.call(envelope.wrap(body.freeze()), timeout);

@@ -52,9 +52,13 @@ impl ClientCore {
     ) -> (NodeId, AttemptResult) {
         let CallProgress { retry, log } = progress;
         let begun = self.clock.now();
-        let timing = retry.timing(begun, nodes.len());
+        // A call returns to a node only after it has tried all other owners.
+        let timing = AttemptTiming {
+            insists: log.lagging.contains(&node),
+            ..retry.timing(begun, nodes.len())
+        };
         let access = measured_access(request).filter(|_| matches!(options.route, Route::Owners));
-        let Some(access) = access.filter(|_| retry.has_untried(nodes)) else {
+        let Some(access) = access.filter(|_| !timing.insists && retry.has_untried(nodes)) else {
             return (node, self.attempt(node, request, timing, permit).await);
         };
         let mut first = FirstAttempt {

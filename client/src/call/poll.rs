@@ -134,6 +134,7 @@ impl ClientCore {
         pool: &PollPool,
         node: NodeId,
         poll: WatchRequest,
+        insists: bool,
     ) -> Result<WatchResponse, Error> {
         let wait = Duration::from_millis(poll.wait_ms.into());
         let began = self.clock.uptime();
@@ -143,7 +144,14 @@ impl ClientCore {
         let map = self.map();
         let (cause, code, message) = match pool.connections.connection(&map, node, CONNECT).await {
             Ok(connection) => {
-                let sent = self.transmit(node, &connection, &request, Envelope::default(), timeout);
+                let sent = self.transmit(
+                    node,
+                    &connection,
+                    &request,
+                    Envelope::default(),
+                    insists,
+                    timeout,
+                );
                 let answer = sent.await;
                 lock(&pool.patience).observe(self.clock.uptime().saturating_sub(began + wait));
                 match answer {

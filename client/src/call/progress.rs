@@ -30,6 +30,8 @@ pub(super) struct AttemptLog {
     /// The most informative failure; of several equally informative ones the last.
     best: Option<AttemptError>,
     attempts: Vec<FailedAttempt>,
+    /// The nodes that have sent the call to other owners, because they lag.
+    pub(super) lagging: BTreeSet<NodeId>,
 }
 
 impl AttemptError {
@@ -54,6 +56,9 @@ impl AttemptLog {
         let AttemptError {
             report, message, ..
         } = error;
+        if error.code == Some(FailureCode::LAGGING) {
+            self.lagging.insert(report.node);
+        }
         let weight = |error: &AttemptError| error.report.cause.weight();
         if self
             .best
@@ -171,8 +176,8 @@ mod tests {
             message: "no connection".to_owned(),
         };
         AttemptLog {
-            best: None,
             attempts: attempts.iter().map(attempt).collect(),
+            ..AttemptLog::default()
         }
     }
 

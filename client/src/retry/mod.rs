@@ -71,6 +71,8 @@ pub(crate) struct AttemptTiming {
     pub(crate) tried_before: Duration,
     /// Whether another attempt of the call may have been applied, or may still be.
     pub(crate) may_be_applied: bool,
+    /// The node has sent this call away before, and no other owner has served it.
+    pub(crate) insists: bool,
 }
 
 impl AttemptTiming {
@@ -296,6 +298,7 @@ impl RetryState {
             started: self.started,
             tried_before: self.tried_before,
             may_be_applied: self.outcome != Outcome::NotApplied,
+            insists: false,
         }
     }
 

@@ -54,6 +54,8 @@ impl FailureCode {
     pub const KEY_MISSING: Self = Self::of("key_missing");
     /// A scan cannot return its next key. Read that key separately, and continue behind it.
     pub const UNSCANNABLE_KEY: Self = Self::of("unscannable_key");
+    /// The node does not keep up. It still serves a client that has found no better owner.
+    pub const LAGGING: Self = Self::of("lagging");
 
     const fn of(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))

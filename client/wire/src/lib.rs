@@ -34,6 +34,7 @@ mod fingerprint;
 mod finished;
 mod forming;
 mod identity;
+mod insist;
 mod key;
 mod kinds;
 mod lease;
@@ -76,6 +77,7 @@ pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
+pub use insist::{INSISTS, take_insistence};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{

@@ -1,7 +1,9 @@
 //! Follows one partition of the ring: sends the polls that a [`WatchFollower`] asks for, and hands
 //! each page to the watch.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 
@@ -13,6 +15,7 @@ use super::strong_reads::StrongReads;
 use crate::call::PollPool;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
+use ring::NodeId;
 use wire::{
     FailureCode, FollowerStep, PollFailure, WatchEvent, WatchFollower, WatchRequest, WatchScope,
     WatchStart,
@@ -36,6 +39,8 @@ pub(super) struct Follower {
     sender: Sender,
     strong: StrongReads,
     large_maps: LargeMaps,
+    /// Until when polls insist at each lagging owner, because no other owner has served them.
+    insistence: BTreeMap<NodeId, Duration>,
 }
 
 impl Follower {
@@ -47,6 +52,7 @@ impl Follower {
             sender,
             strong: StrongReads::default(),
             large_maps: LargeMaps::default(),
+            insistence: BTreeMap::new(),
         })
     }
 
@@ -105,15 +111,24 @@ impl Follower {
     }
 
     /// Runs a round of polls. Returns how it has ended, and the error that matters most.
-    async fn ask_owners(&self, machine: &mut WatchFollower) -> (FollowerStep, Option<Error>) {
+    async fn ask_owners(&mut self, machine: &mut WatchFollower) -> (FollowerStep, Option<Error>) {
         let KeyTarget { client, bucket, .. } = &self.plan.options.target;
         let owners = client.owners_to_poll(bucket, self.partition);
         let mut last = None;
         let mut ending = None;
+        let mut lagging = Vec::new();
+        self.insistence
+            .retain(|_, until| client.clock().now() < *until);
         let mut step = machine.begin_round(client.clock().now(), owners);
         while let FollowerStep::Poll(owner) = step {
-            let result = client.poll(&self.pool, owner, self.request(machine)).await;
+            let insists = self.insistence.contains_key(&owner);
+            let result = client
+                .poll(&self.pool, owner, self.request(machine), insists)
+                .await;
             let result = result.map_err(|error| {
+                if error.code() == Some(&FailureCode::LAGGING) {
+                    lagging.push(owner);
+                }
                 let failure = classify(&error);
                 match failure {
                     PollFailure::Final => ending = Some(error),
@@ -122,6 +137,11 @@ impl Follower {
                 failure
             });
             step = machine.handle_poll(client.clock().now(), result);
+        }
+        if step == FollowerStep::Pause {
+            let until = client.clock().now() + INSISTENCE;
+            self.insistence
+                .extend(lagging.into_iter().map(|owner| (owner, until)));
         }
         (step, ending.or(last))
     }
@@ -231,5 +251,6 @@ fn classify(error: &Error) -> PollFailure {
     }
 }
 
+const INSISTENCE: Duration = Duration::from_secs(30);
 const BEHIND: &str = "no owner has everything that this watch has seen; the watch continues when \
     an owner has caught up, or starts again with a snapshot";

@@ -148,7 +148,18 @@ impl Coordinator {
 
     /// Begins a client's operation. `ticket` is a new number; it comes back with the result.
     pub fn handle_operation(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
-        match self.admit(now, &operation) {
+        self.handle_request(now, ticket, operation, false);
+    }
+
+    /// Works like [`Self::handle_operation`]. If the client `insists`, a lagging node serves it.
+    pub(crate) fn handle_request(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        operation: ClientOperation,
+        insists: bool,
+    ) {
+        match self.admit(now, &operation, insists) {
             Ok(owners) => self.begin(now, ticket, operation, owners),
             Err(error) => {
                 let result = operation.refused(self.node, error);
@@ -162,6 +173,7 @@ impl Coordinator {
         &mut self,
         now: Moment,
         operation: &ClientOperation,
+        insists: bool,
     ) -> Result<LiveOwners, OperationError> {
         let is_write = match operation {
             ClientOperation::Write(_) => true,
@@ -187,7 +199,7 @@ impl Coordinator {
             .filter(may_coordinate)
             .ok_or(OperationError::NotOwner)?;
         self.check_quorum(&owners, operation)?;
-        if self.peers.steps_back(&owners, operation) {
+        if !insists && self.peers.steps_back(&owners, operation) {
             return Err(OperationError::Lagging);
         }
         Ok(owners)
@@ -526,7 +538,7 @@ impl Coordinator {
                 && let Some(abridged) = read.into_abridged(now.wall_ms)
             {
                 self.outbox.ignore_replies(ticket);
-                return self.handle_operation(now, ticket, ClientOperation::Read(abridged));
+                return self.handle_request(now, ticket, ClientOperation::Read(abridged), true);
             }
             self.admission.handle_end(now.time, &result);
             self.outbox.finish(ticket, result);

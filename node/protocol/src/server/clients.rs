@@ -95,6 +95,8 @@ pub struct Task<C> {
 pub(super) struct WaitingClient<C> {
     pub(super) client: C,
     account: Account,
+    /// The client has found no better owner.
+    insists: bool,
 }
 
 /// An operation whose client waits for the result.
@@ -122,6 +124,7 @@ impl<C: Client, P> Server<C, P> {
             certainty,
             bytes,
         } = request;
+        let (insists, bytes) = wire::take_insistence(bytes);
         self.api.set_certainty(certainty);
         let api = &self.api;
         let mut account = Account::default();
@@ -140,7 +143,11 @@ impl<C: Client, P> Server<C, P> {
             observe(&mut client, judgement);
             within
         });
-        let waiter = WaitingClient { client, account };
+        let waiter = WaitingClient {
+            client,
+            account,
+            insists,
+        };
         match accepted {
             Accepted::Operation { operation, format } => {
                 let deadline = operation.deadline();
@@ -179,7 +186,11 @@ impl<C: Client, P> Server<C, P> {
         cache: &impl RowCache,
     ) {
         let account = Account::default();
-        let waiter = WaitingClient { client, account };
+        let waiter = WaitingClient {
+            client,
+            account,
+            insists: false,
+        };
         let accepted = (operation, ResponseFormat::PLACEHOLDER);
         self.begin_operation(now, ticket, waiter, accepted, cache);
     }
@@ -250,7 +261,13 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         self.expired += u64::from(operation.deadline() <= now.time);
         self.refresh_verdicts(now);
-        self.coordinator.handle_operation(now, ticket, operation);
+        let insists = self.coordinator.lags()
+            && self
+                .operations
+                .get(&ticket)
+                .is_some_and(|pending| pending.waiter.insists);
+        self.coordinator
+            .handle_request(now, ticket, operation, insists);
     }
 
     /// Answers the client of an operation that has ended.
@@ -268,7 +285,9 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn respond(
         &mut self,
         now: Time,
-        WaitingClient { client, account }: WaitingClient<C>,
+        WaitingClient {
+            client, account, ..
+        }: WaitingClient<C>,
         kind: RequestKind,
         response: Response,
     ) {

@@ -88,6 +88,9 @@ pub struct Fitness {
     pub full_for_ms: Option<u64>,
     /// Some vnodes of the answering node are catching up after the loss of their data.
     pub has_lost_data: bool,
+    /// The answering node knows from its peers that it lags. Only sent from format 7 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lags: bool,
 }
 
 impl Differences {
@@ -101,6 +104,7 @@ impl Differences {
             own.caller_lags = own.caller_lags.max(other.caller_lags);
             own.full_for_ms = own.full_for_ms.min(other.full_for_ms);
             own.has_lost_data |= other.has_lost_data;
+            own.lags |= other.lags;
         }
         self.differing.extend(other.differing);
         self.unknown.extend(other.unknown);

@@ -111,6 +111,7 @@ impl Replica {
                 .vnodes
                 .awake()
                 .any(|vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode)),
+            lags: gate.has(Feature::OwnFitness) && self.peers.lags_here(),
         });
         gate.has(Feature::LastingExpiry).then(|| Outlook {
             silent: self.peers.silences(now),

@@ -81,7 +81,10 @@ impl Peers {
 
     /// Returns whether a peer answers, has disk space, and does not lag.
     pub(crate) fn keeps_up(&self, peer: NodeId) -> bool {
-        self.fitness(peer).is_some() && !self.is_full(peer) && self.lags(peer) != Some(true)
+        // A node that lags itself finds all peers slow, and so accuses none of them.
+        self.fitness(peer).is_some_and(|fitness| !fitness.lags)
+            && !self.is_full(peer)
+            && self.lags(peer) != Some(true)
     }
 
     /// Returns whether a peer has reported a full disk in the last comparison.

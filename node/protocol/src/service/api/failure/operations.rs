@@ -27,7 +27,10 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
         OperationError::NotOwner => of_refusal(Refusal::NotOwner, work),
         OperationError::Overloaded => of_refusal(Refusal::Overloaded, work),
         // Clients of every release answer this kind by asking the next owner at once.
-        OperationError::Lagging => refused(FailureKind::ShuttingDown, LAGGING),
+        OperationError::Lagging => Failure {
+            code: Some(FailureCode::LAGGING),
+            ..refused(FailureKind::ShuttingDown, LAGGING)
+        },
         OperationError::Unavailable {
             reachable,
             required,
