@@ -76,6 +76,8 @@ pub enum Feature {
     OwnFitness,
     /// Pulls that leave out the events of other keys.
     NarrowPulls,
+    /// Context tokens that name the increments which their dots leave out.
+    OmittedIncrements,
 }
 
 impl Gate {
@@ -129,7 +131,10 @@ impl Gate {
             | Feature::AbridgedReads
             | Feature::BucketIndex
             | Feature::LagReports => 6,
-            Feature::Documents | Feature::OwnFitness | Feature::NarrowPulls => 7,
+            Feature::Documents
+            | Feature::OwnFitness
+            | Feature::NarrowPulls
+            | Feature::OmittedIncrements => 7,
         };
         self.format >= since
     }

@@ -77,6 +77,9 @@ pub struct Target {
     /// removal without any context is *blind*, and removes what this vnode and the owners in
     /// [`Command::heard`] have seen.
     pub has_context: bool,
+    /// The client's own increments that `context` leaves out, because the dot of an increment also
+    /// stands for the earlier increments of other clients. Only the last one of each actor counts.
+    pub omitted: DotSet,
     /// The maxima, minima and sketches that the context covers have been removed, whether this
     /// vnode has heard of that or not. So an offer is not compared with them.
     pub follows_removal: bool,
@@ -182,6 +185,7 @@ impl Command {
             prefix,
             context,
             has_context: false,
+            omitted: DotSet::default(),
             follows_removal: false,
             only_if_current: false,
             siblings: Siblings::default(),
@@ -460,6 +464,8 @@ pub struct Written {
     pub sending: Sending,
     /// For each key the client's context and the exact dots of the write.
     pub contexts: Vec<Context>,
+    /// The increments that those contexts leave out: see [`Target::omitted`].
+    pub omitted: DotSet,
     /// The operation had been applied before: this is a retry, and it counts once.
     pub repeated: bool,
     /// This was one step of a delete, which has to be sent again.

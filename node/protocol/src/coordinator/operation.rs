@@ -288,6 +288,8 @@ pub struct ReadDone {
 pub struct WriteDone {
     /// The client's new context of each key, in the order of the command.
     pub contexts: Vec<Context>,
+    /// The increments of the client that those contexts leave out.
+    pub omitted: DotSet,
     /// The number of owners and stand-ins that have the write.
     pub acks: u8,
     /// The number of stand-ins among them.

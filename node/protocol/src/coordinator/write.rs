@@ -64,6 +64,7 @@ pub(crate) struct Write {
 #[derive(Debug)]
 struct Entered {
     contexts: Vec<Context>,
+    omitted: DotSet,
     dots: DotSet,
     repeated: bool,
     is_unfinished: bool,
@@ -227,6 +228,7 @@ impl Write {
         let Written {
             sending,
             contexts,
+            omitted,
             repeated,
             is_unfinished,
             rows,
@@ -254,6 +256,7 @@ impl Write {
         }
         self.entered = Some(Entered {
             contexts,
+            omitted,
             dots,
             repeated,
             is_unfinished,
@@ -444,6 +447,7 @@ impl Write {
         });
         Some(Ok(WriteDone {
             contexts: std::mem::take(&mut entered.contexts),
+            omitted: std::mem::take(&mut entered.omitted),
             acks,
             stand_ins,
             owners: self.owners,

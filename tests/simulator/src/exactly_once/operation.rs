@@ -4,6 +4,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 
 use super::vnode_on_disk::prefix;
+use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
@@ -30,6 +31,7 @@ impl RetriedOperation {
             prefix: prefix(key),
             context,
             has_context: false,
+            omitted: DotSet::default(),
             follows_removal: false,
             only_if_current: false,
             siblings: Siblings::default(),

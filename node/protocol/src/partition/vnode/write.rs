@@ -303,7 +303,8 @@ impl Writer<'_> {
         dots.iter().for_each(|&dot| all.insert(dot));
         // An increment may have been added to a total that the client has not seen.
         let record = self.state.records.get(command.operation, stage)?;
-        let seen = all.difference(&record.iter().flat_map(Record::dots_in_shares).collect());
+        let increments = record.iter().flat_map(Record::dots_in_shares).collect();
+        let seen = all.difference(&increments);
         // Once the log is trimmed, dots cannot be matched to keys. A dot covers only its own event,
         // so an extra dot in a context is harmless.
         let context_of = |given: &Context| {
@@ -314,6 +315,7 @@ impl Writer<'_> {
         let targets = command.targets.iter();
         Ok(Written {
             contexts: targets.map(|target| context_of(&target.context)).collect(),
+            omitted: omitted_after(command, increments),
             sending: if is_logged {
                 Sending::Again(all)
             } else {
@@ -340,6 +342,7 @@ impl Writer<'_> {
         let mut contexts: Vec<Context> = targets.map(|target| target.context.clone()).collect();
         let mut changes = Vec::with_capacity(plans.len());
         let mut changed_rows = Vec::new();
+        let mut omitted = DotSet::default();
         let first = self.state.next_dot().counter;
         // Each event names the whole span, so that other owners can apply the batch
         // atomically.
@@ -367,7 +370,9 @@ impl Writer<'_> {
                 let is_unseen =
                     |share| Seen::of(&event.row, &plan.before, share, context) != Seen::All;
                 let hides_others = matches!(&plan.body, Body::Added(share, _) if is_unseen(share));
-                if !hides_others {
+                if hides_others {
+                    omitted.insert(event.dot);
+                } else {
                     context.insert(event.dot);
                 }
                 context.join(&Context::of(plan.beside));
@@ -429,6 +434,7 @@ impl Writer<'_> {
                 Sending::Changes(changes)
             },
             contexts,
+            omitted: omitted_after(command, omitted),
             repeated: false,
             is_unfinished: recording == Recording::Never,
             rows: None,
@@ -436,6 +442,17 @@ impl Writer<'_> {
             at_ms: 0,
         })
     }
+}
+
+/// Returns each actor's last increment that the contexts leave out after a command.
+fn omitted_after(command: &Command, mut omitted: DotSet) -> DotSet {
+    for target in &command.targets {
+        omitted.join(&target.omitted);
+    }
+    let actors = omitted.ranges().map(|(actor, ..)| actor);
+    actors
+        .map(|actor| Dot::new(actor, omitted.last(actor)))
+        .collect()
 }
 
 /// The traces of earlier attempts of an operation.
@@ -459,7 +476,8 @@ enum Recording {
     Never,
 }
 
-/// Returns the delta of an event. Its version has `timestamp`, and expires `ttl_ms` after the event.
+/// Returns the delta of an event. Its version has `timestamp`, and expires `ttl_ms` after the
+/// event.
 fn delta(
     body: Body,
     event: &Event,

@@ -15,6 +15,7 @@ use crate::coordinator::{ClientOperation, OperationError};
 use crate::partition::vnode::Target;
 use common::time::Moment;
 use crdt::Context;
+use crdt::dots::DotSet;
 use wire::{Failure, LimitError, LoadRequest, Siblings, WriteItem};
 
 impl ClientApi {
@@ -71,6 +72,7 @@ impl ClientApi {
                 prefix: location.prefix,
                 context: Context::default(),
                 has_context: false,
+                omitted: DotSet::default(),
                 follows_removal: false,
                 only_if_current,
                 fingerprint: None,

@@ -21,6 +21,7 @@ use crate::coordinator::{
 use crate::partition::vnode::{Action, Command, FieldEdit, Target};
 use common::time::{Moment, Time};
 use crdt::Context;
+use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
@@ -184,6 +185,7 @@ fn write_notes(
         prefix: notes_of(location),
         context: Context::default(),
         has_context: false,
+        omitted: DotSet::default(),
         follows_removal: false,
         only_if_current: false,
         siblings: Siblings::default(),

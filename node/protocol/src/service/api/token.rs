@@ -11,7 +11,8 @@
 //!
 //! Version 2 has the name of an archive before the dots, which leave that archive out
 //! ([`crate::archives`]). The token of a whole key may have a [fingerprint](wire::fingerprint_in)
-//! before its subject.
+//! before its subject. From format 7 on, the token of a write may list omitted increments after
+//! its dots.
 //!
 //! A token is bound to one cluster and one key. For another key it would claim events that the
 //! client has not seen, and a write would remove values that the client has not read. A token from
@@ -44,6 +45,7 @@ pub struct TokenKey {
     pub(super) secret: Secret,
     /// The bits in the first byte of a token with a fingerprint.
     read_flags: u8,
+    lists_omitted: bool,
 }
 
 /// What a token is bound to: a key, or one element of a set.
@@ -57,6 +59,8 @@ pub struct SealedDots {
     pub archive: Option<u64>,
     /// The dots that are listed.
     pub rest: DotSet,
+    /// The increments that the context of a write leaves out.
+    pub omitted: DotSet,
 }
 
 impl SealedDots {
@@ -64,6 +68,7 @@ impl SealedDots {
         Self {
             archive: name_in(dots),
             rest: dots.without_archive(),
+            omitted: DotSet::default(),
         }
     }
 
@@ -79,6 +84,7 @@ impl SealedDots {
         Ok(Self {
             archive: has_archive.then(|| decoder.u64("archive")).transpose()?,
             rest: DotSet::decode(decoder)?,
+            omitted: DotSet::default(),
         })
     }
 }
@@ -91,6 +97,7 @@ impl TokenKey {
             cluster,
             secret: *secret,
             read_flags: FINGERPRINTED,
+            lists_omitted: false,
         }
     }
 
@@ -99,6 +106,7 @@ impl TokenKey {
         if gate.has(Feature::Documents) {
             self.read_flags |= HAS_FORMAT_7;
         }
+        self.lists_omitted = gate.has(Feature::OmittedIncrements);
         self
     }
 
@@ -140,11 +148,20 @@ impl TokenKey {
         fingerprint: Option<u64>,
     ) -> Option<Vec<u8>> {
         let mut encoder = Encoder::with_capacity(96);
+        let lists_omitted = self.lists_omitted && !dots.omitted.is_empty();
         let version = dots.archive.map_or(VERSION, |_| WITH_ARCHIVE);
+        let version = if lists_omitted {
+            version | LISTS_OMITTED
+        } else {
+            version
+        };
         encoder.u8(fingerprint.map_or(version, |_| version | self.read_flags));
         fingerprint.inspect(|&hash| encoder.u64(hash));
         encoder.u64(subject.0);
         dots.encode(&mut encoder);
+        if lists_omitted {
+            dots.omitted.encode(&mut encoder);
+        }
         let mut token = encoder.finish();
         let authenticator = self.authenticator(&token);
         token.extend_from_slice(&authenticator.to_be_bytes());
@@ -183,12 +200,23 @@ impl TokenKey {
     /// last events of that node stay, with the write's own among them. To claim less is always
     /// safe: at worst the next write leaves a sibling, which a later read and write resolve.
     #[must_use]
-    pub fn seal_written(&self, subject: Subject, context: &Context, node: NodeId) -> Vec<u8> {
-        let shorter = || {
-            self.seal(subject, &latest_of(context, node))
-                .unwrap_or_default()
+    pub fn seal_written(
+        &self,
+        subject: Subject,
+        context: &Context,
+        omitted: &DotSet,
+        node: NodeId,
+    ) -> Vec<u8> {
+        let seal = |context: &Context| {
+            let dots = SealedDots {
+                omitted: omitted.clone(),
+                ..SealedDots::of(context.dots())
+            };
+            self.seal_dots(subject, &dots)
         };
-        self.seal(subject, context).unwrap_or_else(shorter)
+        seal(context)
+            .or_else(|| seal(&latest_of(context, node)))
+            .unwrap_or_default()
     }
 
     /// Returns the dots in a token, and which of the allowed subjects the token has. Empty bytes
@@ -209,7 +237,7 @@ impl TokenKey {
             return Err(BadToken::TooLarge { size: token.len() });
         }
         let first = token.first().copied().unwrap_or_default();
-        let has_archive = match first & !(FINGERPRINTED | HAS_FORMAT_7) {
+        let has_archive = match first & !(FINGERPRINTED | HAS_FORMAT_7 | LISTS_OMITTED) {
             VERSION => false,
             WITH_ARCHIVE => true,
             _ => return Err(BadToken::UnknownVersion { found: first }),
@@ -231,7 +259,11 @@ impl TokenKey {
             (false, true) => return Err(BadToken::Forged),
             (false, false) => return Err(BadToken::OtherCluster),
         }
-        let dots = SealedDots::decode(has_archive, &mut decoder).map_err(BadToken::Malformed)?;
+        let mut dots =
+            SealedDots::decode(has_archive, &mut decoder).map_err(BadToken::Malformed)?;
+        if first & LISTS_OMITTED != 0 {
+            dots.omitted = DotSet::decode(&mut decoder).map_err(BadToken::Malformed)?;
+        }
         decoder.finish().map_err(BadToken::Malformed)?;
         Ok((dots, found))
     }
@@ -328,6 +360,8 @@ fn latest_of(context: &Context, node: NodeId) -> Context {
 
 const VERSION: u8 = 1;
 const WITH_ARCHIVE: u8 = 2;
+/// The bit in the first byte which says that omitted increments follow the dots.
+const LISTS_OMITTED: u8 = 0x40;
 /// The versions that a token names one by one although its archive has them.
 const MOST_SHOWN: usize = 4;
 
@@ -421,7 +455,7 @@ mod tests {
         let far = (1..=40_000).map(|n| Dot::new(Actor { node: 5, nonce: 5 }, n * 1_000));
         far.for_each(|dot| context.insert(dot));
         assert_eq!(ours.seal(ada, &context), None);
-        let token = ours.seal_written(ada, &context, NodeId(1));
+        let token = ours.seal_written(ada, &context, &crdt::dots::DotSet::default(), NodeId(1));
         let (kept, _) = ours.open(&token, &[ada]).unwrap();
         assert!(kept.rest.contains(Dot::new(Actor { node: 1, nonce: 2 }, 5)));
         assert!(context.dots().covers(&kept.rest));

@@ -68,6 +68,7 @@ impl ClientApi {
                 Lifetimes::take(location.bucket, write.ttl_ms, &mut item.edits, now.wall_ms)?;
             ttls_ms.insert(lifetimes.of_versions_ms);
             let (dots, subject) = open_context(&location, &write.partition, &item)?;
+            let omitted = dots.omitted.clone();
             let context = self.context_of(&location, dots, &item)?;
             subjects.push(subject);
             let prefix = location.prefix_of(&write.partition, &item.sort);
@@ -84,6 +85,7 @@ impl ClientApi {
                 prefix,
                 context,
                 has_context: !item.context.is_empty(),
+                omitted,
                 follows_removal: false,
                 only_if_current: item.only_if_current,
                 fingerprint: fingerprint(&location, &item, excerpt)?,
@@ -194,8 +196,9 @@ impl ClientApi {
         let query = StateQuery { now_ms, ..query };
         let tokens = &self.cluster()?.tokens;
         let sealed = subjects.iter().zip(&done.contexts);
-        let sealed =
-            sealed.map(|(subject, context)| tokens.seal_written(*subject, context, self.node));
+        let sealed = sealed.map(|(subject, context)| {
+            tokens.seal_written(*subject, context, &done.omitted, self.node)
+        });
         Ok(Response::Written(WriteResponse {
             contexts: sealed.map(ByteBuf::from).collect(),
             acks: done.acks,

@@ -28,7 +28,7 @@ use crdt::kinds::cleared::{self, ClearScope};
 use crdt::kinds::counter::Share;
 use crdt::kinds::map::{self, Path};
 use crdt::kinds::{Edit, Leaf};
-use crdt::{Context, Row};
+use crdt::{Context, Dot, Row};
 
 /// Earlier removals from a key that some of the owners that were heard lack.
 #[derive(Default)]
@@ -68,6 +68,11 @@ impl Planner<'_> {
         let may_have_counters = leaf.is_none_or(|leaf| leaf == Leaf::Share);
         if may_have_counters && !self.are_lost(&lacking) {
             return Ok(Err(Rejected::OwnersDiffer));
+        }
+        // An increment of the client that has not arrived here would survive the removal.
+        let is_missing = |dot: Dot| self.vnode.clock.base(dot.actor) < dot.counter;
+        if may_have_counters && target.omitted.iter().any(is_missing) {
+            return Ok(Err(Rejected::CounterChanged));
         }
         let (from, to) = &range;
         let limit = self.limits.rows_cleared_singly;
@@ -337,9 +342,13 @@ impl Planner<'_> {
 /// Returns how much of a share a removal is meant for. A condition has compared the key already.
 fn seen_by(target: &Target, key: &RowKey, row: &Row, share: &Share) -> Seen {
     mutant!(UnseenIncrementsReset => return Seen::All);
-    match target.is_blind() || target.only_if_current {
-        true => Seen::All,
-        false => Seen::of(key, row, share, &target.context),
+    if target.is_blind() || target.only_if_current {
+        return Seen::All;
+    }
+    let has_omitted = |actor| target.omitted.last(actor) > share.reset_part().upto;
+    match Seen::of(key, row, share, &target.context) {
+        Seen::Nothing if key.actor().is_some_and(has_omitted) => Seen::Unknown,
+        seen @ (Seen::All | Seen::Nothing | Seen::Unknown) => seen,
     }
 }
 

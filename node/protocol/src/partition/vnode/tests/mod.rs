@@ -332,6 +332,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         prefix,
         context: Context::default(),
         has_context: false,
+        omitted: DotSet::default(),
         follows_removal: false,
         only_if_current: false,
         siblings: Siblings::default(),

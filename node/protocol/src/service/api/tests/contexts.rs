@@ -84,6 +84,7 @@ fn a_write_builds_on_the_context_of_a_read() {
         repeated: false,
         end: None,
         at_ms: 0,
+        omitted: DotSet::default(),
     };
     let Response::Written(written) = api().respond(&format, OperationResult::Written(Ok(done)))
     else {
@@ -156,6 +157,7 @@ fn a_token_of_one_element_removes_no_other() {
         repeated: false,
         end: None,
         at_ms: 0,
+        omitted: DotSet::default(),
     };
     let Response::Written(written) = api().respond(&format, OperationResult::Written(Ok(done)))
     else {

@@ -112,6 +112,7 @@ fn a_session_token_carries_what_was_seen_into_the_next_operation() {
         seen: dots(&[dot(1, 2)]),
         end: None,
         at_ms: 0,
+        omitted: DotSet::default(),
     };
     let written = api.respond(&format, OperationResult::Written(Ok(done)));
     assert!(matches!(written, Response::InSession(_)), "{written:?}");
