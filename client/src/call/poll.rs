@@ -142,7 +142,10 @@ impl ClientCore {
         let mut request = Request::Watch(poll);
         set_times(&mut request, timeout, None);
         let map = self.map();
-        let (cause, code, message) = match pool.connections.connection(&map, node, CONNECT).await {
+        // Hundreds of partitions would each wait for a node that is down. The handshake goes on.
+        let is_avoided = self.ranking().is_avoided(node);
+        let patience = if is_avoided { Duration::ZERO } else { CONNECT };
+        let (cause, code, message) = match pool.connections.connection(&map, node, patience).await {
             Ok(connection) => {
                 let sent = self.transmit(
                     node,

@@ -83,6 +83,14 @@ impl Follower {
                         .await?
                 }
                 FollowerStep::Poll(_) | FollowerStep::Repeat => continue,
+                // This is no outage, and a program that gave up now would never get its reset.
+                FollowerStep::Pause if machine.awaits_reset() => {
+                    drop(permit);
+                    plan.handle_success(self.partition);
+                    plan.options.target.client.refresh_if_due(None).await;
+                    tokio::time::sleep(PAUSE_BEFORE_RESET).await;
+                    continue;
+                }
                 FollowerStep::Pause => {
                     drop(permit);
                     plan.handle_failure(self.partition, error()).await;
@@ -251,6 +259,7 @@ fn classify(error: &Error) -> PollFailure {
     }
 }
 
+const PAUSE_BEFORE_RESET: Duration = Duration::from_millis(250);
 const INSISTENCE: Duration = Duration::from_secs(30);
 const BEHIND: &str = "no owner has everything that this watch has seen; the watch continues when \
     an owner has caught up, or starts again with a snapshot";

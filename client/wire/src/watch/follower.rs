@@ -85,6 +85,12 @@ impl WatchFollower {
         self.is_caught_up
     }
 
+    /// Returns whether enough owners answer, so that the present pause ends with a reset at worst.
+    #[must_use]
+    pub fn awaits_reset(&self) -> bool {
+        self.rule.is_pending()
+    }
+
     /// Returns how long the next poll waits for a change. It renews the cursor long before that is
     /// too old.
     #[must_use]

@@ -1,6 +1,7 @@
 //! When a watch gives up its cursor and takes a new snapshot.
 //!
 //! It does so when all owners report a gap, or when none has continued the cursor for ten seconds.
+//! If most owners report a gap, three seconds are enough.
 
 use std::time::Duration;
 
@@ -28,6 +29,9 @@ impl ResetRule {
     /// How long the owners that are away or behind are waited for.
     pub const PATIENCE: Duration = Duration::from_secs(10);
 
+    /// The same if most owners report a gap. The cursor has then most likely expired everywhere.
+    const PATIENCE_AFTER_GAPS: Duration = Duration::from_secs(3);
+
     /// Records the answer of an owner.
     pub fn handle_answer(&mut self, answer: &WatchResponse) {
         let round = &mut self.round;
@@ -52,7 +56,16 @@ impl ResetRule {
         let may_be_lost = !round.is_known && refused >= r.min(owners).max(1);
         self.since = may_be_lost.then(|| self.since.unwrap_or(now));
         let waited = self.since.map(|since| now.saturating_sub(since));
-        round.is_emptied || round.gaps >= owners.max(1) || waited >= Some(Self::PATIENCE)
+        let patience = match round.gaps > owners / 2 {
+            true => Self::PATIENCE_AFTER_GAPS,
+            false => Self::PATIENCE,
+        };
+        round.is_emptied || round.gaps >= owners.max(1) || waited >= Some(patience)
+    }
+
+    /// Returns whether a reset follows, unless an owner continues the cursor soon.
+    pub(super) fn is_pending(&self) -> bool {
+        self.since.is_some()
     }
 }
 
@@ -76,6 +89,7 @@ mod tests {
     #[test]
     fn a_cursor_is_lost_when_no_owner_will_continue_it() {
         assert_eq!(lost_after(&[Gap, Gap, Gap], false), Some(0));
+        assert_eq!(lost_after(&[Gap, Gap], false), Some(3));
         assert_eq!(lost_after(&[Emptied], false), Some(0));
         assert_eq!(lost_after(&[Gap, Behind], false), Some(10));
     }

@@ -20,8 +20,8 @@ use protocol::storage::{Stage, Table, decode_row};
 use ring::VnodeId;
 use store::Fault;
 use wire::{
-    Edit, Expiry, FollowerStep, Key, Kind, Mutation, OperationId, PollFailure, Request, ResetRule,
-    Response, WatchEvent, WatchFollower, WatchRequest, WatchResponse, WatchScope, WatchStart,
+    Edit, Expiry, FollowerStep, Key, Kind, Mutation, OperationId, PollFailure, Request, Response,
+    WatchEvent, WatchFollower, WatchRequest, WatchResponse, WatchScope, WatchStart,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -210,8 +210,7 @@ impl Simulation {
 
     /// Returns whether the watch soon shows that a key has changed.
     fn is_watched(&mut self, visitor: &mut Visitor, changed: &Key) -> Result<bool, Violation> {
-        let began = self.queue.now();
-        let mut until = began + DETECTION;
+        let until = self.queue.now() + DETECTION;
         let follower = &mut visitor.follower;
         while self.queue.now() < until {
             let owners = visitor
@@ -235,10 +234,7 @@ impl Simulation {
                     Some(Response::Failed(failure)) => Err(classify(&failure)),
                     _ => Err(PollFailure::Transient),
                 };
-                if matches!(result, Ok(WatchResponse::Gap)) && self.plan.has(Feature::ShortLogs) {
-                    // Before a reset, a watch waits for the last owner, whether sick or dead.
-                    until = began + DETECTION + ResetRule::PATIENCE.as_secs() * SECOND;
-                }
+
                 step = follower.handle_poll(self.client_time(), result);
             }
             let is_shown = |event: &WatchEvent| match event {
