@@ -55,6 +55,8 @@ pub struct Scan<T> {
     page: Page,
     /// How many more entries to return at most.
     left: Option<usize>,
+    /// The least limit of the next page. It grows while pages consist mostly of hidden rows.
+    stride: u32,
     r: Option<u8>,
     timeout: Option<Duration>,
     resume: Option<String>,
@@ -112,6 +114,7 @@ impl<T> Scan<T> {
             target,
             page,
             left: None,
+            stride: 0,
             r,
             timeout: None,
             resume: None,
@@ -159,9 +162,9 @@ impl<T> Scan<T> {
         self
     }
 
-    /// Returns at most this many entries. The scan does not read more than that: if they fit into a
-    /// page, it sends one request. The [`cursor`](Scan::cursor) then points to the entries after
-    /// them.
+    /// Returns at most this many entries. If they fit into a page, and no expired entries lie
+    /// among them, the scan sends one request. The [`cursor`](Scan::cursor) then points to the
+    /// entries after them.
     ///
     /// ```no_run
     /// # async fn run(orders: starling::Bucket) -> Result<(), starling::Error> {
@@ -230,6 +233,14 @@ impl<T> Scan<T> {
                 return Ok(None);
             }
             let (items, next) = self.fetch().await?;
+            // Expired and deleted rows count towards a page's limit until they are swept.
+            let limit = self.page_limit();
+            let is_sparse = 2 * items.len() < limit as usize;
+            self.stride = if is_sparse {
+                limit.saturating_mul(4).min(DEFAULT_PAGE)
+            } else {
+                0
+            };
             self.next_page = next.map_or(ScanPosition::End, ScanPosition::AtCursor);
             self.buffer = items.into();
             if self.buffer.is_empty() {
@@ -250,13 +261,19 @@ impl<T> Scan<T> {
         Ok(all)
     }
 
+    fn page_limit(&self) -> u32 {
+        let left = self.left.and_then(|left| u32::try_from(left).ok());
+        self.page
+            .limit
+            .min(left.unwrap_or(u32::MAX))
+            .max(self.stride)
+    }
+
     async fn fetch(&self) -> Result<PageEntries<T>, Error> {
         self.target.key.check()?;
         wire::check_path(&self.target.path)?;
         let mut page = self.page.clone();
-        if let Some(left) = self.left {
-            page.limit = page.limit.min(u32::try_from(left).unwrap_or(u32::MAX));
-        }
+        page.limit = self.page_limit();
         match &self.position {
             ScanPosition::AtCursor(cursor) => page.cursor = Some(cursor.clone()),
             ScanPosition::After(last) if page.reverse => page.to = Some(ByteBuf::from(&last[..])),
