@@ -65,8 +65,7 @@ impl Vnode {
             clock: &self.state.clock,
             rows: &self.state.rows,
             log: &self.state.log,
-            cut: &self.cuts.cut,
-            retries: &self.cuts.retries,
+
             records: &self.state.records,
             full_sync: &self.full_sync,
             missing_causes: &self.missing_causes,

@@ -9,9 +9,8 @@
 //! - with a duplicate in a bounded counter its record, and the rows in which it was taken back,
 //! - with a row in a cleared range the row of the clear.
 //!
-//! A full sync sends all records after the rows. So only those of increments go along there: a
-//! retry of an increment without a record would count once more. So do those of events that were
-//! cut from the log, because the receiver may have removed an alias of their versions.
+//! The record goes along in a full sync too, although all records follow the rows there. While a
+//! page is under way, the receiver may get a retry of the operation, and its removal.
 //!
 //! What the receiver has is left out. Rows and spans lead from one operation to nearly all others
 //! that have changed the same rows, so one missing operation would otherwise bring them all.
@@ -66,8 +65,7 @@ pub(super) struct BundleBuilder<'a> {
     operations: BTreeSet<OpId>,
     /// The first dots of the spans in the bundle: a span is looked up once, not for each event.
     spans: BTreeSet<Dot>,
-    /// All records of the vnode follow, and the receiver can wait for most of them.
-    records_can_wait: bool,
+
     bytes: usize,
     /// About how many more bytes the events take.
     event_bytes: usize,
@@ -107,19 +105,11 @@ impl<'a> BundleBuilder<'a> {
             dots: BTreeSet::new(),
             operations: BTreeSet::new(),
             spans: BTreeSet::new(),
-            records_can_wait: false,
+
             bytes: 0,
             event_bytes: 0,
             bundle,
         }
-    }
-
-    /// Leaves out the records that the receiver can wait for, since later pages have all records.
-    pub(super) fn before_records(mut self) -> Self {
-        // Events that only the receiver has may be a retry and its removal. Without the record of
-        // the first attempt, the receiver would show the removed value again.
-        self.records_can_wait = self.donor.clock.covers(self.have);
-        self
     }
 
     /// Adds the rows of the wanted events until the bundle is full. True if some were left out.
@@ -202,10 +192,7 @@ impl<'a> BundleBuilder<'a> {
         for (&dot, version) in lacked.filter(|(dot, _)| !self.have.contains(**dot)) {
             match self.donor.log.event(dot, self.stage)? {
                 Some(event) => events.push(event),
-                None if self.records_can_wait
-                    && !key.leaf().is_total()
-                    && !self.donor.cut.contains(dot)
-                    && !self.donor.retries.contains(dot) => {}
+
                 None => self.add_record(version.op)?,
             }
         }

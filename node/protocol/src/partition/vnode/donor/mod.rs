@@ -23,10 +23,7 @@ pub(super) struct Donor<'a> {
     pub(super) clock: &'a Clock,
     pub(super) rows: &'a Rows,
     pub(super) log: &'a EventLog,
-    /// The events that were cut from the log.
-    pub(super) cut: &'a DotSet,
-    /// The events that may have another attempt. Unlike `cut`, this set survives a restart.
-    pub(super) retries: &'a DotSet,
+
     pub(super) records: &'a Records,
     pub(super) full_sync: &'a FullSync,
     pub(super) missing_causes: &'a MissingCauses,

@@ -77,8 +77,8 @@ fn rows(
     // The clears say why other rows of the page are gone.
     let range = (from, to);
     gone.extend(donor.rows.clears_lacked(&range, &sync.have, stage)?);
-    let builder = BundleBuilder::new(donor, lacked, &sync.have, stage);
-    let mut builder = builder.before_records();
+    let mut builder = BundleBuilder::new(donor, lacked, &sync.have, stage);
+
     builder.add_rows(rows)?;
     for key in gone {
         builder.add_row(key)?;

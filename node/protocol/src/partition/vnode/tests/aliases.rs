@@ -345,3 +345,25 @@ fn a_first_try_is_removed_at_the_end_of_a_sync_whose_rows_came_without_records()
         assert!(second.row(&case.row).versions().is_empty(), "{}", case.row);
     }
 }
+
+#[test]
+fn a_retry_and_its_delete_may_overtake_the_page_with_the_first_try() {
+    for case in cases() {
+        let History {
+            owners: [mut first, _, mut third],
+            retried,
+            after,
+            ..
+        } = history(&case.write, &case.remove);
+        truncate_log(&mut first);
+        first.restart(99);
+        third.vnode.begin_sync(NODES[0]);
+        let (_, request) = third.vnode.next_page().unwrap();
+        let stage = Stage::new(&first.disk);
+        let page = first.vnode.answer_sync(&request, &first.limits, &stage);
+        third.receive(&retried);
+        third.receive(&after);
+        absorb(&mut third, &page.unwrap());
+        assert!(third.row(&case.row).versions().is_empty(), "{}", case.row);
+    }
+}
