@@ -6,8 +6,7 @@
 //! prefix of the acknowledged writes, in their original order and nothing else, and does not count
 //! for reads until it has compared its data with the other owners.
 //!
-//! After a crash of the process, a truncated log cannot be told from one that was being written
-//! when the process ended.
+//! A node that starts without some of its synced writes says so, and counts as having lost data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 
 use crate::bad_input::startup::{contains, refusal};
-use starling::{Client, Kind};
+use starling::{Client, Durability, Kind};
 use starling_tests::cluster::{Cluster, Options, read_local, until};
 use starling_tests::history::{Observed, Subject};
 
@@ -70,6 +69,25 @@ async fn after_a_machine_crash_a_log_may_end_anywhere() -> anyhow::Result<()> {
         let kept = case.start_alone().await.context(*name)?;
         ensure!(kept < KEYS, "{name}: the damage had no effect");
         case.heal().await.context(*name)?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_machine_crash_only_missing_synced_writes_count_as_lost_data() -> anyhow::Result<()>
+{
+    let torn_tail: Damage = |log| log.extend(log[100..].to_vec());
+    for (damage, is_loss) in [(DAMAGES[1].0, true), (torn_tail, false)] {
+        let mut case = DamagedCluster::make().await?;
+        let last = case.client.bucket(BUCKET).put("last", "");
+        last.w(3).durability(Durability::Synced).await?;
+        case.kill_all()?;
+        case.damage(damage)?;
+        case.simulate_machine_crash()?;
+        ensure!((case.start_alone().await? < KEYS) == is_loss);
+        let log = case.cluster.node(VICTIM).log()?;
+        ensure!(log.contains("has lost synced writes") == is_loss, "{log}");
+        case.heal().await?;
     }
     Ok(())
 }

@@ -15,6 +15,7 @@ mod hidden_rows;
 mod hints;
 mod housekeeping;
 mod laggards;
+mod lost_replicas;
 mod one_copy;
 mod passes;
 mod read_back;

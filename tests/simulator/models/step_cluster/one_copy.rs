@@ -186,6 +186,40 @@ fn a_key_can_be_deleted_when_all_disks_are_full_and_each_lacks_a_write() {
 }
 
 #[test]
+fn a_new_disk_is_no_witness_for_the_first_try_of_a_deleted_write() {
+    for absent in 0..3 {
+        let mut owners = Owners::new(absent);
+        let login = command(1, Action::Put("ada".into()));
+        owners.try_first(&login);
+        owners.retry_and_go_on(&login, &delete(2));
+        owners.cluster.cut(owners.third);
+        owners.cluster.replace_disk(owners.other);
+        owners.cluster.advance(3);
+        owners.cluster.heal();
+        assert!(shows_nothing(&owners.read(owners.other)));
+    }
+}
+
+#[test]
+fn a_new_disk_alone_takes_plain_writes_but_no_blind_delete() {
+    let Owners {
+        mut cluster,
+        absent,
+        ..
+    } = Owners::new(0);
+    cluster.cut(absent);
+    cluster.replace_disk(absent);
+    cluster
+        .coordinate(absent, increment(1), 1, 0, false)
+        .unwrap();
+    let deleted = cluster.coordinate(absent, delete(2), 1, 0, false);
+    assert_eq!(
+        deleted.err(),
+        Some(OperationError::Rejected(Rejected::OwnersDiffer))
+    );
+}
+
+#[test]
 fn a_late_assignment_leaves_the_later_one_of_another_client() {
     assert_catches(Mutant::LateAttemptOverwrites, || {
         let assign = |sequence, text: &'static str| {
