@@ -25,6 +25,38 @@ async fn random_histories_with_old_contexts_merge_as_the_manual_says() -> anyhow
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delete_with_the_context_of_an_increment_takes_that_increment_or_fails()
+-> anyhow::Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("carts").kind(Kind::Map).await?;
+    for before in [0, 2] {
+        let cart = client.bucket("carts").map(before.to_string());
+        if before > 0 {
+            cart.counter("milk").add(before).await?;
+        }
+        let added = cart.counter("milk").add(3).await?;
+        // The context of a further write must still know of the increment.
+        let noted = cart
+            .register("note")
+            .set("x")
+            .context(added.context())
+            .await?;
+        let expected = match client
+            .bucket("carts")
+            .delete(before.to_string())
+            .context(noted.context())
+            .await
+        {
+            Err(error) if before > 0 && error.kind() == ErrorKind::NotCurrent => before + 3,
+            result => result.map(|_| before)?,
+        };
+        ensure!(cart.counter("milk").read().await?.value() == expected);
+    }
+    Ok(())
+}
+
 async fn run_history(buckets: &[Bucket; 2], kind: Kind, seed: u64) -> anyhow::Result<()> {
     let random = &mut Rng::with_seed(seed);
     let mut field_kinds = Kind::ALL.map(|(kind, _)| kind).to_vec();

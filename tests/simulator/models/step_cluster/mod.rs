@@ -10,6 +10,7 @@ mod duplicates;
 mod excerpts;
 mod finished;
 mod folds;
+mod full_disks;
 mod gaps;
 mod hidden_rows;
 mod hints;

@@ -1,0 +1,84 @@
+//! All disks are full, and each owner has writes that the others cannot pull.
+
+use crdt::kinds::counter;
+use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation};
+use protocol::disk_space::Room;
+use protocol::messages::Selection;
+use protocol::replica::ReplicaConfig;
+use protocol::vnode::Action;
+use ring::NodeId;
+use simulator::step_cluster::{StepCluster, command, increment};
+use wire::Durability;
+
+/// Returns owners that share a counter of 1, and have `backlog` other keys each.
+fn diverged(backlog: usize) -> (StepCluster, [NodeId; 3]) {
+    let mut config = ReplicaConfig::default();
+    config.limits.events_per_pull = 8;
+    let mut cluster = StepCluster::new(3, 3, config);
+    cluster.advance(3);
+    let owners: [NodeId; 3] = cluster.nodes();
+    cluster
+        .coordinate(owners[0], increment(1_000_000), 3, 0, false)
+        .unwrap();
+    for owner in owners {
+        cluster.cut(owner);
+        for number in 0..backlog {
+            cluster.put(owner, &format!("{owner}-{number}")).unwrap();
+        }
+    }
+    (cluster, owners)
+}
+
+fn fill(cluster: &mut StepCluster, room: Room) {
+    cluster.advance(3);
+    for owner in cluster.nodes::<3>() {
+        cluster.set_room(owner, room);
+    }
+    cluster.heal();
+    cluster.advance(3);
+}
+
+fn count_monotonically(cluster: &mut StepCluster, at: NodeId) -> i128 {
+    let key = Selection::Key(cluster.prefix("k"));
+    let read = ReadOperation {
+        monotonic: Some(Durability::Wal),
+        ..ReadOperation::new(cluster.vnode(), key, 2, protocol::time::Time::NEVER)
+    };
+    match cluster.operate(at, ClientOperation::Read(read)) {
+        OperationResult::Read(Ok(done)) => counter::value(done.rows.values()).unwrap(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_monotonic_read_pulls_no_other_key() {
+    for (backlog, room) in [(3, Room::Scarce), (30, Room::Scarce), (30, Room::Spent)] {
+        let (mut cluster, owners) = diverged(backlog);
+        fill(&mut cluster, room);
+        let clocks = owners.map(|owner| cluster.clock(owner));
+        assert_eq!(
+            owners.map(|owner| count_monotonically(&mut cluster, owner)),
+            [1; 3]
+        );
+        assert_eq!(owners.map(|owner| cluster.clock(owner)), clocks);
+    }
+}
+
+#[test]
+fn a_counter_is_deleted_although_each_owner_lacks_increments() {
+    for backlog in [3, 30] {
+        let (mut cluster, owners) = diverged(backlog);
+        for owner in owners {
+            cluster
+                .write_at(owner, increment(1_000_000 + owner.0), false)
+                .unwrap();
+        }
+        fill(&mut cluster, Room::Scarce);
+        let delete = command(2_000_000, Action::Clear(None));
+        cluster.coordinate(owners[0], delete, 3, 0, false).unwrap();
+        for owner in owners {
+            assert_eq!(count_monotonically(&mut cluster, owner), 0);
+            assert!(cluster.rows(owner).len() < backlog + 5);
+        }
+    }
+}
