@@ -2,7 +2,7 @@
 
 use super::features::Feature;
 use super::node::SimNode;
-use super::queue::SECOND;
+use super::queue::{Instant, SECOND};
 use super::simulation::{SimEvent, Simulation};
 use crate::invariants::Observation;
 use protocol::disk_space::RoomGauge;
@@ -17,13 +17,17 @@ pub(crate) const AMPLE: u64 = 1 << 40;
 impl Simulation {
     /// Something else takes the space of a node's disk for a while.
     pub(crate) fn fill_disk(&mut self, node: usize) {
-        self.nodes[node].free_bytes = self.random.u64(RESERVE / 16..RESERVE / 2 + RESERVE / 8);
         let longest = if self.chance(0.25) {
             60 * SECOND
         } else {
             8 * SECOND
         };
         let duration = self.up_to(longest);
+        self.fill_disk_for(node, duration);
+    }
+
+    pub(crate) fn fill_disk_for(&mut self, node: usize, duration: Instant) {
+        self.nodes[node].free_bytes = self.random.u64(RESERVE / 16..RESERVE / 2 + RESERVE / 8);
         let now = self.queue.now();
         self.nodes[node].full_until = (now + duration).max(self.nodes[node].full_until);
         // Peers learn of new space with their next comparison.
@@ -41,7 +45,9 @@ impl Simulation {
     pub(crate) fn measure_disk(&mut self, node: usize) {
         let here = &mut self.nodes[node];
         if let Some(process) = &mut here.process
-            && (self.plan.has(Feature::FullDisks) || self.plan.has(Feature::SickNode))
+            && [Feature::FullDisks, Feature::SickNode, Feature::SharedFaults]
+                .into_iter()
+                .any(|feature| self.plan.has(feature))
         {
             process.gauge.handle_free(here.free_bytes);
             process.replica.set_space(here.free_bytes, &process.gauge);

@@ -143,6 +143,10 @@ features! {
     LastingFaults 35 "a request succeeded beside a lasting fault",
     /// In the end, one node stays sick for longer than every timeout, and clients must not suffer.
     SickNode 25 "a request succeeded beside a sick node",
+    /// Several owners of a key, or a whole region, get the same long fault at once.
+    SharedFaults 30 "several owners had one fault",
+    /// The cluster begins in the previous format, and an operator finishes the upgrade.
+    Upgrade 20 "an upgrade was finished under faults",
     /// A bit of a stored row is flipped.
     FlippedBits 25 "a row was damaged",
 }

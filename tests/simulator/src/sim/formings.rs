@@ -12,7 +12,7 @@ use super::queue::{MS, SECOND};
 use super::simulation::{CLUSTER, SimEvent, Simulation};
 use crate::invariants::Observation;
 use protocol::cluster::{
-    BucketStamp, ClusterState, InitGate, InitMember, InitPlan, Introduction, Secret, Shape,
+    BucketStamp, ClusterState, Gate, InitGate, InitMember, InitPlan, Introduction, Secret, Shape,
     founders,
 };
 use protocol::control::StoredState;
@@ -141,7 +141,10 @@ fn init_plan(run: &Plan, members: Vec<InitMember>, secret: [u8; 16]) -> InitPlan
         members,
         q_bits: bits(),
         n: run.n,
-        gate: Some(InitGate::newest(run.has(Feature::AccessRules))),
+        gate: Some(InitGate {
+            format: Gate::SUPPORTED - u8::from(run.has(Feature::Upgrade)),
+            enforces_access: run.has(Feature::AccessRules),
+        }),
     }
 }
 

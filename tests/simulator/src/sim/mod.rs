@@ -87,6 +87,7 @@ mod rivals;
 mod seed_runner;
 mod server;
 pub(crate) mod sessions;
+mod shared_faults;
 mod sickness;
 mod simulation;
 mod size_limits;

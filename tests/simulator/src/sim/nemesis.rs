@@ -50,6 +50,8 @@ impl Simulation {
             Feature::StoreFaults => self.inject_store_fault(node),
             Feature::FullDisks => self.fill_disk(node),
             Feature::FlippedBits => self.flip_bit(node),
+            Feature::SharedFaults => self.strike_together(node),
+            Feature::Upgrade => self.finish_upgrade(node),
             Feature::RingChanges => self.change_role(),
             Feature::Commands => self.operate(node),
             Feature::AccessRules => self.change_rule(node),

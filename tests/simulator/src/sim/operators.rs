@@ -13,7 +13,7 @@ use super::requests::encode;
 use super::simulation::{SimEvent, Simulation, Step};
 use crate::client::operator;
 use crate::invariants::Observation;
-use protocol::cluster::{BucketProperties, ClusterState};
+use protocol::cluster::{BucketProperties, ClusterState, Gate};
 use protocol::server::Handled;
 use ring::{BucketId, NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
@@ -132,6 +132,18 @@ impl Simulation {
         };
         self.coverage.count("an operator made a mistake");
         self.command(node, &request, |_| Command::Unchecked);
+    }
+
+    pub(crate) fn finish_upgrade(&mut self, node: usize) {
+        if self.has_newest_format(node) {
+            return self.coverage.count("an upgrade was finished under faults");
+        }
+        self.command(node, &Request::FinishUpgrade, |_| Command::Unchecked);
+    }
+
+    pub(crate) fn has_newest_format(&self, node: usize) -> bool {
+        self.state_of(node)
+            .is_some_and(|state| state.gate.format == Gate::SUPPORTED)
     }
 
     pub(crate) fn set_drained(&mut self, node: usize, drains: bool) {

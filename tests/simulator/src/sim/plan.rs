@@ -278,6 +278,8 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::StoreFaults, 30..=120),
     (Feature::FullDisks, 20..=100),
     (Feature::FlippedBits, 30..=120),
+    (Feature::SharedFaults, 80..=250),
+    (Feature::Upgrade, 30..=100),
 ];
 
 /// The kinds of which one key is enough, because maps contain the same rows.

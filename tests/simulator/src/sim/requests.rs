@@ -32,6 +32,8 @@ pub(crate) enum Caller {
     Probe(usize),
     /// The simulator itself, which handles events until the response has arrived.
     Blocking,
+    /// The same, at a node that has sent it to other owners before.
+    Insisting,
     Filler {
         puts: bool,
     },
@@ -93,7 +95,10 @@ impl Simulation {
             caller,
             node,
             ticket,
-            bytes: encode(request),
+            bytes: match caller {
+                Caller::Insisting => [&[wire::INSISTS][..], &encode(request)].concat().into(),
+                _ => encode(request),
+            },
             bucket: request.bucket().unwrap_or_default().to_owned(),
             generation: self.generation_for(caller),
         }));
@@ -106,8 +111,18 @@ impl Simulation {
         request: &Request,
         patience: Instant,
     ) -> Result<Option<Response>, Violation> {
+        self.ask_as(Caller::Blocking, node, request, patience)
+    }
+
+    pub(crate) fn ask_as(
+        &mut self,
+        caller: Caller,
+        node: usize,
+        request: &Request,
+        patience: Instant,
+    ) -> Result<Option<Response>, Violation> {
         let ticket = self.next;
-        self.request(Caller::Blocking, node, request, patience);
+        self.request(caller, node, request, patience);
         while self.waiting.contains_key(&ticket) {
             self.run_until(self.queue.now() + 10 * MS)?;
         }
@@ -131,7 +146,7 @@ impl Simulation {
             Caller::Backup(_) => self.wake_backup(),
             Caller::Restore => self.wake_restore(),
             Caller::Filler { .. } => self.wake_filler(),
-            Caller::Probe(_) | Caller::Blocking => {}
+            Caller::Probe(_) | Caller::Blocking | Caller::Insisting => {}
         }
     }
 
@@ -327,7 +342,9 @@ impl Simulation {
             Caller::Rival(rival) => {
                 self.end_rival_attempt(rival, reply.map(|reply| reply.response))
             }
-            Caller::Blocking => self.response = reply.map(|reply| reply.response),
+            Caller::Blocking | Caller::Insisting => {
+                self.response = reply.map(|reply| reply.response)
+            }
             Caller::Restore => self.end_restore_request(reply.map(|reply| reply.response)),
         }
     }

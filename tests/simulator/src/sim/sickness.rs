@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::buckets::{subject_of, vnode_of};
 use super::disk_space::RESERVE;
-use super::features::Feature;
 use super::leases;
 use super::ledger::Crash;
 use super::probes::{self, Probe, Wish};
@@ -21,7 +20,7 @@ use ring::VnodeId;
 use store::Fault;
 use wire::{
     Edit, Expiry, FollowerStep, Key, Kind, Mutation, OperationId, PollFailure, Request, Response,
-    WatchEvent, WatchFollower, WatchRequest, WatchResponse, WatchScope, WatchStart,
+    WatchEvent, WatchFollower, WatchRequest, WatchScope, WatchStart,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -54,13 +53,14 @@ struct Visitor {
     follower: WatchFollower,
 }
 
-impl Visitor {
-    fn key(&self, bucket: &str, round: u64) -> Key {
-        let mut keys = (0..).map(|number| Key::new(format!("sick {round}.{number}"), ""));
-        keys.find(|key| vnode_of(bucket, self.vnode.n, key) == self.vnode)
-            .expect("each partition has keys")
-    }
+/// Returns a key in a partition. Each round has another key.
+pub(super) fn key_in(vnode: VnodeId, bucket: &str, round: u64) -> Key {
+    let mut keys = (0..).map(|number| Key::new(format!("sick {round}.{number}"), ""));
+    keys.find(|key| vnode_of(bucket, vnode.n, key) == vnode)
+        .expect("each partition has keys")
+}
 
+impl Visitor {
     fn violation(&self, what: &str) -> Violation {
         (
             "progress",
@@ -73,16 +73,22 @@ impl Visitor {
 }
 
 impl Simulation {
-    pub(crate) fn serve_beside_sick_node(&mut self) -> Result<(), Violation> {
+    /// Returns a partition of the probes and its owners in one region, if there are at least three.
+    pub(super) fn probed_owners(&mut self) -> Option<(VnodeId, Vec<usize>)> {
         let vnode = vnode_of(probes::BUCKET, self.plan.n, &Key::new("", ""));
         let mut owners = self.readable_owners(vnode);
         let region = owners.first().map(|&first| region_of(&self.plan, first));
         owners.retain(|&owner| {
             Some(region_of(&self.plan, owner)) == region && !self.is_removed(owner)
         });
-        if owners.len() < usize::from(vnode.n).max(3) || !self.has_bucket(probes::BUCKET) {
+        let are_enough = owners.len() >= usize::from(vnode.n).max(3);
+        (are_enough && self.has_bucket(probes::BUCKET)).then_some((vnode, owners))
+    }
+
+    pub(crate) fn serve_beside_sick_node(&mut self) -> Result<(), Violation> {
+        let Some((vnode, mut owners)) = self.probed_owners() else {
             return Ok(());
-        }
+        };
         owners.rotate_left(self.random.usize(..2));
         let sickness = match self.random.u32(..9) {
             0 | 1 => Sickness::FullDisk {
@@ -170,13 +176,19 @@ impl Simulation {
                 .then_some((leases::BUCKET, Wish::Strong)),
         );
         for (bucket, wish) in wishes {
-            let probe = Probe::new(0, wish, bucket, visitor.vnode.n, visitor.key(bucket, round));
+            let probe = Probe::new(
+                0,
+                wish,
+                bucket,
+                visitor.vnode.n,
+                key_in(visitor.vnode, bucket, round),
+            );
             let request = probe.request(self.next_number(), ATTEMPT);
             if !self.succeeds(visitor, &request)? {
                 return Ok(Some(format!("{request:?} fails at every owner")));
             }
         }
-        let key = visitor.key(probes::BUCKET, round);
+        let key = key_in(visitor.vnode, probes::BUCKET, round);
         if !self.is_watched(visitor, &key)? {
             return Ok(Some(format!("a watch does not show {key}")));
         }
@@ -253,7 +265,7 @@ impl Simulation {
         let Some(bucket) = TurnBucket::expiring(&self.plan).next() else {
             return Ok(None);
         };
-        let key = visitor.key(&bucket, 0);
+        let key = key_in(visitor.vnode, &bucket, 0);
         let operation = OperationId {
             client: (7, 1),
             sequence: self.next_number(),

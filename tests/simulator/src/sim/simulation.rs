@@ -335,6 +335,8 @@ impl Simulation {
         self.finish_backups()?;
         if self.plan.has(Feature::SickNode) {
             self.serve_beside_sick_node()?;
+        } else if self.plan.has(Feature::SharedFaults) {
+            self.serve_at_sick_owners()?;
         }
         self.ledger.take_violation()
     }

@@ -1,0 +1,179 @@
+//! Faults with a common cause, which strike several owners of a key at once.
+//!
+//! Among the other faults, answers must be right or refused. In the end all owners of a partition
+//! stay full or slow, and the requests that `status` promises must succeed.
+
+use super::disk_space::RESERVE;
+use super::features::Feature;
+use super::leases;
+use super::ledger::Crash;
+use super::probes::{self, Probe, Wish};
+use super::queue::{Instant, MS, SECOND};
+use super::regions::{nodes_in, region_of};
+use super::requests::Caller;
+use super::sickness::{Sickness, key_in};
+use super::simulation::Simulation;
+use crate::invariants::Violation;
+use ring::VnodeId;
+use wire::{Mutation, Request, Response, StrongAction};
+
+impl Simulation {
+    /// Gives one of the run's faults to the region of a node, or to some owners of a busy key.
+    pub(crate) fn strike_together(&mut self, node: usize) {
+        let victims: Vec<usize> = match self.ledger.operations.last().map(|last| last.subject) {
+            Some(subject) if self.plan.regions == 1 || self.chance(0.3) => {
+                let mut owners = self.readable_owners(self.ledger.subjects[subject].vnode);
+                self.random.shuffle(&mut owners);
+                owners.truncate(self.random.usize(2..=3));
+                owners
+            }
+            _ => nodes_in(&self.plan, region_of(&self.plan, node)).collect(),
+        };
+        let faults = Vec::from_iter(FAULTS.into_iter().filter(|&fault| self.plan.has(fault)));
+        let Some(fault) = self.random.choice(faults) else {
+            return;
+        };
+        self.coverage.count("several owners had one fault");
+        let duration = 7 * SECOND + self.up_to(13 * SECOND);
+        let until = self.queue.now() + duration;
+        for &victim in &victims {
+            match fault {
+                Feature::Wipes if self.may_lose_disk(victim) => self.replace_disk(victim, None),
+                Feature::MachineCrashes => self.crash(victim, Crash::Machine),
+                Feature::FullDisks => self.fill_disk_for(victim, duration),
+                Feature::Pauses => self.pause_until(victim, until),
+                Feature::SlowDisks => self.nodes[victim].stalled_until = until,
+                _ => {}
+            }
+        }
+        if fault == Feature::Wipes && self.random.bool() {
+            // One link may stay, so that the new disks learn of their cluster.
+            let side = [
+                victims,
+                Vec::from_iter(self.chance(0.7).then(|| self.another_node(node))),
+            ]
+            .concat();
+            self.isolate(&side, duration);
+        }
+    }
+
+    pub(crate) fn serve_at_sick_owners(&mut self) -> Result<(), Violation> {
+        // In such a run, every call to a slow disk would time out.
+        let is_impatient = self.plan.call_timeout < 2 * SECOND;
+        match self.probed_owners() {
+            Some((vnode, owners)) if self.has_newest_format(owners[0]) => {
+                match self.random.bool() || is_impatient {
+                    true => self.serve_at_full_owners(vnode, &owners),
+                    false => self.serve_at_slow_owners(vnode, &owners),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fills one disk after the other while a client writes. Then each key is read and deleted.
+    fn serve_at_full_owners(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {
+        self.ledger.were_all_owners_full = true;
+        for (round, &owner) in (0..).zip(owners) {
+            for write in self.writes_of_round(vnode, round) {
+                self.ask(owner, &write, ATTEMPT)?;
+            }
+            self.nodes[owner].free_bytes = self.random.u64(RESERVE / 2..RESERVE);
+            self.run_until(self.queue.now() + 3 * SECOND)?;
+        }
+        for round in 0..owners.len() as u64 {
+            let read = self.monotonic_read(vnode, round);
+            self.expect_success(owners, &read)?;
+            for mut delete in self.writes_of_round(vnode, round) {
+                if let Request::Write(write) = &mut delete {
+                    write.items[0].edits[0].mutation = Mutation::Delete;
+                } else if let Request::Strong(strong) = &mut delete
+                    && let StrongAction::Write { value, .. } = &mut strong.action
+                {
+                    *value = None;
+                }
+                self.expect_success(owners, &delete)?;
+            }
+            if let Response::Read(shown) = self.expect_success(owners, &read)?
+                && shown.state.is_something()
+                && 2 * round < owners.len() as u64
+            {
+                return Err(("removals", format!("{read:?} shows a deleted write")));
+            }
+        }
+        Ok(())
+    }
+
+    fn serve_at_slow_owners(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {
+        for &owner in owners {
+            self.make_sick(Sickness::SlowDisk(600 * MS), owner);
+        }
+        for round in 0..4 {
+            self.run_until(self.queue.now() + 4 * SECOND)?;
+            let write = self.probe_in(vnode, probes::BUCKET, Wish::Write, round);
+            for request in [write, self.monotonic_read(vnode, round)] {
+                self.expect_success(owners, &request)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn probe_in(
+        &mut self,
+        vnode: VnodeId,
+        bucket: &'static str,
+        wish: Wish,
+        round: u64,
+    ) -> Request {
+        Probe::new(0, wish, bucket, vnode.n, key_in(vnode, bucket, round))
+            .request(self.next_number(), ATTEMPT)
+    }
+
+    fn writes_of_round(&mut self, vnode: VnodeId, round: u64) -> Vec<Request> {
+        let mut writes = vec![self.probe_in(vnode, probes::BUCKET, Wish::Write, round)];
+        if self.has_bucket(leases::BUCKET) {
+            writes.push(self.probe_in(vnode, leases::BUCKET, Wish::Strong, round));
+        }
+        writes
+    }
+
+    fn monotonic_read(&mut self, vnode: VnodeId, round: u64) -> Request {
+        let mut request = self.probe_in(vnode, probes::BUCKET, Wish::Read, round);
+        if let Request::Read(read) = &mut request {
+            read.monotonic = true;
+        }
+        request
+    }
+
+    /// Asks each owner, and then insists at each, as a client does.
+    fn expect_success(
+        &mut self,
+        owners: &[usize],
+        request: &Request,
+    ) -> Result<Response, Violation> {
+        let mut failures = Vec::new();
+        for caller in [Caller::Blocking, Caller::Insisting] {
+            for &owner in owners {
+                match self.ask_as(caller, owner, request, ATTEMPT)? {
+                    Some(Response::Failed(failure)) => failures.push(failure.message),
+                    Some(response) => return Ok(response),
+                    None => {}
+                }
+            }
+        }
+        Err((
+            "progress",
+            format!("all owners are sick, and {request:?} fails: {failures:?}"),
+        ))
+    }
+}
+
+const FAULTS: [Feature; 5] = [
+    Feature::Wipes,
+    Feature::MachineCrashes,
+    Feature::FullDisks,
+    Feature::Pauses,
+    Feature::SlowDisks,
+];
+
+const ATTEMPT: Instant = 8 * SECOND;
