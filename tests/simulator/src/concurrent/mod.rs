@@ -27,7 +27,7 @@ pub struct History {
 pub struct Call {
     /// Its changes.
     pub edits: Vec<Edit>,
-    /// The read whose context it has passed.
+    /// The read or write whose context it has passed.
     pub context: Option<View>,
     /// What its owners have seen when they applied it.
     pub own_view: View,
@@ -46,6 +46,8 @@ pub struct View {
     pub all_before: u64,
     /// It has not seen the writes that began after this time.
     pub none_after: u64,
+    /// If this is the context of a write, when that write began. The context covers that write.
+    pub own_write: Option<u64>,
 }
 
 /// A time after all others.
@@ -91,11 +93,12 @@ impl View {
         Self {
             all_before: time,
             none_after: time,
+            own_write: None,
         }
     }
 
     fn includes(self, call: &Call) -> Answer {
-        if call.settled < self.all_before {
+        if call.settled < self.all_before || self.own_write == Some(call.began) {
             Answer::Yes
         } else if call.began <= self.none_after {
             Answer::Perhaps

@@ -6,10 +6,11 @@
 //! destroys more than the write's durability level survives. Replacing or restoring a disk releases
 //! the node from all of its acknowledgements.
 //!
-//! One bound node is enough for a write at `wal` or `synced`, in runs where a vnode that is
-//! catching up waits for every other owner and no disk was silently replaced by an older copy. A
-//! node that lost the write then knows it, and does not count towards `r` until it has caught up.
-//! This does not hold for `memory`: a restarted process does not know that it lost such a write.
+//! One bound node is enough for a majority write at `wal` or `synced`, unless a disk was silently
+//! replaced by an older copy. A node that lost the write knows it, and does not count towards `r`
+//! until it has caught up. The exception is a `wal` write in a run with power failures, after which
+//! a vnode skips unreachable owners. A restarted process does not know that it lost a `memory`
+//! write.
 
 use std::collections::BTreeSet;
 
@@ -51,8 +52,11 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 /// Returns whether this read must see this write.
 pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool {
     let overlaps = read.r + acked.w > read.n.into();
-    let is_logged = ledger.operations[acked.operation].durability >= Durability::Wal;
-    let is_strict = is_logged && ledger.plan.has(Feature::LongPatience) && !ledger.has_unknown_loss;
+    let durability = ledger.operations[acked.operation].durability;
+    let may_lose_tail = durability == Durability::Wal && ledger.has_power_failure;
+    let is_refilled =
+        ledger.plan.has(Feature::LongPatience) || (2 * acked.w > read.n.into() && !may_lose_tail);
+    let is_strict = durability >= Durability::Wal && is_refilled && !ledger.has_unknown_loss;
     // While the ring changes, one of the holders that remain may be outside of the read's layout.
     let has_lost = acked.revoked.unwrap_or(0) != ledger.revoked();
     let spare = usize::from(has_lost && ledger.plan.has(Feature::RingChanges));
@@ -69,7 +73,20 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
     let is_intact = ledger.plan.regions > 1 && acked.revoked == Some(ledger.revoked());
     let is_held = shared.any(|region| {
         let holding = |dot| ledger.owners_holding(dot, region, read.began);
-        is_intact || acked.dots.iter().all(|&dot| holding(dot) >= needed)
+        // A rebuilt region gets a write with the scope `each` back from any other region.
+        let is_elsewhere = is_strict
+            && acked.region.is_none()
+            && (0..ledger.plan.regions)
+                .filter(|&other| other != region)
+                .map(|other| {
+                    acked
+                        .dots
+                        .iter()
+                        .all(|&dot| ledger.owners_holding(dot, other, read.began) >= acked.w.into())
+                })
+                .min()
+                == Some(true);
+        is_intact || is_elsewhere || acked.dots.iter().all(|&dot| holding(dot) >= needed)
     });
     // While a key moves, its only owner may lose it, and answer before it hears of its successor.
     let is_only_copy_lost = u8::from(read.n) == 1 && ledger.has_lost_state;

@@ -236,6 +236,7 @@ impl Simulation {
         );
         if lost > 0 {
             self.coverage.count("a batch was lost in a crash");
+            self.ledger.has_power_failure |= crash != Crash::Process;
             self.ledger.has_loss = true;
         }
         self.lose_promises(node, crash);

@@ -1,10 +1,12 @@
 //! Callers that share keys and do not take turns. The invariant `merges` judges what they get.
 //!
-//! They keep the contexts of their reads and use them late, and some of their requests need only
-//! one owner, so that both sides of a network partition write. A key is left after a few writes,
-//! while the model still allows only a few states. The keys lie in the buckets of `turns`.
+//! They keep the contexts of their reads and writes, and use them late. For most keys, some
+//! requests need only one owner, so that both sides of a network partition write. The other keys
+//! must survive a lost disk. A key is left after a few writes, while the model still allows only a
+//! few states. The keys lie in the buckets of `turns`, and some have a time to live of hours.
 
 use super::buckets::vnode_of;
+use super::features::Feature;
 use super::probes;
 use super::queue::{Instant, MS, SECOND};
 use super::regions::region_of;
@@ -14,8 +16,8 @@ use super::turns::{TurnBucket, kinds};
 use crate::concurrent::{Call, History, NEVER, Shape, View};
 use crate::invariants::{Observation, Violation};
 use wire::{
-    Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest, Request,
-    Response, Scope, State,
+    Durability, Edit, Expiry, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest,
+    Request, Response, Scope, State,
 };
 
 #[derive(Debug, Default)]
@@ -32,6 +34,9 @@ struct SharedKey {
     kind: Kind,
     shape: Shape,
     since: Instant,
+    expires: bool,
+    /// All requests need a majority.
+    is_careful: bool,
     history: History,
     contexts: Vec<(Vec<u8>, View)>,
     /// The last write, if its id may be used again for another change.
@@ -109,8 +114,8 @@ impl Simulation {
             sequence: self.next_number(),
         };
         let mut is_twin = false;
-        let mut has_majority = self.chance(0.7);
         let key = self.rivals.keys.len() - 1;
+        let mut has_majority = self.chance(0.7) || self.rivals.keys[key].is_careful;
         let (shared, random) = (&mut self.rivals.keys[key], &mut self.random);
         let call = shared.history.calls.len();
         let request = if random.u32(..3) == 0 {
@@ -137,6 +142,10 @@ impl Simulation {
                 milliseconds(PATIENCE),
             );
             write.items[0].edits.clone_from(&edits);
+            if shared.expires && random.bool() {
+                let ttl = Expiry::After(random.u64(1..4) * 3_600_000);
+                write.items[0].edits.push(Edit::of_expiry(ttl));
+            }
             write.items[0].context = context
                 .map(|(token, _)| token.clone())
                 .unwrap_or_default()
@@ -168,7 +177,7 @@ impl Simulation {
         // The bucket of values keeps only the latest one, so siblings are tested as fields.
         let buckets = TurnBucket::all(&self.plan).into_iter().enumerate();
         let buckets: Vec<_> = buckets
-            .filter(|(_, bucket)| !bucket.expires && bucket.kind != Kind::Value)
+            .filter(|(_, bucket)| bucket.kind != Kind::Value)
             .collect();
         let (index, bucket) = buckets[self.random.usize(..=buckets.len()).saturating_sub(1)];
         let field_kinds = kinds(!self.plan.has_wrong_clocks(), bucket.expires);
@@ -178,6 +187,8 @@ impl Simulation {
             kind: bucket.kind,
             shape: Shape::of(bucket.kind, &field_kinds, &mut self.random),
             since: self.queue.now(),
+            expires: bucket.expires,
+            is_careful: self.random.u32(..3) == 0,
             history: History::default(),
             contexts: Vec::new(),
             twin: None,
@@ -191,7 +202,14 @@ impl Simulation {
         let now = self.queue.now();
         let shared = &mut self.rivals.keys[current.key];
         match (&current.request, response) {
-            (Request::Write(write), Some(Response::Written(_))) => {
+            (Request::Write(write), Some(Response::Written(written))) => {
+                // A view names its own write by the time, and all callers begin at one moment.
+                let simultaneous = shared
+                    .history
+                    .calls
+                    .iter()
+                    .filter(|call| call.began == current.began)
+                    .count();
                 let call = &mut shared.history.calls[current.call];
                 call.has_succeeded = true;
                 // Clocks order the values of a register only to the millisecond.
@@ -202,6 +220,15 @@ impl Simulation {
                 };
                 if current.unanswered == 0 {
                     call.own_view.none_after = now;
+                }
+                // Before format 7, the context of a write may forget an increment.
+                if !current.is_twin && !self.plan.has(Feature::Upgrade) {
+                    let view = View {
+                        all_before: call.context.map_or(0, |given| given.all_before),
+                        none_after: now,
+                        own_write: (simultaneous == 1).then_some(call.began),
+                    };
+                    shared.contexts.push((written.contexts[0].to_vec(), view));
                 }
                 if !current.is_twin && !current.has_majority {
                     shared.twin = Some((write.operation, call.edits.clone()));
@@ -253,10 +280,20 @@ impl Simulation {
             kind,
             history,
             since,
+            is_careful,
             ..
         } = &self.rivals.keys[index];
         // A write with w = 1 does not survive the loss of its disk.
-        if self.removing.is_none() && self.nodes.iter().all(|node| node.disk_since < *since) {
+        let survives_loss = *is_careful
+            && u8::from(self.plan.n) > 1
+            && !self.ledger.has_unknown_loss
+            && !(0..self.nodes.len()).any(|node| self.is_removed(node));
+        let lost_disks = self
+            .nodes
+            .iter()
+            .filter(|node| node.disk_since >= *since)
+            .count();
+        if self.removing.is_none() && lost_disks <= survives_loss.into() {
             self.coverage.count("concurrent writes were checked");
             self.ledger.check(&Observation::Merged {
                 key,
@@ -272,6 +309,7 @@ fn view(began: Instant, ended: Instant, has_majority: bool) -> View {
     View {
         all_before: if has_majority { began } else { 0 },
         none_after: ended,
+        own_write: None,
     }
 }
 

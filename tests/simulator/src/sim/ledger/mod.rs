@@ -65,6 +65,8 @@ pub(crate) struct Ledger {
     pub(crate) were_all_owners_full: bool,
     /// Whether a node has lost its `cluster.state`, or was removed.
     pub(crate) has_lost_state: bool,
+    /// A machine has lost power, and with it some batches.
+    pub(crate) has_power_failure: bool,
     /// Whether an event log was cut at its cap.
     pub(crate) has_cuts: bool,
     /// The events by which a fold has reset a share, each with the last increment that it moved.
@@ -285,6 +287,7 @@ impl Ledger {
             has_loss: false,
             were_all_owners_full: false,
             has_lost_state: false,
+            has_power_failure: false,
             has_cuts: false,
             moves: BTreeMap::new(),
             has_freed_records: false,

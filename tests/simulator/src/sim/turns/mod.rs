@@ -296,7 +296,7 @@ impl Simulation {
         mut state: Option<State>,
         mut ttl_ms: Option<u64>,
     ) {
-        let has_too_few_copies = u8::from(self.plan.n) < 3 && !self.ledger.new_disks.is_empty();
+        let has_too_few_copies = u8::from(self.plan.n) == 1 && !self.ledger.new_disks.is_empty();
         if self.ledger.has_unknown_loss || has_too_few_copies {
             return;
         }
