@@ -10,6 +10,7 @@ mod commands;
 mod examples;
 mod gateway;
 mod membership;
+mod node_down;
 mod platform;
 mod real_data;
 mod redis;

@@ -18,9 +18,9 @@ use starling::transport::{
     AcceptConfig, Connection, Endpoint, EndpointConfig, Identity, Incoming, Limits, TrustRoots,
 };
 use starling::wire::{
-    Bucket, Durability, Failure, FailureKind, Forming, Kind, MemberAddress, Mutation, Outcome,
-    ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest, WriteResponse,
-    decode, encode,
+    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, MemberAddress, Mutation,
+    Outcome, ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest,
+    WriteResponse, decode, encode, take_insistence,
 };
 use starling::{Client, ClientBuilder, Tls};
 
@@ -32,6 +32,8 @@ pub(crate) enum Action {
     Reply(Response),
     /// Answers when the test says so.
     Later(oneshot::Receiver<Response>),
+    /// Lags, and serves only a client that insists.
+    IfInsisted(Box<Self>),
     /// Does not answer.
     Silence,
     /// Closes the connection instead of answering.
@@ -274,7 +276,8 @@ async fn accept(endpoint: Arc<Endpoint>, state: Arc<Mutex<FakeState>>) {
 }
 
 fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming) {
-    let request: Request = decode(&incoming.body).expect("the client sends good requests");
+    let (insists, message) = take_insistence(&incoming.body);
+    let request: Request = decode(message).expect("the client sends good requests");
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
     let action = match request {
         Request::Topology => {
@@ -306,7 +309,16 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             }
         }
     };
+    act(connection, action, insists, incoming);
+}
+
+fn act(connection: &Connection, action: Action, insists: bool, incoming: Incoming) {
     match action {
+        Action::IfInsisted(action) if insists => act(connection, *action, insists, incoming),
+        Action::IfInsisted(_) => incoming.reply.send(body(&Response::Failed(Failure {
+            code: Some(FailureCode::LAGGING),
+            ..failure(FailureKind::ShuttingDown, Outcome::NotApplied)
+        }))),
         Action::Reply(response) => incoming.reply.send(body(&response)),
         Action::Later(response) => drop(tokio::spawn(async move {
             if let Ok(response) = response.await {
@@ -395,13 +407,16 @@ pub(crate) fn mutation(write: &WriteRequest) -> &Mutation {
 }
 
 pub(crate) fn failed(kind: FailureKind, outcome: Outcome) -> Action {
-    let message = format!("the fake node reports {kind:?}");
-    Action::Reply(Response::Failed(Failure {
+    Action::Reply(Response::Failed(failure(kind, outcome)))
+}
+
+fn failure(kind: FailureKind, outcome: Outcome) -> Failure {
+    Failure {
         kind,
         outcome,
-        message,
+        message: format!("the fake node reports {kind:?}"),
         retry_after_ms: 0,
         code: None,
         key: None,
-    }))
+    }
 }

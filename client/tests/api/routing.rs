@@ -278,3 +278,23 @@ async fn a_node_that_refuses_everything_gets_fewer_and_fewer_requests() {
     assert_eq!(sent + throttled, 300);
     assert!((20..150).contains(&sent), "{sent} were sent");
 }
+
+#[tokio::test]
+async fn a_call_insists_only_after_every_owner_has_sent_it_away() {
+    for lagging in [2, 3] {
+        let fake = cluster(3);
+        let client = fake.client().await;
+        let owners = client.owners("values", "ada");
+        for owner in &owners[..lagging] {
+            fake.node(owner.node)
+                .respond(|_| Action::IfInsisted(Box::new(written(b""))));
+        }
+        let served_by = client
+            .bucket("values")
+            .put("ada", "x")
+            .await
+            .unwrap()
+            .node();
+        assert!(lagging == 3 || served_by == owners[2].node);
+    }
+}

@@ -392,3 +392,33 @@ async fn a_list_with_a_pause_waits_before_each_further_page() {
     }
     assert_eq!(found, whole);
 }
+
+#[tokio::test]
+async fn a_scan_for_one_entry_passes_expired_entries_in_large_steps() {
+    for expired in [1_000, 10_000] {
+        let passed = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
+        let fake = cluster();
+        for node in &fake.nodes {
+            let passed = std::sync::Arc::clone(&passed);
+            node.respond(move |request| {
+                let Request::Scan(scan) = request else {
+                    return Action::Silence;
+                };
+                let mut passed = passed.lock().unwrap();
+                passed.push(scan.page.limit);
+                if passed.iter().sum::<u32>() > expired {
+                    return scanned(&scan.page);
+                }
+                let next = Some(ByteBuf::from("0"));
+                Action::Reply(Response::Scanned(ScanResponse {
+                    keys: Vec::new(),
+                    next,
+                    answered: 2,
+                }))
+            });
+        }
+        let scan = fake.client().await.bucket("values").scan("feed");
+        assert_eq!(scan.limit(1).collect().await.unwrap().len(), 1);
+        assert!(passed.lock().unwrap().len() < 30);
+    }
+}

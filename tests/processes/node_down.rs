@@ -1,0 +1,69 @@
+//! Watches and scans beside an owner that stays down.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+
+use starling::wire::{Edit, Mutation};
+use starling::{Kind, Siblings};
+use starling_tests::cluster::{Cluster, Options, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_run_of_watch_resets_an_expired_cursor() -> anyhow::Result<()> {
+    let options = Options {
+        partition_bits: 8,
+        ..Options::default()
+    };
+    let mut cluster = Cluster::start(options).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("b").siblings(Siblings::Latest).await?;
+    let [old, copy] = ["old", "copy"].map(|name| cluster.directory().join(name));
+    let watch = |file: &std::path::Path| {
+        format!(
+            "watch b --once --json --keep 1s --cursor {}",
+            file.display()
+        )
+    };
+    cluster.run_line(&watch(&old)).await?.expect(0, &[])?;
+    cluster.node(2).kill()?;
+    let run = async || {
+        for key in 0..500 {
+            client.bucket("b").put(key.to_string(), "new").await?;
+        }
+        // A run renews the journals, so they need this pause to expire.
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        std::fs::copy(&old, &copy)?;
+        let output = cluster.run_line(&watch(&copy)).await?;
+        output.expect(0, &["new"])?;
+        anyhow::Ok(output.out.contains(r#""reset""#).then_some(()))
+    };
+    until("the cursor has expired", || async {
+        run().await.transpose()
+    })
+    .await?
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_passes_a_deleted_map_whose_counters_wait_for_an_owner() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("views").kind(Kind::Map).await?;
+    cluster.node(2).kill()?;
+    let views = client.bucket("views");
+    for batch in 0..5 {
+        let increments = (0..1_000).map(|number| Edit {
+            path: vec![format!("{batch}.{number}").into_bytes().into()],
+            kind: Kind::Counter,
+            mutation: Mutation::Increment(1),
+        });
+        views
+            .change_all(("site", "a"), Vec::from_iter(increments))
+            .await?;
+    }
+    views.map(("site", "b")).counter("home").add(1).await?;
+    views.delete(("site", "a")).await?;
+    let output = cluster.run_line("scan views site").await?;
+    output.expect(0, &["home"])?;
+    ensure!(!output.out.contains("4.999"));
+    Ok(())
+}
