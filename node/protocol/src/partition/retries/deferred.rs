@@ -21,7 +21,7 @@ use ring::VnodeId;
 
 /// The operations whose records are deferred.
 #[derive(Debug, Default)]
-pub(super) struct Deferred(BTreeMap<OpId, Span>);
+pub(crate) struct Deferred(BTreeMap<OpId, Span>);
 
 /// The dots of the only known application of an operation.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +37,7 @@ impl Deferred {
     }
 
     /// Adds an operation, of which this is an event.
-    pub(super) fn insert(&mut self, id: OpId, event: &Event) {
+    pub(crate) fn insert(&mut self, id: OpId, event: &Event) {
         let span = Span {
             actor: event.dot.actor,
             first: event.first,

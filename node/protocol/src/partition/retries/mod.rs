@@ -32,6 +32,7 @@ mod twins;
 mod window;
 
 pub(crate) use aliases::{RowChange, has_aliases};
+pub(crate) use deferred::Deferred;
 pub(crate) use increments::{Cancellation, cancellations, may_cancel};
 #[cfg(feature = "fixtures")]
 pub use record::reencode_record;

@@ -18,7 +18,7 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use crate::base::event::{Event, Operation};
+use crate::base::event::Event;
 use crate::base::keys::{
     duplicate_key, duplicate_range, record_key, record_of_duplicate_key, vnode_end, vnode_prefix,
 };
@@ -137,20 +137,20 @@ impl Records {
         Ok(())
     }
 
-    /// Defers the records of these logged events again, unless they have been stored.
+    /// Defers the records of these logged operations again, unless they have been stored.
     pub(crate) fn recover_deferred(
         &mut self,
-        events: &[Event],
+        logged: Deferred,
         source: &dyn Source,
     ) -> Result<(), SourceError> {
         mutant!(DeferredRecordLostAtStart => return Ok(()));
-        for event in events {
-            if let Some(Operation { id, .. }) = event.operation
-                && source
-                    .get(Table::Records, &record_key(self.vnode, id))?
-                    .is_none()
+        self.deferred = logged;
+        for id in Vec::from_iter(self.deferred.after(None).map(|(id, _)| id)) {
+            if source
+                .get(Table::Records, &record_key(self.vnode, id))?
+                .is_some()
             {
-                self.deferred.insert(id, event);
+                self.deferred.remove(id);
             }
         }
         Ok(())

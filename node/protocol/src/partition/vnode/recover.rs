@@ -14,7 +14,7 @@ use crate::mutants::mutant;
 use crate::partition::counters::rights::BoundedCounters;
 use crate::partition::journal::Journals;
 use crate::partition::owners::{CatchUp, Owners};
-use crate::partition::retries::Records;
+use crate::partition::retries::{Deferred, Records};
 use crate::partition::transfer::{FullSync, MissingCauses};
 use crate::partition::vnode::Vnode;
 use crate::partition::vnode::cap::Cuts;
@@ -71,7 +71,7 @@ impl Vnode {
             deferred,
             size,
         } = Logged::read(id, setup.node, &unlogged, &summary, source)?;
-        records.recover_deferred(&deferred, source)?;
+        records.recover_deferred(deferred, source)?;
         let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
         let full_sync = FullSync::recover(id, &clock, source)?;
 
@@ -157,8 +157,9 @@ struct Logged {
     clock: Clock,
     /// The events of the node's own rows of bounded counters that may have reserved something.
     own: Vec<Event>,
-    /// The events whose records were deferred when they were logged.
-    deferred: Vec<Event>,
+    /// The operations whose records were deferred when they were logged. Their number is limited,
+    /// unlike that of their events.
+    deferred: Deferred,
     size: LogSize,
 }
 
@@ -187,7 +188,7 @@ impl Logged {
         let mut logged = Self {
             clock: unlogged.clone(),
             own: Vec::new(),
-            deferred: Vec::new(),
+            deferred: Deferred::default(),
             size: size.of(known.len()),
         };
         logged.clock.join(&known);
@@ -212,7 +213,10 @@ impl Logged {
             self.clock.insert(dot);
             self.size.add(key, stored);
             if EntryFlags::of(stored).is_record_deferred {
-                self.deferred.push(LogEntry::decode(key, stored)?.event);
+                let event = LogEntry::decode(key, stored)?.event;
+                if let Some(operation) = event.operation {
+                    self.deferred.insert(operation.id, &event);
+                }
             }
             if dot.actor.node == node.0 {
                 let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
