@@ -62,8 +62,9 @@ impl Deferred {
         mut is_finished: impl FnMut(OpId) -> bool,
     ) -> usize {
         let before = self.0.len();
+        let dots = Ranges::of(dots);
         self.0
-            .retain(|&id, span| !(span.dots().all(|dot| dots.contains(dot)) && is_finished(id)));
+            .retain(|&id, span| !(dots.cover(*span) && is_finished(id)));
         before - self.0.len()
     }
 
@@ -75,8 +76,36 @@ impl Deferred {
     }
 }
 
+/// The sorted ranges of some dots, which are compared with a span whatever its length.
+pub(super) struct Ranges(Vec<(Actor, u64, u64)>);
+
+impl Ranges {
+    pub(super) fn of(dots: &DotSet) -> Self {
+        Self(dots.ranges().collect())
+    }
+
+    /// Returns the first range that has a dot of the span.
+    pub(super) fn overlap(&self, span: Span) -> Option<(u64, u64)> {
+        let at = self
+            .0
+            .partition_point(|&(actor, _, last)| (actor, last) < (span.actor, span.first));
+        let &(actor, first, last) = self.0.get(at)?;
+        (actor == span.actor && first <= span.last).then_some((first, last))
+    }
+
+    fn cover(&self, span: Span) -> bool {
+        self.overlap(span)
+            .is_some_and(|(first, last)| first <= span.first && span.last <= last)
+    }
+}
+
 impl Span {
-    pub(super) fn dots(self) -> impl Iterator<Item = Dot> {
+    pub(super) fn len(self) -> usize {
+        usize::try_from(self.last.saturating_sub(self.first))
+            .map_or(usize::MAX, |more| more.saturating_add(1))
+    }
+
+    fn dots(self) -> impl Iterator<Item = Dot> {
         (self.first..=self.last).map(move |counter| Dot::new(self.actor, counter))
     }
 
@@ -114,4 +143,34 @@ pub(super) fn hull(spans: impl Iterator<Item = Span>) -> DotSet {
         dots.insert_range(actor, first, last);
     }
     dots
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Actor, Dot, DotSet, Ranges, Span};
+
+    #[test]
+    fn ranges_judge_a_span_as_its_single_dots_would() {
+        let actors = [1, 2].map(|node| Actor { node, nonce: 1 });
+        let all = || {
+            actors
+                .into_iter()
+                .flat_map(|actor| (1..=4).map(move |at| Dot::new(actor, at)))
+        };
+        for subset in 0..=u8::MAX {
+            let chosen = all().enumerate().filter(|(bit, _)| subset >> bit & 1 == 1);
+            let dots: DotSet = chosen.map(|(_, dot)| dot).collect();
+            let ranges = Ranges::of(&dots);
+            for (dot, more) in all().flat_map(|dot| (0..3).map(move |more| (dot, more))) {
+                let span = Span {
+                    actor: dot.actor,
+                    first: dot.counter,
+                    last: dot.counter + more,
+                };
+                let found = span.dots().filter(|&dot| dots.contains(dot)).count();
+                assert_eq!(ranges.overlap(span).is_some(), found > 0);
+                assert_eq!(ranges.cover(span), found == span.len());
+            }
+        }
+    }
 }

@@ -26,7 +26,7 @@ use crate::base::messages::KeyedRecord;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::partition::retries::ages::Ages;
-use crate::partition::retries::deferred::{Deferred, hull};
+use crate::partition::retries::deferred::{Deferred, Ranges, hull};
 use crate::partition::retries::duplicates::Duplicates;
 #[cfg(feature = "mutants")]
 use crate::partition::retries::late_records::LateRecords;
@@ -217,8 +217,8 @@ impl Records {
             .remove_finished(durable, |id| reports.contains(id))
     }
 
-    /// Stores up to `limit` deferred records that need the entries of some of these events. Returns
-    /// the events whose entries are not needed any more.
+    /// Stores deferred records that need the entries of some of these events, until it has read
+    /// `limit` entries. Returns the events whose entries are not needed any more.
     pub(crate) fn store_deferred(
         &mut self,
         dots: DotSet,
@@ -230,8 +230,15 @@ impl Records {
             return Ok(dots);
         }
         let all = self.deferred.after(None);
-        let mut due = all.filter(|(_, span)| span.dots().any(|dot| dots.contains(dot)));
-        let now: Vec<_> = due.by_ref().take(limit).collect();
+        let ranges = Ranges::of(&dots);
+        let mut due = all.filter(|(_, span)| ranges.overlap(*span).is_some());
+        let (mut now, mut left) = (Vec::new(), limit);
+        while left > 0
+            && let Some((id, span)) = due.next()
+        {
+            left = left.saturating_sub(span.len());
+            now.push((id, span));
+        }
         let later = hull(due.map(|(_, span)| span));
         for (id, span) in now {
             match span.record(self.vnode, stage)? {
