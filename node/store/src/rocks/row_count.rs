@@ -9,11 +9,7 @@ use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
-use rocksdb::ReadOptions;
-use rocksdb::properties::{
-    AGGREGATED_TABLE_PROPERTIES, NUM_DELETES_ACTIVE_MEM_TABLE, NUM_DELETES_IMM_MEM_TABLES,
-    NUM_ENTRIES_ACTIVE_MEM_TABLE, NUM_ENTRIES_IMM_MEM_TABLES,
-};
+use rocksdb::{ColumnFamily, Range, ReadOptions};
 
 use super::database::Database;
 use protocol::storage::Table;
@@ -91,37 +87,32 @@ pub(super) fn count(database: &Database, most_bytes: usize) -> Option<Count> {
     let family = database.family(Table::Data).ok()?;
     let mut rows = database.db.raw_iterator_cf_opt(family, options);
     let mut count = Count { rows: 0, bytes: 0 };
+    let mut estimate_at = most_bytes;
     rows.seek_to_first();
     while let Some((key, value)) = rows.item() {
         count.rows += 1;
         count.bytes += key.len() + value.len();
-        if count.bytes >= most_bytes {
-            count.rows = count.rows.max(estimate(database)?);
-            break;
+        if count.bytes >= estimate_at {
+            if let Some(estimate) = extrapolate(database, family, count.rows, key) {
+                count.rows = estimate;
+                break;
+            }
+            estimate_at += most_bytes;
         }
         rows.next();
     }
     rows.status().ok().map(|()| count)
 }
 
-/// Estimates the rows from the properties of all files. The estimate errs on the high side:
-/// overwritten and deleted rows count until a compaction removes them.
-fn estimate(database: &Database) -> Option<u64> {
-    let family = database.family(Table::Data).ok()?;
-    let properties = database
-        .db
-        .property_value_cf(family, AGGREGATED_TABLE_PROPERTIES);
-    let properties = properties.ok()??;
-    let in_files = |name| -> Option<u64> {
-        let mut values = properties
-            .split("; ")
-            .filter_map(|pair| pair.split_once('='));
-        values.find(|(key, _)| *key == name)?.1.parse().ok()
-    };
-    let number = |name| database.number(Table::Data, name);
-    let entries = number(NUM_ENTRIES_ACTIVE_MEM_TABLE) + number(NUM_ENTRIES_IMM_MEM_TABLES);
-    let tombstones = number(NUM_DELETES_ACTIVE_MEM_TABLE) + number(NUM_DELETES_IMM_MEM_TABLES);
-    Some((entries + in_files("# entries")?).saturating_sub(tombstones + in_files("# deletions")?))
+/// Extrapolates from the `rows` up to `last` by their share of the files. Keys are hashed, so those
+/// rows are a fair sample. `None` if they take no space in the files yet.
+///
+/// The files' own counts would be more exact, but RocksDB stops all writes while it reads those.
+fn extrapolate(database: &Database, family: &ColumnFamily, rows: u64, last: &[u8]) -> Option<u64> {
+    let ranges = [Range::new(&[], last), Range::new(&[], &[u8::MAX])];
+    let sizes = database.db.get_approximate_sizes_cf(family, &ranges);
+    let &[sample, all] = sizes.first_chunk()?;
+    Some(rows.saturating_mul(all).checked_div(sample)?.max(rows))
 }
 
 /// A few hundred thousand small rows.

@@ -360,7 +360,7 @@ fn short_lived_rows_do_not_lower_the_count_of_the_others_after_a_restart() {
     let of_rocksdb = engine.statistics().rows_of(Table::Data);
     assert_eq!(of_rocksdb, 0, "the test no longer shows the fault");
     let estimate = super::row_count::count(&engine.database, 1).unwrap();
-    assert_eq!(estimate.rows, 1_000);
+    assert!((900..3_000).contains(&estimate.rows), "{}", estimate.rows);
     engine.maintain(super::Room::Ample).unwrap();
     while engine.row_counter.rows().is_none() {
         std::thread::yield_now();
