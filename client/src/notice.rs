@@ -51,7 +51,7 @@ pub struct DocumentProblem {
     pub type_name: &'static str,
     /// The path of the field, with `*` for any key of a map. Empty for the document itself.
     pub path: String,
-    /// What goes wrong, and the remedy.
+    /// A description of the problem and its remedy.
     pub advice: String,
 }
 

@@ -56,7 +56,7 @@ struct Pass {
     must_repeat: Cell<bool>,
 }
 
-/// What a value is decoded from.
+/// The stored data from which a value is decoded.
 #[derive(Clone, Copy)]
 enum Source<'a> {
     Document(&'a MapState, &'a Pass),
