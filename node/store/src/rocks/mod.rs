@@ -49,6 +49,7 @@ mod file_sizes;
 mod in_memory;
 mod options;
 mod reclaim;
+mod record_headers;
 mod row_cache;
 mod row_count;
 mod snapshot;
@@ -79,6 +80,8 @@ impl RocksEngine {
     /// It is in use, damaged, from a newer version, or the operating system refuses.
     pub fn open(database: &Path, config: RocksConfig) -> Result<Self, StoreError> {
         refuse_headless(database)?;
+        // RocksDB creates a missing directory, and reports unreadable files with more detail.
+        record_headers::invalidate_recycled_types(database).ok();
         let unfinished = UnfinishedBlobs::find(database);
         let cache = config.cache();
         let tables = Table::ALL.map(|table| (table.name(), table)).into_iter();
