@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::keys::{KeyPrefix, RowKey, token_of};
 use crate::base::messages::{Change, Excerpt, Need, RowsRead, Selection};
 use common::time::Time;
 use crdt::dots::DotSet;
@@ -11,7 +11,7 @@ use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, RowLayout, Update};
 use crdt::window::End;
 use crdt::{Actor, Context, Dot, OpId};
-use ring::NodeId;
+use ring::{NodeId, Token};
 use wire::{Expiry, Finished, Siblings};
 
 /// A client's write. The server has checked it and decoded its contexts. All of it is applied in
@@ -214,6 +214,15 @@ impl Command {
     #[must_use]
     pub fn grows(&self) -> bool {
         self.targets.iter().any(Target::grows)
+    }
+
+    /// Returns the tokens of its keys, without consecutive duplicates.
+    #[must_use]
+    pub fn tokens(&self) -> Vec<Token> {
+        let prefixes = self.targets.iter().map(|target| target.prefix.as_bytes());
+        let mut tokens = Vec::from_iter(prefixes.filter_map(token_of));
+        tokens.dedup();
+        tokens
     }
 
     /// Returns the rows that a full disk may fetch for it. `None` unless it only removes.

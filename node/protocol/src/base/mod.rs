@@ -6,6 +6,7 @@
 //! | [`bucket_index`] | the tokens of each bucket that is a small part of its vnode |
 //! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
 //! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
+//! | [`cost`] | the work and memory that a request takes |
 //! | [`log_entry`] | an event as the event log stores it |
 //! | [`messages`] | messages between replicas |
 //! | [`archives`] | the old part of a clock under a name |
@@ -15,6 +16,7 @@ pub mod archives;
 pub mod bucket_index;
 pub(crate) mod certainty;
 pub(crate) mod command;
+pub mod cost;
 pub mod disk_space;
 pub mod event;
 pub(crate) mod excerpts;

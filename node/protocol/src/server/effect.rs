@@ -4,6 +4,8 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::{Caller, Health, Inquiry, Job, NodeReply, NodeRequest, RequestKind, Task};
+use crate::base::cost::Cost;
+use crate::base::messages::PeerRequest;
 use crate::node::batch::Input;
 use crate::service::control::{self, Update};
 use ring::NodeId;
@@ -91,5 +93,34 @@ impl Queued {
     pub fn small(input: Input) -> Self {
         let bytes = Self::SMALL;
         Self { input, bytes }
+    }
+
+    /// Returns the cost of handling the input.
+    #[must_use]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other inputs concern few rows"
+    )]
+    pub fn cost(&self) -> Cost {
+        let rows = match &self.input {
+            Input::Write { command, .. } => return Cost::of_write(command),
+            Input::Poll { poll, .. } => return Cost::of_poll(poll),
+            Input::Request { request, .. } => match request {
+                PeerRequest::Sync(_)
+                | PeerRequest::SyncRun(..)
+                | PeerRequest::Examine(_)
+                | PeerRequest::Journal(_) => Cost::PAGE.rows,
+                // Reading an event is cheaper than writing one, and a reply has a bounded size.
+                PeerRequest::Pull(pull) => {
+                    usize::from(u8::try_from(pull.want.len() / 4).unwrap_or(u8::MAX))
+                }
+                other => other.as_replicate().map_or(1, |copy| copy.changes.len()),
+            },
+            _ => 1,
+        };
+        Cost {
+            rows,
+            bytes: self.bytes,
+        }
     }
 }

@@ -182,7 +182,8 @@ impl Input {
 
     /// Does it only change how the replica works? Nobody sends such an input again, so it has to
     /// take effect even if its batch fails.
-    pub(crate) fn is_setting(&self) -> bool {
+    #[must_use]
+    pub fn is_setting(&self) -> bool {
         matches!(
             self,
             Self::Phase(_)
