@@ -2,7 +2,7 @@
 //! one.
 //!
 //! ```text
-//!   event loop ─Vec<Queued>──> everything waiting, up to a cap
+//!   event loop ─Vec<Queued>──> the waiting inputs of one lane, up to a cost
 //!                                 │ Replica::handle_batch
 //!                                 │ views odd · one engine.write · views even
 //!                                 │ one engine.barrier
@@ -38,7 +38,7 @@ use std::{fmt, io};
 
 use crate::clock::Clock;
 use crate::http::{Metrics, SharedStatistics};
-use protocol::replica::{Output, Past, Replica};
+use protocol::replica::{Input, Output, Past, Replica};
 use protocol::shards::{MAX_SHARDS, Shard};
 use protocol::storage::{SourceError, Table};
 use store::{Engine, StoreError};
@@ -84,10 +84,20 @@ pub(crate) struct Committer {
 struct Shared {
     /// The number of waiting inputs.
     waiting: AtomicUsize,
+    /// The memory of those inputs.
+    memory: AtomicUsize,
     /// See [`Committer::pressure`].
     pressure: AtomicU16,
     /// The committer thread, for the syncer to wake.
     thread: OnceLock<Thread>,
+}
+
+impl Shared {
+    fn add_waiting(&self, inputs: &[Queued]) {
+        let memory = inputs.iter().map(|queued| queued.cost().memory()).sum();
+        self.memory.fetch_add(memory, Ordering::Relaxed);
+        self.waiting.fetch_add(inputs.len(), Ordering::Relaxed);
+    }
 }
 
 impl Committer {
@@ -141,14 +151,22 @@ impl Committer {
         }
     }
 
-    /// Queues inputs. Beyond [`MAX_WAITING`] waiting inputs, reads, writes and requests are
-    /// refused as overload, and the refusals are returned. Repairs and reports of unreadable rows
-    /// are dropped. All other inputs are always accepted: their number is bounded by this node's
-    /// calls in flight.
+    /// Queues inputs. While the queue is full, reads, writes and requests are refused as overload,
+    /// and the refusals are returned. Repairs and reports of unreadable rows are dropped. All other
+    /// inputs are always accepted: their number is bounded by this node's calls in flight.
     pub(crate) fn enqueue(&self, mut queued: Vec<Queued>) -> Vec<Output> {
         let mut refused = Vec::new();
-        if self.shared.waiting.load(Ordering::Relaxed) > MAX_WAITING {
+        let memory = self.shared.memory.load(Ordering::Relaxed);
+        let is_full =
+            self.shared.waiting.load(Ordering::Relaxed) > MAX_WAITING || memory > MAX_MEMORY;
+        // Large writes of clients stop earlier, and leave room for copies and small requests.
+        let is_large_write = |queued: &Queued| {
+            matches!(queued.input, Input::Write { .. } | Input::Strong { .. })
+                && !queued.cost().is_cheap()
+        };
+        if is_full || memory > MAX_MEMORY / 3 {
             queued.retain(|queued| match queued.input.refused() {
+                _ if !is_full && !is_large_write(queued) => true,
                 Some(output) => {
                     refused.push(output);
                     false
@@ -157,8 +175,7 @@ impl Committer {
             });
         }
         if !queued.is_empty() {
-            let waiting = &self.shared.waiting;
-            waiting.fetch_add(queued.len(), Ordering::Relaxed);
+            self.shared.add_waiting(&queued);
             // If the thread has failed, the event loop notices it and ends.
             self.sender.send(queued).ok();
         }
@@ -251,3 +268,5 @@ fn past_keys(shard: Shard) -> [Vec<u8>; 2] {
 
 /// The most waiting inputs: about half a second of work, at 20 microseconds each.
 const MAX_WAITING: usize = 32_768;
+/// Inputs stay queued after their deadline, so the budget of writes in flight does not bound them.
+const MAX_MEMORY: usize = 96 << 20;

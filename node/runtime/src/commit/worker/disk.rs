@@ -15,7 +15,6 @@
 //! that its log lacks, and none of them may be promised to anybody.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
@@ -287,8 +286,7 @@ impl Worker {
             disk.reopened = Some(now);
             let held = disk.held.take();
             let queued = held.map(|input| Queued { input, bytes: 0 });
-            let waiting = &self.shared.waiting;
-            waiting.fetch_add(queued.iter().len(), Ordering::Relaxed);
+            self.shared.add_waiting(queued.as_slice());
             self.queue.extend(queued);
         }
         self.failure = None;

@@ -169,9 +169,11 @@ impl Worker {
         if engine.opening() != Some(self.opening) {
             return Err(BatchError::Reopened);
         }
-        let mut inputs = self.queue.take();
-        let waiting = &self.shared.waiting;
-        waiting.fetch_sub(inputs.len(), Ordering::Relaxed);
+        let (mut inputs, memory) = self.queue.take();
+        self.shared
+            .waiting
+            .fetch_sub(inputs.len(), Ordering::Relaxed);
+        self.shared.memory.fetch_sub(memory, Ordering::Relaxed);
         inputs.extend(tick);
         self.hold_topology(&mut inputs);
         if inputs.is_empty() {

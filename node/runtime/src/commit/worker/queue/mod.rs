@@ -1,0 +1,217 @@
+//! The queue of the committer, which shares the commits by the cost of the inputs.
+//!
+//! ```text
+//!   cheap       small writes and their copies, comparisons, settings     every second commit
+//!   copies      large writes that other nodes have coordinated           two commits in six
+//!   expensive   large writes of clients; pages of backups and repairs    one commit in six
+//! ```
+//!
+//! A commit takes a bounded cost from one lane, and never splits an input. An empty lane loses its
+//! turn. So a cheap input waits for at most one expensive commit, and every lane makes progress.
+//!
+//! Two orders always hold: that of the clients' writes to one partition key, and that of a setting,
+//! such as a new layout, and all other inputs.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::commit::Queued;
+use protocol::cost::Cost;
+use protocol::messages::{PeerReply, PeerRequest};
+use protocol::replica::Input;
+use ring::Token;
+use wire::Durability;
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// Indexed by [`Lane`].
+    lanes: [VecDeque<Entry>; 3],
+    /// The tokens of the writes in the expensive lane, each with the number of its entry.
+    expensive_tokens: BTreeSet<(Token, u64)>,
+    last_number: u64,
+    /// The position of the last commit in [`TURNS`].
+    turn: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    Cheap,
+    Copies,
+    Expensive,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// Counts the arrivals in all lanes.
+    number: u64,
+    cost: Cost,
+    input: Input,
+}
+
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.lanes.iter().all(VecDeque::is_empty)
+    }
+
+    /// Returns whether only cheap writes wait, none of which needs a sync.
+    pub(super) fn is_quick(&self) -> bool {
+        let mut entries = self.lanes.iter().flatten();
+        entries.all(|entry| entry.cost.is_cheap() && is_quick(&entry.input))
+    }
+
+    /// Takes the inputs of the next commit. Also returns their [memory](Cost::memory).
+    pub(super) fn take(&mut self) -> (Vec<Input>, usize) {
+        let turns = (1..=TURNS.len()).map(|step| (self.turn + step) % TURNS.len());
+        let Some(turn) = turns.into_iter().find(|&turn| self.is_ready(TURNS[turn])) else {
+            return (Vec::new(), 0);
+        };
+        self.turn = turn;
+        let lane = TURNS[turn];
+        let limit = if lane == Lane::Cheap {
+            CHEAP_WORK
+        } else {
+            EXPENSIVE_WORK
+        };
+        let mut inputs = Vec::with_capacity(self.lanes[lane as usize].len().min(limit));
+        let (mut work, mut memory) = (0, 0);
+        while work < limit
+            && self.is_ready(lane)
+            && let Some(entry) = self.lanes[lane as usize].pop_front()
+        {
+            if lane == Lane::Expensive {
+                for token in written_tokens(&entry.input) {
+                    self.expensive_tokens.remove(&(token, entry.number));
+                }
+            }
+            work += entry.cost.work();
+            memory += entry.cost.memory();
+            inputs.push(entry.input);
+        }
+        (inputs, memory)
+    }
+
+    /// Returns whether the first input of a lane may go. No input overtakes the cheap lane.
+    fn is_ready(&self, lane: Lane) -> bool {
+        let first = |lane| self.lanes[lane as usize].front().map(|entry| entry.number);
+        first(lane).is_some_and(|number| first(Lane::Cheap).is_none_or(|cheap| number <= cheap))
+    }
+
+    fn push(&mut self, queued: Queued) {
+        let cost = queued.cost();
+        let input = queued.input;
+        if input.is_setting() || matches!(input, Input::InterruptPolls | Input::EvictPoll(_)) {
+            self.merge_lanes();
+        }
+        self.last_number += 1;
+        let number = self.last_number;
+        let lane = self.lane_for(&input, cost);
+        if lane == Lane::Expensive {
+            let tokens = written_tokens(&input).into_iter();
+            self.expensive_tokens
+                .extend(tokens.map(|token| (token, number)));
+        }
+        self.lanes[lane as usize].push_back(Entry {
+            number,
+            cost,
+            input,
+        });
+    }
+
+    fn lane_for(&self, input: &Input, cost: Cost) -> Lane {
+        match input {
+            // The events that a write waits for are probably among the copies.
+            Input::Hold { .. } if !self.lanes[Lane::Copies as usize].is_empty() => Lane::Copies,
+            // Strong keys keep their order. A late comparison would make this node look sick.
+            Input::Strong { .. }
+            | Input::Request {
+                request: PeerRequest::Strong(..) | PeerRequest::Compare(_),
+                ..
+            } => Lane::Cheap,
+            _ if cost.is_cheap() && !self.follows_expensive_write(input) => Lane::Cheap,
+            Input::Request { request, .. } if request.as_replicate().is_some() => Lane::Copies,
+            _ => Lane::Expensive,
+        }
+    }
+
+    fn follows_expensive_write(&self, input: &Input) -> bool {
+        let tokens = &self.expensive_tokens;
+        let is_waiting = |token| {
+            tokens
+                .range((token, 0)..=(token, u64::MAX))
+                .next()
+                .is_some()
+        };
+        !tokens.is_empty() && written_tokens(input).into_iter().any(is_waiting)
+    }
+
+    /// Moves all inputs into the cheap lane, so that no later input overtakes them.
+    fn merge_lanes(&mut self) {
+        let [cheap, copies, expensive] = &mut self.lanes;
+        if !(copies.is_empty() && expensive.is_empty()) {
+            cheap.append(copies);
+            cheap.append(expensive);
+            cheap.make_contiguous().sort_by_key(|entry| entry.number);
+            self.expensive_tokens.clear();
+        }
+    }
+}
+
+impl Extend<Queued> for Queue {
+    fn extend<T: IntoIterator<Item = Queued>>(&mut self, inputs: T) {
+        inputs.into_iter().for_each(|queued| self.push(queued));
+    }
+}
+
+fn written_tokens(input: &Input) -> Vec<Token> {
+    match input {
+        Input::Write { command, .. } => command.tokens(),
+        _ => Vec::new(),
+    }
+}
+
+fn is_quick(input: &Input) -> bool {
+    let durability = match input {
+        Input::Write { durability, .. } => *durability,
+        Input::Request {
+            request: PeerRequest::Replicate(replicate),
+            ..
+        } => replicate.durability,
+        Input::Request {
+            request: PeerRequest::Relay(relay),
+            ..
+        } => relay.replicate.durability,
+        // Votes wait for the syncer, not for a barrier.
+        Input::Strong { .. }
+        | Input::Poll { .. }
+        | Input::Request {
+            request: PeerRequest::Strong(..),
+            ..
+        }
+        | Input::Reply {
+            reply: Some(PeerReply::Strong(_) | PeerReply::Acked | PeerReply::Relayed(_)),
+            ..
+        } => Durability::Memory,
+
+        Input::Request {
+            request: PeerRequest::Again(again),
+            ..
+        } => again.durability,
+        _ => return false,
+    };
+    durability < Durability::Synced
+}
+
+/// With three replicas, a node stores two copies for each write that it coordinates.
+const TURNS: [Lane; 6] = [
+    Lane::Cheap,
+    Lane::Copies,
+    Lane::Cheap,
+    Lane::Copies,
+    Lane::Cheap,
+    Lane::Expensive,
+];
+/// A commit ends with the input that reaches this much [work](Cost::work).
+const CHEAP_WORK: usize = 512;
+const EXPENSIVE_WORK: usize = 128;

@@ -1,0 +1,100 @@
+//! The order in which the committer takes cheap and expensive inputs.
+
+use std::iter;
+
+use super::{CHEAP_WORK, Input, Queue, Queued};
+use crdt::{Context, OpId};
+use protocol::cluster::Gate;
+use protocol::keys::KeyPrefix;
+use protocol::time::Time;
+use protocol::vnode::{Action, Command};
+use ring::{BucketId, PartitionId, ReplicaCount, Token, VnodeId};
+use wire::Durability;
+
+/// Stands for a setting among the tickets.
+const SETTING: u64 = u64::MAX;
+
+fn write(ticket: u64, token: u64, keys: usize) -> Queued {
+    let prefix = KeyPrefix::new(3, Token(token), BucketId(1), b"k", b"");
+    let id = OpId {
+        client: 1,
+        sequence: ticket,
+    };
+    let mut command = Command::single(prefix, Action::Increment(1), Context::default(), id);
+    command.targets = vec![command.targets[0].clone(); keys];
+    Queued::small(Input::Write {
+        ticket,
+        vnode: VnodeId {
+            n: ReplicaCount::DEFAULT,
+            partition: PartitionId(0),
+        },
+        command,
+        durability: Durability::Wal,
+        stands_in: false,
+        until: Time::NEVER,
+    })
+}
+
+fn commit(queue: &mut Queue) -> Vec<u64> {
+    let ticket = |input| match input {
+        Input::Write { ticket, .. } => ticket,
+        _ => SETTING,
+    };
+    queue.take().0.into_iter().map(ticket).collect()
+}
+
+fn order(inputs: impl IntoIterator<Item = Queued>) -> Vec<u64> {
+    let mut queue = Queue::default();
+    queue.extend(inputs);
+    let commits = iter::from_fn(|| (!queue.is_empty()).then(|| commit(&mut queue)));
+    let order = commits.flatten().collect();
+    assert!(queue.expensive_tokens.is_empty());
+    order
+}
+
+#[test]
+fn a_small_write_waits_for_one_batch_however_many_are_queued() {
+    for batches in [16, 160] {
+        let mut queue = Queue::default();
+        queue.extend((0..batches).map(|ticket| write(ticket, 0, 200)));
+        for ticket in 0..batches {
+            assert_eq!(commit(&mut queue), [ticket]);
+            queue.extend([write(999, 1, 1)]);
+            assert_eq!(commit(&mut queue), [999]);
+        }
+    }
+}
+
+#[test]
+fn a_flood_of_small_writes_leaves_batches_a_commit_in_each_round() {
+    let mut queue = Queue::default();
+    queue.extend((0..3).map(|ticket| write(ticket, 0, 200)));
+    queue.extend((0..5_000).map(|_| write(999, 1, 1)));
+    for ticket in 0..3 {
+        // Without copies, a round has four commits.
+        let mut round = [(); 4].map(|()| commit(&mut queue));
+        round.sort();
+        assert_eq!(round[0], [ticket]);
+        assert!(round[1..].iter().all(|cheap| cheap.len() == CHEAP_WORK));
+    }
+}
+
+#[test]
+fn writes_to_one_key_keep_their_order() {
+    let sizes =
+        (0..2_000).map(|ticket| write(ticket, 0, if ticket % 700 == 699 { 200 } else { 1 }));
+    assert_eq!(order(sizes), Vec::from_iter(0..2_000));
+}
+
+#[test]
+fn a_setting_keeps_its_place_among_all_inputs() {
+    let setting = Queued::small(Input::GateOpened(Gate::NEWEST));
+    let inputs = [
+        write(0, 0, 600),
+        write(1, 1, 600),
+        setting,
+        write(2, 2, 600),
+        write(3, 3, 1),
+    ];
+    assert_eq!(order(inputs), [0, 1, SETTING, 3, 2]);
+}
