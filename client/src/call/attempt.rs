@@ -15,7 +15,7 @@ use ring::NodeId;
 use ring::latency::SentRequest;
 use transport::Connection;
 use wire::trace::{Envelope, take_explanation};
-use wire::{FailureKind, Outcome, Request, Response};
+use wire::{FailureKind, Markers, Outcome, Request, Response};
 
 impl ClientCore {
     /// Sends a request to a node, and records the node's health, latency and load. The first
@@ -140,10 +140,14 @@ impl ClientCore {
             Some(age).filter(|_| timing.may_be_applied),
         );
         let mut envelope = self.envelope(node, request);
+        let markers = Markers {
+            insists: timing.insists,
+            is_background: false,
+        };
         let mut was_refused = false;
         loop {
             let result = self
-                .transmit(node, connection, request, envelope, timing.insists, timeout)
+                .transmit(node, connection, request, envelope, markers, timeout)
                 .await;
             let is_refused = result.as_ref().is_err_and(|error| {
                 error.report.cause == Cause::Failed(FailureKind::BadRequest)
@@ -167,12 +171,12 @@ impl ClientCore {
         connection: &Connection,
         request: &Request,
         envelope: Envelope,
-        insists: bool,
+        markers: Markers,
         timeout: Duration,
     ) -> Result<Response, AttemptError> {
         let failed = |cause, outcome, message| AttemptError::new(node, cause, outcome, message);
         let mut body = BytesMut::new();
-        body.extend(insists.then_some(wire::INSISTS));
+        body.extend(markers.bytes());
         wire::encode(request, &mut body)
             .map_err(|error| failed(Cause::TooLarge, Outcome::NotApplied, error.to_string()))?;
         let reply = connection.call(envelope.wrap(body.freeze()), timeout);

@@ -152,7 +152,10 @@ impl ClientCore {
                     &connection,
                     &request,
                     Envelope::default(),
-                    insists,
+                    wire::Markers {
+                        insists,
+                        is_background: false,
+                    },
                     timeout,
                 );
                 let answer = sent.await;

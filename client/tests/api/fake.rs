@@ -18,9 +18,9 @@ use starling::transport::{
     AcceptConfig, Connection, Endpoint, EndpointConfig, Identity, Incoming, Limits, TrustRoots,
 };
 use starling::wire::{
-    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, MemberAddress, Mutation,
-    Outcome, ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest,
-    WriteResponse, decode, encode, take_insistence,
+    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, Markers, MemberAddress,
+    Mutation, Outcome, ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest,
+    WriteResponse, decode, encode,
 };
 use starling::{Client, ClientBuilder, Tls};
 
@@ -276,7 +276,7 @@ async fn accept(endpoint: Arc<Endpoint>, state: Arc<Mutex<FakeState>>) {
 }
 
 fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming) {
-    let (insists, message) = take_insistence(&incoming.body);
+    let (Markers { insists, .. }, message) = Markers::split(&incoming.body);
     let request: Request = decode(message).expect("the client sends good requests");
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
     let action = match request {
@@ -296,6 +296,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
                 id: FormingId(1),
                 has_met_another: false,
                 accepts_finished: state.accepts_finished,
+                accepts_background: false,
             })),
             None => failed(FailureKind::BadRequest, Outcome::NotApplied),
         },

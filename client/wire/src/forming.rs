@@ -16,8 +16,11 @@ pub struct Forming {
     #[serde(default)]
     pub accepts_finished: bool,
     /// A hash that changes whenever the map of some client does. `None` from older nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub map_digest: Option<u64>,
+    /// Whether this node accepts [`Markers::is_background`](crate::Markers::is_background).
+    #[serde(default)]
+    pub accepts_background: bool,
 }
 
 /// A node that has a certificate of this cluster, and belongs to another forming.

@@ -34,11 +34,11 @@ mod fingerprint;
 mod finished;
 mod forming;
 mod identity;
-mod insist;
 mod key;
 mod kinds;
 mod lease;
 mod limits;
+mod markers;
 mod members;
 #[doc(hidden)]
 pub mod mutants;
@@ -77,7 +77,6 @@ pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
-pub use insist::{INSISTS, take_insistence};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{
@@ -85,6 +84,7 @@ pub use limits::{
     MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_TTL_MS, MAX_VALUE,
     check_context, check_element, check_path, check_picks, validate_bucket_name,
 };
+pub use markers::Markers;
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
 pub use node_status::{
     Formats, LimitedBucket, NodeStatus, Overdue, ProcessUsage, Reason, Refill, Vitals,

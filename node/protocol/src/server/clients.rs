@@ -12,7 +12,7 @@ use crate::coordinator::{ClientOperation, OperationError, OperationResult};
 use crate::service::access::Requester;
 use crate::service::api::{Accepted, NodeTask, ResponseFormat, encode_response};
 use common::time::{Moment, Time};
-use wire::{Response, StrongAction};
+use wire::{Markers, Response, StrongAction};
 
 /// The driver's handle for sending a response to a client.
 pub trait Client {
@@ -95,8 +95,7 @@ pub struct Task<C> {
 pub(super) struct WaitingClient<C> {
     pub(super) client: C,
     account: Account,
-    /// The client has found no better owner.
-    insists: bool,
+    markers: Markers,
 }
 
 /// An operation whose client waits for the result.
@@ -124,7 +123,7 @@ impl<C: Client, P> Server<C, P> {
             certainty,
             bytes,
         } = request;
-        let (insists, bytes) = wire::take_insistence(bytes);
+        let (markers, bytes) = Markers::split(bytes);
         self.api.set_certainty(certainty);
         let api = &self.api;
         let mut account = Account::default();
@@ -146,7 +145,7 @@ impl<C: Client, P> Server<C, P> {
         let waiter = WaitingClient {
             client,
             account,
-            insists,
+            markers,
         };
         match accepted {
             Accepted::Operation { operation, format } => {
@@ -189,7 +188,7 @@ impl<C: Client, P> Server<C, P> {
         let waiter = WaitingClient {
             client,
             account,
-            insists: false,
+            markers: Markers::default(),
         };
         let accepted = (operation, ResponseFormat::PLACEHOLDER);
         self.begin_operation(now, ticket, waiter, accepted, cache);
@@ -265,7 +264,7 @@ impl<C: Client, P> Server<C, P> {
             && self
                 .operations
                 .get(&ticket)
-                .is_some_and(|pending| pending.waiter.insists);
+                .is_some_and(|pending| pending.waiter.markers.insists);
         self.coordinator
             .handle_request(now, ticket, operation, insists);
     }

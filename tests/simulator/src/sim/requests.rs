@@ -91,14 +91,15 @@ impl Simulation {
         let reply = None;
         self.queue
             .after(patience, SimEvent::RequestEnds { ticket, reply });
+        let markers = wire::Markers {
+            insists: matches!(caller, Caller::Insisting),
+            is_background: self.has_bulk_jobs() && ticket.is_multiple_of(3),
+        };
         self.transmit(SimEvent::RequestArrives(Sent {
             caller,
             node,
             ticket,
-            bytes: match caller {
-                Caller::Insisting => [&[wire::INSISTS][..], &encode(request)].concat().into(),
-                _ => encode(request),
-            },
+            bytes: markers.bytes().chain(encode(request)).collect(),
             bucket: request.bucket().unwrap_or_default().to_owned(),
             generation: self.generation_for(caller),
         }));
@@ -218,6 +219,11 @@ impl Simulation {
             self.observe_quota(node, quota, is_refused);
         }
         Some(handled)
+    }
+
+    /// Returns whether requests wait in the nodes' schedulers.
+    fn has_bulk_jobs(&self) -> bool {
+        self.plan.has(Feature::SlowDisks) && self.has_faults()
     }
 
     fn generation_for(&self, caller: Caller) -> Option<BucketId> {

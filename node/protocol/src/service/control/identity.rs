@@ -33,6 +33,7 @@ impl Control {
         };
         Response::Forming(Forming {
             map_digest: None,
+            accepts_background: true,
             id: state.secret.forming(),
             has_met_another: self.foreign_nodes(now).next().is_some(),
             accepts_finished: state.gate.has(Feature::FinishedOperations),
