@@ -28,6 +28,8 @@ pub struct Command {
     pub digest: u32,
     /// Milliseconds since the first try.
     pub age_ms: u64,
+    /// The milliseconds that this try has waited in the server's scheduler.
+    pub queued_ms: u64,
     /// The time to live of the versions that are written, in milliseconds, from the first try on;
     /// `None` for ever.
     pub ttl_ms: Option<u64>,
@@ -200,6 +202,7 @@ impl Command {
             other_id: None,
             digest: 0,
             age_ms: 0,
+            queued_ms: 0,
             ttl_ms: None,
             read_back: None,
             keeps_results: false,
@@ -304,7 +307,9 @@ impl Command {
     /// Returns the milliseconds since the first try, with those that this try has waited.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         let waited_ms = self.heard.as_ref().map_or(0, |heard| heard.waited_ms);
-        self.age_ms.saturating_add(waited_ms)
+        self.age_ms
+            .saturating_add(waited_ms)
+            .saturating_add(self.queued_ms)
     }
 
     /// What is left of the time to live. A retry expires when its first try would have.

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::accounts::{Account, Judgement};
+use super::intake::Charge;
 use super::{Effect, Server};
 use crate::base::certainty::Certainty;
 use crate::base::keys::RowKey;
-use crate::base::messages::Selection;
-use crate::coordinator::{ClientOperation, OperationError, OperationResult};
+use crate::coordinator::{ClientOperation, OperationResult};
 use crate::service::access::Requester;
 use crate::service::api::{Accepted, NodeTask, ResponseFormat, encode_response};
 use common::time::{Moment, Time};
@@ -95,15 +95,16 @@ pub struct Task<C> {
 pub(super) struct WaitingClient<C> {
     pub(super) client: C,
     account: Account,
-    markers: Markers,
+    pub(super) markers: Markers,
 }
 
 /// An operation whose client waits for the result.
 #[derive(Debug)]
 pub(super) struct PendingOperation<C> {
-    waiter: WaitingClient<C>,
+    pub(super) waiter: WaitingClient<C>,
     format: ResponseFormat,
-    kind: RequestKind,
+    pub(super) kind: RequestKind,
+    pub(super) charge: Charge,
 }
 
 impl<C: Client, P> Server<C, P> {
@@ -206,7 +207,6 @@ impl<C: Client, P> Server<C, P> {
     /// thousandths.
     pub fn set_pressure(&mut self, thousandths: u16) {
         self.coordinator.set_pressure(thousandths);
-        self.api.is_under_pressure = thousandths > 0;
     }
 
     /// Returns the client of an operation that has not been answered.
@@ -220,41 +220,23 @@ impl<C: Client, P> Server<C, P> {
         self.expired
     }
 
-    /// Begins an operation. A read may first have to wait for memory for its response.
     fn begin_operation(
         &mut self,
         now: Moment,
         ticket: u64,
         waiter: WaitingClient<C>,
-        (mut operation, format): (ClientOperation, ResponseFormat),
+        (operation, format): (ClientOperation, ResponseFormat),
         cache: &impl RowCache,
     ) {
-        let connection = waiter.client.connection();
         let pending = PendingOperation {
             kind: self.count(&operation),
+            charge: Charge::default(),
             waiter,
             format,
         };
         let previous = self.operations.insert(ticket, pending);
         debug_assert!(previous.is_none(), "tickets are unique");
-        let ClientOperation::Read(read) = &mut operation else {
-            return self.coordinate(now, ticket, operation);
-        };
-        let row = row_of(&read.selection);
-        // Owners cache much the same rows, so a miss here predicts disk reads at the other owners.
-        read.is_costly |= read.r > 1 && row.is_some_and(|row| cache.lacks(row));
-        // Small rows that are in use do not queue behind large ones.
-        if self.read_memory.try_begin(ticket) || row.is_some_and(|row| cache.has_small(row)) {
-            return self.coordinate(now, ticket, operation);
-        }
-        let deadline = operation.deadline();
-        if !self
-            .read_memory
-            .wait(connection, ticket, deadline, operation)
-        {
-            let refused = OperationResult::Read(Err(OperationError::Overloaded));
-            self.finish(now.time, ticket, refused);
-        }
+        self.admit(now, ticket, operation, cache);
     }
 
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
@@ -274,7 +256,7 @@ impl<C: Client, P> Server<C, P> {
         let Some(mut pending) = self.operations.remove(&ticket) else {
             return;
         };
-        self.read_memory.handle_end(ticket);
+        self.release(now, ticket, pending.charge);
         pending.waiter.client.observe_result(&result);
         let response = self.api.respond(&pending.format, result);
         self.respond(now, pending.waiter, pending.kind, response);
@@ -320,11 +302,4 @@ impl<C: Client, P> Server<C, P> {
         self.accounts.shared.count_operation(is_write);
         kind
     }
-}
-
-fn row_of(selection: &Selection) -> Option<&RowKey> {
-    let Selection::Row(row) = selection else {
-        return None;
-    };
-    Some(row)
 }

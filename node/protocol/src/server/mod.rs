@@ -2,7 +2,7 @@
 //! layers, so that the runtime, the simulator and the step cluster run the same node.
 //!
 //! ```text
-//!   clients ──> access, quotas ──> ClientApi ──> memory of reads ──> Coordinator ──> Respond, Call
+//!   clients ──> access, quotas ──> ClientApi ──> pace and memory ──> Coordinator ──> Respond, Call
 //!                                      │                                │  ^
 //!   peers ────> admission ─────────────┼──────> Submit, Read <──────────┘  └── outputs ──> Reply
 //!                  │                   v
@@ -20,6 +20,8 @@
 //! |---|---|
 //! | `clients` | what becomes of a client's request, and its response |
 //! | `accounts` | quotas; which requests are remembered for `top` and `access audit` |
+//! | `intake`, `scheduler` | when background work and heavy writers go on; the memory of writes |
+//! | `compaction_lag` | which owner sets the pace of a write |
 //! | `read_memory` | when a read may begin |
 //! | `peers` | whose requests are served, and who may be called |
 //! | `replicas` | what goes to the replicas, and where their outputs go |
@@ -29,14 +31,17 @@
 
 mod accounts;
 mod clients;
+mod compaction_lag;
 mod control_plane;
 mod effect;
+mod intake;
 mod messages;
 mod peers;
 mod read_memory;
 mod readiness;
 mod replicas;
 mod report;
+mod scheduler;
 mod statistics;
 #[cfg(test)]
 mod tests;
@@ -72,6 +77,7 @@ pub use read_memory::SMALL_RESPONSE;
 pub use readiness::{Health, Readiness};
 pub use replicas::RowsWithClock;
 pub use report::{Inquiry, Link, Measurements};
+pub use scheduler::MAX_COMPACTION_LAG;
 pub use statistics::{Statistics, VnodeStatistics};
 
 /// Serves the clients and peers of one shard. The [module](self) describes how to drive it.
@@ -81,9 +87,16 @@ pub struct Server<C, P> {
     api: ClientApi,
     coordinator: Coordinator,
     accounts: Accounts,
-    /// The clients' operations, by ticket: those at the coordinator, and reads that wait.
+    /// The clients' operations, by ticket: those at the coordinator, and those that wait.
     operations: FxHashMap<u64, PendingOperation<C>>,
     read_memory: ReadMemory<ClientOperation>,
+    /// The bytes of the writes among the operations, and their limit.
+    write_memory: usize,
+    write_budget: usize,
+    scheduler: scheduler::Scheduler,
+    /// The operations in the scheduler, with their times of arrival.
+    scheduled: FxHashMap<u64, (ClientOperation, Time)>,
+    compaction_lag: compaction_lag::CompactionLag,
     /// The peers' requests that the replicas work on, by ticket.
     requests: FxHashMap<u64, P>,
     peers: Peers,
@@ -133,6 +146,11 @@ impl<C: Client, P> Server<C, P> {
             accounts: Accounts::new(setup.accounts, setup.seed),
             operations: FxHashMap::default(),
             read_memory: ReadMemory::new(setup.shard.count()),
+            write_memory: 0,
+            write_budget: intake::write_budget(setup.shard.count()),
+            scheduler: scheduler::Scheduler::default(),
+            scheduled: FxHashMap::default(),
+            compaction_lag: compaction_lag::CompactionLag::default(),
             requests: FxHashMap::default(),
             peers: Peers::default(),
             verdicts: verdicts::Verdicts::default(),
@@ -156,6 +174,8 @@ impl<C: Client, P> Server<C, P> {
                 self.handle_coordinator_effect(now, effect);
             } else if let Some((ticket, read)) = self.read_memory.poll_read(now.time) {
                 self.coordinate(now, ticket, read);
+            } else if let Some((ticket, decision)) = self.scheduler.poll(now.time) {
+                self.resume(now, ticket, decision);
             } else if !self.confirm_ring(now) {
                 break;
             }
@@ -169,6 +189,7 @@ impl<C: Client, P> Server<C, P> {
         let timeouts = [
             self.coordinator.poll_timeout(),
             self.read_memory.poll_timeout(now),
+            self.scheduler.poll_timeout(),
             self.control_plane
                 .as_ref()
                 .and_then(|plane| plane.poll_timeout()),

@@ -86,6 +86,10 @@ impl<T> ReadMemory<T> {
         }
     }
 
+    pub(super) fn used(&self) -> usize {
+        self.used
+    }
+
     /// Counts a new read if it may begin at once.
     pub(super) fn try_begin(&mut self, ticket: u64) -> bool {
         let may_begin = self.waiting.is_empty() && self.late.is_empty() && self.used < self.limit;

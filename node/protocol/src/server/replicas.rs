@@ -39,7 +39,10 @@ impl<C: Client, P> Server<C, P> {
             Output::PhaseDone(phase) => {
                 self.with_control(|control| control.handle_phase_done(now, phase));
             }
-            Output::Answer { call, reply, .. } => {
+            Output::Answer {
+                call, mut reply, ..
+            } => {
+                self.compaction_lag.report_in(&mut reply);
                 if let Some(to) = self.requests.remove(&call) {
                     let reply = NodeReply::Replica(reply);
                     self.emit(Effect::Reply { to, reply });

@@ -10,19 +10,21 @@ use super::{
     ServerSetup, SharedAccounts,
 };
 use crate::base::certainty::Certainty;
-use crate::base::messages::{PeerReply, PeerRequest, Refusal};
+use crate::base::messages::{Fitness, OwnFitness, PeerReply, PeerRequest, Refusal};
 use crate::coordinator::CoordinatorConfig;
 use crate::node::batch::{Input, Output};
 use crate::node::shards::Shard;
 use crate::partition::vnode::Limits;
 use crate::service::access::Requester;
-use crate::service::api::ServingState;
-use crate::service::api::tests::{cluster, encoded, now, read};
+use crate::service::api::tests::{cluster, encoded, now, read, write};
+use crate::service::api::{self, ServingState};
 use crate::service::cluster::{ClusterState, Hello};
 use crate::service::control::Update;
 use common::time::Time;
 use ring::NodeId;
-use wire::{AccessChange, FailureCode, Kind, Quota, Request, Response, Role};
+use wire::{
+    AccessChange, Edit, FailureCode, FailureKind, Kind, Mutation, Quota, Request, Response, Role,
+};
 
 const HERE: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -215,4 +217,58 @@ fn a_read_waits_for_memory_until_another_one_has_ended() {
         case.effects()[..],
         [Effect::Respond { .. }, Effect::Read(_)]
     ));
+}
+
+fn put(bytes: usize) -> Request {
+    let mut request = write("values", api::tests::put());
+    request.items[0].edits = vec![Edit::of_key(
+        Kind::Value,
+        Mutation::Put(vec![0; bytes].into()),
+    )];
+    request.w = Some(1);
+    Request::Write(request)
+}
+
+#[test]
+fn large_writes_in_flight_are_bounded_and_leave_room_for_small_writes() {
+    let mut case = Case::new(&cluster(1), Arc::default());
+    for sent in 0..240 {
+        match &case.ask(&put(1 << 20))[..] {
+            [Effect::Submit(_)] => assert!(sent < 24),
+            [
+                Effect::Respond {
+                    response: Response::Failed(failure),
+                    ..
+                },
+            ] => {
+                assert!(sent >= 24 && failure.kind == FailureKind::Overloaded);
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(matches!(case.ask(&put(100))[..], [Effect::Submit(_)]));
+    let mut later = now();
+    later.time = later.time.after(Duration::from_secs(100));
+    case.server.handle_timeout(later);
+    case.effects();
+    assert_eq!(case.server.request_memory(), 0);
+}
+
+#[test]
+fn the_compaction_lag_of_another_owner_paces_a_heavy_writer_and_no_reader() {
+    let mut case = Case::new(&cluster(3), Arc::default());
+    let fitness = Fitness {
+        caller_lags: Some(false),
+        own: Some(OwnFitness {
+            lags: false,
+            compaction_lag: 8,
+        }),
+        ..Fitness::default()
+    };
+    case.server
+        .compaction_lag
+        .handle_report(now().time, PEER, fitness);
+    assert!(matches!(case.ask(&put(1 << 20))[..], [Effect::Submit(_)]));
+    assert!(case.ask(&put(1 << 20)).is_empty());
+    assert!(!case.ask(&get()).is_empty());
 }

@@ -21,15 +21,16 @@ pub(super) struct Verdicts {
 }
 
 impl<C: Client, P> Server<C, P> {
-    /// Takes the verdict from a peer's reply, if the reply has one.
+    /// Takes the verdict and the compaction lag from a peer's reply to a comparison.
     pub(super) fn note_verdict(&mut self, now: Time, from: NodeId, reply: Option<&PeerReply>) {
         if let Some(PeerReply::Differences(differences)) = reply
-            && let Some(lags) = differences
-                .fitness()
-                .and_then(|fitness| fitness.caller_lags)
+            && let Some(fitness) = differences.fitness()
         {
-            self.verdicts.of_peers.insert(from, (lags, now));
-            self.count_verdicts(now);
+            self.compaction_lag.handle_report(now, from, fitness);
+            if let Some(lags) = fitness.caller_lags {
+                self.verdicts.of_peers.insert(from, (lags, now));
+                self.count_verdicts(now);
+            }
         }
     }
 

@@ -56,6 +56,7 @@ impl RetriedOperation {
             can_hear: false,
             heard: None,
             finished: None,
+            queued_ms: 0,
         };
         Self {
             command,

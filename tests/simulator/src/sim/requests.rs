@@ -209,7 +209,15 @@ impl Simulation {
             certainty,
             bytes,
         };
+        // The compactions of each node lag during every third second.
+        let lags = self.has_bulk_jobs()
+            && (self.queue.now() / (1_000 * MS) + node as u64).is_multiple_of(3);
         let server = &mut self.stack_mut(node)?.server;
+        server.set_compaction_lag(if lags {
+            protocol::server::MAX_COMPACTION_LAG
+        } else {
+            0
+        });
         let mut judged = None;
         let handled = server.handle_request(now, request, &NoCache, |_, judgement| {
             let is_denied = matches!(judgement.decision.verdict, Verdict::Denied(_));

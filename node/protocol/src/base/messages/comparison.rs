@@ -88,9 +88,18 @@ pub struct Fitness {
     pub full_for_ms: Option<u64>,
     /// Some vnodes of the answering node are catching up after the loss of their data.
     pub has_lost_data: bool,
-    /// The answering node knows from its peers that it lags. Only sent from format 7 on.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Only sent from format 7 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own: Option<OwnFitness>,
+}
+
+/// How well the answering node of a comparison keeps up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OwnFitness {
+    /// The node knows from its peers that it lags.
     pub lags: bool,
+    /// The level of its compaction lag, which its server fills in.
+    pub compaction_lag: u8,
 }
 
 impl Differences {
@@ -104,7 +113,7 @@ impl Differences {
             own.caller_lags = own.caller_lags.max(other.caller_lags);
             own.full_for_ms = own.full_for_ms.min(other.full_for_ms);
             own.has_lost_data |= other.has_lost_data;
-            own.lags |= other.lags;
+            own.own = own.own.max(other.own);
         }
         self.differing.extend(other.differing);
         self.unknown.extend(other.unknown);

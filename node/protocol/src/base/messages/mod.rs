@@ -43,7 +43,9 @@ use crdt::{Clock, Dot, Row};
 use ring::{NodeId, VnodeId};
 use wire::{Durability, Finished};
 
-pub use comparison::{Difference, Differences, Fingerprint, Fitness, Holdings, Outlook};
+pub use comparison::{
+    Difference, Differences, Fingerprint, Fitness, Holdings, Outlook, OwnFitness,
+};
 pub use excerpt::Excerpt;
 pub use full_sync::{Cursor, Page, Run, Sync};
 pub use need::Need;

@@ -1,8 +1,8 @@
 //! Answers to the requests of peers.
 
 use crate::base::messages::{
-    CopyJournal, Fitness, Outlook, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal,
-    Replicate, RowsRead, Selection,
+    CopyJournal, Fitness, Outlook, OwnFitness, PeerReply, PeerRequest, Pull, PullKey, ReadRows,
+    Refusal, Replicate, RowsRead, Selection,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
@@ -111,7 +111,10 @@ impl Replica {
                 .vnodes
                 .awake()
                 .any(|vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode)),
-            lags: gate.has(Feature::OwnFitness) && self.peers.lags_here(),
+            own: gate.has(Feature::OwnFitness).then(|| OwnFitness {
+                lags: self.peers.lags_here(),
+                compaction_lag: 0,
+            }),
         });
         gate.has(Feature::LastingExpiry).then(|| Outlook {
             silent: self.peers.silences(now),

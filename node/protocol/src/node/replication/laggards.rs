@@ -82,7 +82,8 @@ impl Peers {
     /// Returns whether a peer answers, has disk space, and does not lag.
     pub(crate) fn keeps_up(&self, peer: NodeId) -> bool {
         // A node that lags itself finds all peers slow, and so accuses none of them.
-        self.fitness(peer).is_some_and(|fitness| !fitness.lags)
+        self.fitness(peer)
+            .is_some_and(|fitness| !fitness.own.is_some_and(|own| own.lags))
             && !self.is_full(peer)
             && self.lags(peer) != Some(true)
     }

@@ -39,8 +39,6 @@ pub struct ClientApi {
     pub(super) limits: Limits,
     pub(super) bucket_sizes: BucketSizes,
     pub(super) certainty: Certainty,
-    /// The store is so far behind with compactions that the node admits fewer writes.
-    pub(crate) is_under_pressure: bool,
 }
 
 /// Whether a node accepts operations.
@@ -86,7 +84,6 @@ impl ClientApi {
             archives: FxHashMap::default(),
             limits: Limits::default(),
             bucket_sizes: BucketSizes::new(),
-            is_under_pressure: false,
             certainty: Certainty::default(),
         }
     }

@@ -9,9 +9,9 @@ use super::accepted::Accepted;
 use super::client_api::ClientApi;
 use super::edits::edits;
 use super::expiry::Lifetimes;
-use super::failure::{self, Work};
+use super::failure;
 use super::write::{digest_of, op_id};
-use crate::coordinator::{ClientOperation, OperationError};
+use crate::coordinator::ClientOperation;
 use crate::partition::vnode::Target;
 use common::time::Moment;
 use crdt::Context;
@@ -21,14 +21,7 @@ use wire::{Failure, LimitError, LoadRequest, Siblings, WriteItem};
 impl ClientApi {
     pub(super) fn accept_load(&self, now: Moment, load: LoadRequest) -> Result<Accepted, Failure> {
         load.check().map_err(|error| failure::of_limit(&error))?;
-        // Admission counts requests, and a restore fills the store with very few of them. It would
-        // go on until the node refuses every client.
-        if self.is_under_pressure {
-            return Err(failure::of_operation(
-                OperationError::Overloaded,
-                Work::Write,
-            ));
-        }
+
         let LoadRequest { mut first, others } = load;
         first.sloppy = Some(false);
         let bucket = first.bucket.clone();

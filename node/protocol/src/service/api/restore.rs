@@ -217,6 +217,7 @@ fn write_notes(
             can_hear: false,
             heard: None,
             finished: None,
+            queued_ms: 0,
         },
     };
     let operation = ClientOperation::Write(operation);

@@ -127,6 +127,7 @@ impl ClientApi {
                 can_hear: false,
                 heard: None,
                 finished: write.finished.filter(|_| may_defer),
+                queued_ms: 0,
             },
         };
         let query = StateQuery::new(kind, location.bucket.siblings, now);

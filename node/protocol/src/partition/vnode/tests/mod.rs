@@ -353,6 +353,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         can_hear: false,
         keeps_results: false,
         finished: None,
+        queued_ms: 0,
     }
 }
 

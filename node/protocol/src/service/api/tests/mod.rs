@@ -10,7 +10,6 @@ mod digests;
 mod fields;
 mod inspect;
 mod kinds;
-mod loads;
 mod respond;
 mod scans;
 mod sessions;
@@ -146,7 +145,7 @@ fn kind_of(bucket: &str) -> Kind {
     }
 }
 
-fn write(bucket: &str, mutation: Mutation) -> WriteRequest {
+pub(crate) fn write(bucket: &str, mutation: Mutation) -> WriteRequest {
     write_edits(bucket, vec![Edit::of_key(kind_of(bucket), mutation)])
 }
 
@@ -230,7 +229,7 @@ fn command_of(operation: ClientOperation) -> Command {
     }
 }
 
-fn put() -> Mutation {
+pub(crate) fn put() -> Mutation {
     Mutation::Put(ByteBuf::from(b"v"))
 }
 
