@@ -2,15 +2,17 @@
 //!
 //! RocksDB writes to memory and a log, and compacts files later. When it lags behind, it first
 //! slows its writers down and then stops them for seconds. A node whose committer is stopped
-//! acknowledges nothing. So the node refuses a part of its clients' writes before that. The larger
-//! the backlog, the larger the part, so the backlog settles below the limit. Writes that other
-//! nodes coordinate are always stored. Transfers slow down before any client is refused.
+//! acknowledges nothing. So the node first lowers the pace of its heaviest writers, step by step. If
+//! that is not enough, it refuses a growing part of all writes. Writes that other nodes coordinate
+//! are always stored.
 //!
 //! ```text
-//!   files of the first level   0 ....... 8 ......... 16 ......... 20 ............. 36
-//!   the node                   | takes all | fewer    | refuses writes of its clients
-//!   RocksDB                    |                                  | slows down      | stops
+//!   files in level 0   0 ....... 6 ..................... 14 ...... 22 .. 26 ......... 42
+//!   the node           | takes all | paces heavy writers | refuses | refuses all
+//!   RocksDB            |                                                 | slows down | stops
 //! ```
+
+use protocol::server::MAX_COMPACTION_LAG;
 
 /// The backlog of the table with the largest one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +30,16 @@ impl Backlog {
     #[must_use]
     pub fn slows_transfers(self) -> bool {
         self.delays || self.files >= SLOW_TRANSFERS_FROM_FILES || self.bytes >= FEWER_FROM_BYTES / 2
+    }
+
+    /// Returns the level by which writers are paced, from 0 to [`MAX_COMPACTION_LAG`].
+    #[must_use]
+    pub fn lag(self) -> u8 {
+        let of_files = self.files.saturating_sub(SLOW_TRANSFERS_FROM_FILES - 1);
+        let of_bytes = self.bytes.saturating_sub(FEWER_FROM_BYTES / 2) >> 30;
+        u8::try_from(of_files.max(of_bytes))
+            .unwrap_or(u8::MAX)
+            .min(MAX_COMPACTION_LAG)
     }
 
     /// The share of its clients' writes that a node should refuse, in thousandths: 0 to 1,000.
@@ -54,9 +66,9 @@ const MOST: u16 = 1_000;
 /// This leaves room for the pages that are already on their way.
 const SLOW_TRANSFERS_FROM_FILES: u64 = 6;
 /// From so many files on, the node refuses some writes. RocksDB begins to compact them at four.
-const FEWER_FROM_FILES: u64 = 8;
+const FEWER_FROM_FILES: u64 = 14;
 /// From so many on, it refuses all.
-pub(super) const NONE_FROM_FILES: u64 = 16;
+pub(super) const NONE_FROM_FILES: u64 = 22;
 /// From so many bytes on, the node refuses some writes.
 const FEWER_FROM_BYTES: u64 = 24 << 30;
 /// From so many on, it refuses all.
@@ -75,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn transfers_slow_down_before_clients_are_refused() {
+    fn transfers_and_heavy_writers_slow_down_before_clients_are_refused() {
         let by_files = |files| Backlog {
             files,
             ..Backlog::default()
@@ -88,6 +100,8 @@ mod tests {
             let first_refusal = (0..100).find(|&size| backlog(size).pressure() > 0).unwrap();
             assert!(backlog(first_refusal - 2).slows_transfers());
             assert!(!backlog(4).slows_transfers());
+            assert_eq!(backlog(4).lag(), 0);
+            assert_eq!(backlog(first_refusal - 1).lag(), super::MAX_COMPACTION_LAG);
         }
     }
 
@@ -98,9 +112,9 @@ mod tests {
             [0; 3],
             "as it goes up and down all the time"
         );
-        assert_eq!([10, 12, 14].map(of_files), [250, 500, 750]);
+        assert_eq!([16, 18, 20].map(of_files), [250, 500, 750]);
         assert_eq!(
-            [NONE_FROM_FILES, 20, 36, u64::MAX].map(of_files),
+            [NONE_FROM_FILES, 26, 42, u64::MAX].map(of_files),
             [1_000; 4]
         );
     }
@@ -108,7 +122,7 @@ mod tests {
     #[test]
     fn files_and_bytes_both_count() {
         let of_bytes = |bytes| Backlog {
-            files: 10,
+            files: 16,
             bytes,
             delays: false,
         };

@@ -30,7 +30,7 @@ mod shared_store;
 mod view;
 mod worker;
 
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU16, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle, Thread};
@@ -88,6 +88,7 @@ struct Shared {
     memory: AtomicUsize,
     /// See [`Committer::pressure`].
     pressure: AtomicU16,
+    compaction_lag: AtomicU8,
     /// The committer thread, for the syncer to wake.
     thread: OnceLock<Thread>,
 }
@@ -186,6 +187,11 @@ impl Committer {
     /// in thousandths. Updated ten times a second.
     pub(crate) fn pressure(&self) -> u16 {
         self.shared.pressure.load(Ordering::Relaxed)
+    }
+
+    /// Returns the store's [level of lag](store::Backlog::lag).
+    pub(crate) fn compaction_lag(&self) -> u8 {
+        self.shared.compaction_lag.load(Ordering::Relaxed)
     }
 
     /// Whether the thread has ended. Without [`Committer::stop`] it ends only when it fails.

@@ -270,15 +270,16 @@ fn a_store_that_failed_for_a_moment_answers_reads_and_takes_writes_again() {
 fn fewer_writes_are_taken_on_while_the_store_is_behind_and_all_again_without_any_that_asks() {
     let mut case = Case::new();
     case.engine.set_backlog(Backlog {
-        files: 12,
+        files: 18,
         ..Backlog::default()
     });
     eventually("the store is looked at", || {
         case.write(put()).is_ok() && case.committer.pressure() == 500
     });
     eventually("the metrics show it", || {
-        case.statistics.latest().unsorted_files == 12
+        case.statistics.latest().unsorted_files == 18
     });
+    assert!(case.committer.compaction_lag() > 0);
     case.engine.set_backlog(Backlog::default());
     eventually("it keeps up again", || case.committer.pressure() == 0);
     case.committer.stop().expect("an orderly end");

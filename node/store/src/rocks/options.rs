@@ -311,9 +311,9 @@ const WRITE_BUFFERS: i32 = 8;
 /// The n, the token and the bucket, with which all rows of a partition key begin.
 pub(super) const KEY_PREFIX: usize = 17;
 /// With so many files in level 0, RocksDB slows writers down.
-const SLOWED_DOWN_FILES: i32 = 20;
+const SLOWED_DOWN_FILES: i32 = 26;
 /// With so many it stops writers.
-const STOPPED_FILES: i32 = 36;
+const STOPPED_FILES: i32 = 42;
 /// With so many bytes to compact it slows writers down.
 const SLOWED_DOWN_BYTES: usize = 64 << 30;
 const _: () = assert!(

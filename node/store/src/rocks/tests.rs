@@ -189,17 +189,18 @@ fn databases_say_that_they_are_behind_before_they_slow_writers_down() {
         .db
         .set_options_cf(family, &never)
         .expect("an option");
-    for files in 1..=20 {
+    for files in 1..=26 {
         put(&engine, files);
         engine.database.db.flush_cf(family).expect("a flush");
         // RocksDB counts a new file a moment before it decides to slow writers down.
         engine.wait_for_background_work();
         let backlog = engine.backlog();
         assert_eq!(backlog.files, u64::from(files));
-        assert_eq!(backlog.delays, files == 20, "{backlog:?}");
+        assert_eq!(backlog.delays, files == 26, "{backlog:?}");
         match files {
-            9..=15 => assert!(backlog.pressure() > 0, "{backlog:?}"),
-            16.. => assert_eq!(backlog.pressure(), 1_000, "{backlog:?}"),
+            6..=14 => assert!(backlog.lag() > 0, "{backlog:?}"),
+            15..=21 => assert!(backlog.pressure() > 0, "{backlog:?}"),
+            22.. => assert_eq!(backlog.pressure(), 1_000, "{backlog:?}"),
             _ => {}
         }
     }

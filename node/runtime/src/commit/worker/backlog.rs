@@ -50,6 +50,9 @@ impl Worker {
             .set_compaction_lag(watch.backlog.slows_transfers());
         let pressure = watch.backlog.pressure();
         let Backlog { files, bytes, .. } = watch.backlog;
+        self.shared
+            .compaction_lag
+            .store(watch.backlog.lag(), Ordering::Relaxed);
         self.shared.pressure.store(pressure, Ordering::Relaxed);
         if !self.parts.replica.shard().is_first() {
             return;

@@ -170,7 +170,8 @@ table! {
         /// 0 if there is enough space, 1 if writes that grow the store are refused, 2 if all are.
         /// Above 0, add space.
         disk_full: Gauge;
-        /// Files awaiting compaction, in the table that has the most. Usually about 4.
+        /// Files awaiting compaction, in the table that has the most. Usually about 4. From 6 on,
+        /// the heaviest writers are slowed down.
         store_unsorted_files: Gauge => statistics.unsorted_files;
         /// Bytes awaiting compaction, in the table that has the most.
         store_unsorted_bytes: Gauge => statistics.unsorted_bytes;

@@ -159,6 +159,8 @@ impl RequestHandler {
     /// Ends a turn: hands its inputs to the committers. Returns false if they have refused some, so
     /// that the server has effects again.
     pub(crate) fn flush(&mut self) -> bool {
+        self.server
+            .set_compaction_lag(self.committers[0].compaction_lag());
         self.show_counts();
         self.readers.wake();
         let mut is_done = true;
