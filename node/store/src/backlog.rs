@@ -2,9 +2,9 @@
 //!
 //! RocksDB writes to memory and a log, and compacts files later. When it lags behind, it first
 //! slows its writers down and then stops them for seconds. A node whose committer is stopped
-//! acknowledges nothing. So the node first lowers the pace of its heaviest writers, step by step. If
-//! that is not enough, it refuses a growing part of all writes. Writes that other nodes coordinate
-//! are always stored.
+//! acknowledges nothing. So the node first lowers the pace of its heaviest writers, step by step.
+//! If that is not enough, it refuses a growing part of all writes. Writes that other nodes
+//! coordinate are always stored.
 //!
 //! ```text
 //!   files in level 0   0 ....... 6 ..................... 14 ...... 22 .. 26 ......... 42

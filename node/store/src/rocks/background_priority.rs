@@ -1,4 +1,4 @@
-//! Lets compactions use mainly the processor time that nothing else needs.
+//! Gives compactions a smaller share of the processor than requests.
 //!
 //! They last up to seconds, and most of them can wait. At the usual priority, requests of clients
 //! wait instead. If the processor has no time left, the node accepts fewer writes until they have
@@ -46,8 +46,8 @@ fn threads_named(wanted: &str) -> io::Result<Vec<Pid>> {
 }
 
 const COMPACTING: &str = "rocksdb:low";
-/// About a tenth of the time that a busy thread with the usual priority gets.
-const NICENESS: i32 = 10;
+/// Half the time of a busy thread with the usual priority. With a tenth, compactions starved.
+const NICENESS: i32 = 3;
 
 #[cfg(test)]
 mod tests {

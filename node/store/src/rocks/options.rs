@@ -2,8 +2,8 @@
 //!
 //! The column families differ in their use: `data` is large and read at random. `dotlog` is
 //! appended, read soon after, and trimmed from the front. `records` keeps each entry for half an
-//! hour. The others are small. [`LogRecovery`] decides which damage at the end of the log is
-//! accepted.
+//! hour. `meta` has index entries for some rows. [`LogRecovery`] decides which damage at the end of
+//! the log is accepted.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Error,
@@ -139,8 +139,8 @@ impl RocksConfig {
             Table::Dotlog => self.write_buffer().saturating_mul(3),
             // Every file of new records is merged with most of the old ones. Few large files cost
             // 10 % less than many small ones.
-            Table::Data | Table::Records => self.write_buffer(),
-            Table::Hints | Table::Meta => self.write_buffer() / 4,
+            Table::Data | Table::Records | Table::Meta => self.write_buffer(),
+            Table::Hints => self.write_buffer() / 4,
         };
         options.set_write_buffer_size(write_buffer);
         // RocksDB slows its writers down while all but one are full, and the node refuses writes
@@ -155,10 +155,7 @@ impl RocksConfig {
         options.set_level_zero_stop_writes_trigger(STOPPED_FILES);
         options.set_soft_pending_compaction_bytes_limit(SLOWED_DOWN_BYTES);
         options.set_level_compaction_dynamic_level_bytes(true);
-        options.set_compression_type(match table {
-            Table::Data | Table::Dotlog | Table::Records | Table::Hints => DBCompressionType::Lz4,
-            Table::Meta => DBCompressionType::None,
-        });
+        options.set_compression_type(DBCompressionType::Lz4);
         options.set_block_based_table_factory(&blocks(table, cache));
         if is_read_by_key(table) {
             // A read of a key that is not in the memtable costs a look at a filter, not a search of
