@@ -40,7 +40,7 @@ impl ClientCore {
             (None, Some(access)) => {
                 let before = self.clock.now();
                 let permit =
-                    self.admission
+                    self.admission()
                         .retry_permit(node, access, weight(request), timing.timeout);
                 let Some(permit) = permit.await else {
                     return not_sent("has too many calls from this client in flight");
@@ -51,7 +51,7 @@ impl ClientCore {
             (permit, _) => permit,
         };
         let access = measured_access(request);
-        if access.is_some() && self.admission.is_throttled(node) {
+        if access.is_some() && self.admission().is_throttled(node) {
             return not_sent("has recently refused too many calls of this client");
         }
         let result = self.exchange(node, request, timing, permit).await;
@@ -83,7 +83,7 @@ impl ClientCore {
         let access = measured_access(request);
         let is_measured = access.is_some() && !is_large(request);
         let mut sample = access
-            .filter(|_| is_measured)
+            .filter(|_| is_measured && !self.is_background())
             .map(|access| LatencySample::new(self, node, access));
         if let Some(permit) = &mut permit {
             permit.handle_sent(self.clock.now(), connection.rtt());
@@ -94,10 +94,10 @@ impl ClientCore {
         }
         let failure = result.as_ref().err().map(|error| &error.report);
         if access.is_some() {
-            self.admission.count_acceptance(node, failure);
+            self.admission().count_acceptance(node, failure);
         }
         if let Some(permit) = permit {
-            self.admission.release(permit, failure, is_measured);
+            self.admission().release(permit, failure, is_measured);
         }
         result
     }
@@ -142,7 +142,10 @@ impl ClientCore {
         let mut envelope = self.envelope(node, request);
         let markers = Markers {
             insists: timing.insists,
-            is_background: false,
+            // A restore must renew its claims in time.
+            is_background: self.is_background()
+                && !matches!(request, Request::Restore(_))
+                && self.connections.accepts_background(node),
         };
         let mut was_refused = false;
         loop {

@@ -86,7 +86,15 @@ impl Connections {
         Ok(found.connection)
     }
 
-    /// Does the same, whichever forming the node belongs to.
+    /// Returns whether the node at the other end of the open connection knows background work.
+    pub(super) fn accepts_background(&self, node: NodeId) -> bool {
+        lock(&self.nodes).get(&node).is_some_and(|state| {
+            matches!(&*state.borrow(), ConnectionState::Ready(ready)
+                if ready.forming.is_some_and(|forming| forming.accepts_background))
+        })
+    }
+
+    /// Works like [`Self::connection`], whichever forming the node belongs to.
     pub(super) async fn connection_in_any_forming(
         self: &Arc<Self>,
         map: &ClusterMap,

@@ -57,7 +57,9 @@ impl ClientCore {
             insists: log.lagging.contains(&node),
             ..retry.timing(begun, nodes.len())
         };
-        let access = measured_access(request).filter(|_| matches!(options.route, Route::Owners));
+        // Nodes delay background work on purpose, so a hedge would only double it.
+        let may_hedge = matches!(options.route, Route::Owners) && !self.is_background();
+        let access = measured_access(request).filter(|_| may_hedge);
         let Some(access) = access.filter(|_| !timing.insists && retry.has_untried(nodes)) else {
             return (node, self.attempt(node, request, timing, permit).await);
         };

@@ -198,8 +198,11 @@ impl ClientCore {
         let Some(pause) = self.ranking().handle_failure(node) else {
             return false;
         };
-        self.admission.close(node);
-        self.runtime.spawn(probe(Arc::downgrade(self), node, pause));
+        for admission in &self.admission {
+            admission.close(node);
+        }
+        self.runtime
+            .spawn(probe(Arc::downgrade(self.live()), node, pause));
         true
     }
 

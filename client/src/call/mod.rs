@@ -24,6 +24,7 @@ mod turns;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -57,8 +58,16 @@ pub(crate) use turns::Turn;
 
 type ReportedProblems = BTreeMap<&'static str, Vec<DocumentProblem>>;
 
-/// What a client shares with its clones, buckets, sessions and operations.
+/// Runs the calls of a client and of its clones, buckets and sessions, either as live traffic or as
+/// background work.
 pub(crate) struct ClientCore {
+    shared: Arc<SharedCore>,
+    /// Only in a core for background work: the core that the client's tasks belong to.
+    live: Option<Arc<Self>>,
+}
+
+/// The state that live traffic and background work share.
+pub(crate) struct SharedCore {
     clock: Clock,
     /// What new connections use.
     config: Mutex<EndpointConfig>,
@@ -66,8 +75,9 @@ pub(crate) struct ClientCore {
     poll_pools: PollPools,
     map: RwLock<Arc<ClusterMap>>,
     ranking: Mutex<Ranking>,
-    admission: Admission,
-    budget: Mutex<Budget>,
+    /// For live traffic and for background work, so that neither queues behind the other.
+    admission: [Admission; 2],
+    budget: [Mutex<Budget>; 2],
     profile: Profile,
     observer: OptionalObserver,
     pub(crate) listener: NoticeListener,
@@ -131,15 +141,15 @@ impl ClientCore {
             Error::local(ErrorKind::Setup, message)
         })?;
         let clock = Clock::new();
-        Ok(Arc::new(Self {
+        let shared = Arc::new(SharedCore {
             clock,
             config: Mutex::new(config.clone()),
             connections,
             poll_pools: PollPools::new(config),
             map: RwLock::new(Arc::new(map)),
             ranking: Mutex::new(Ranking::new()),
-            admission: Admission::new(clock),
-            budget: Mutex::new(Budget::new(clock.now())),
+            admission: [clock; 2].map(Admission::new),
+            budget: [clock.now(); 2].map(Budget::new).map(Mutex::new),
             profile,
             observer,
             listener,
@@ -159,7 +169,28 @@ impl ClientCore {
             phase: watch::Sender::new(Phase::Connecting(None)),
             cleanups: Arc::default(),
             turns: Mutex::default(),
-        }))
+        });
+        Ok(Arc::new(Self { shared, live: None }))
+    }
+
+    /// Returns a core of the same client whose calls are background work.
+    pub(crate) fn background(self: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self {
+            shared: Arc::clone(&self.shared),
+            live: Some(Arc::clone(self.live())),
+        })
+    }
+
+    fn live(self: &Arc<Self>) -> &Arc<Self> {
+        self.live.as_ref().unwrap_or(self)
+    }
+
+    fn is_background(&self) -> bool {
+        self.live.is_some()
+    }
+
+    fn admission(&self) -> &Admission {
+        &self.admission[usize::from(self.is_background())]
     }
 
     /// Uses these certificates for new connections. Returns whether they are other ones.
@@ -248,7 +279,7 @@ impl ClientCore {
     }
 
     fn budget(&self) -> MutexGuard<'_, Budget> {
-        lock(&self.budget)
+        lock(&self.budget[usize::from(self.is_background())])
     }
 }
 
@@ -262,7 +293,15 @@ impl fmt::Debug for ClientCore {
     }
 }
 
-impl Drop for ClientCore {
+impl Deref for ClientCore {
+    type Target = SharedCore;
+
+    fn deref(&self) -> &SharedCore {
+        &self.shared
+    }
+}
+
+impl Drop for SharedCore {
     fn drop(&mut self) {
         if let Some(task) = lock(&self.refresh_task).take() {
             task.abort();

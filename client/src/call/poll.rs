@@ -154,7 +154,8 @@ impl ClientCore {
                     Envelope::default(),
                     wire::Markers {
                         insists,
-                        is_background: false,
+                        is_background: self.is_background()
+                            && pool.connections.accepts_background(node),
                     },
                     timeout,
                 );

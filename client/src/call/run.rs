@@ -111,7 +111,7 @@ impl ClientCore {
             let (node, queue) = {
                 let others = nodes.iter().skip(1).copied();
                 let others = others.filter(|&node| !self.ranking().is_avoided(node));
-                self.admission.shortest_queue(first, others, access)
+                self.admission().shortest_queue(first, others, access)
             };
             if let Some(permit) = queue.try_acquire(weight) {
                 return admitted_at(node, nodes, permit);
@@ -121,7 +121,7 @@ impl ClientCore {
             let timeout = options.timeout.unwrap_or(self.profile.timeout);
             let limit = self.profile.queue_timeout;
             if let Some(permit) = self
-                .admission
+                .admission()
                 .wait_in(queue, weight, begun, timeout, limit)
                 .await?
             {

@@ -63,6 +63,24 @@ impl Client {
         url::parse(url)?.connect().await
     }
 
+    /// Returns a clone whose operations are background work. Nodes give them the time that live
+    /// traffic leaves, and always a small share. Their guarantees are the same. Nodes before 0.5.0
+    /// treat them as live traffic.
+    ///
+    /// ```no_run
+    /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
+    /// let reports = client.background().bucket("reports");
+    /// reports.delete("2019").await?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn background(&self) -> Self {
+        Self {
+            core: self.core.background(),
+            tls: Arc::clone(&self.tls),
+        }
+    }
+
     /// Returns a handle to a bucket. Nothing is sent until it is used.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
         Bucket::new(Arc::clone(&self.core), name.into())

@@ -58,6 +58,7 @@ pub(crate) struct FakeNode {
 struct FakeState {
     accepts_finished: bool,
     requests: Vec<Request>,
+    background_requests: usize,
     script: Script,
     topology: Topology,
     /// How many requests for the topology have arrived.
@@ -106,6 +107,13 @@ impl FakeCluster {
         for node in &self.nodes {
             node.lock().accepts_finished = true;
         }
+    }
+
+    pub(crate) fn background_requests(&self) -> usize {
+        self.nodes
+            .iter()
+            .map(|node| node.lock().background_requests)
+            .sum()
     }
 
     pub(crate) fn builder(&self) -> ClientBuilder {
@@ -215,6 +223,7 @@ impl FakeNode {
         let requests = Vec::new();
         let state = FakeState {
             accepts_finished: false,
+            background_requests: 0,
             requests,
             script,
             topology,
@@ -276,7 +285,7 @@ async fn accept(endpoint: Arc<Endpoint>, state: Arc<Mutex<FakeState>>) {
 }
 
 fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming) {
-    let (Markers { insists, .. }, message) = Markers::split(&incoming.body);
+    let (markers, message) = Markers::split(&incoming.body);
     let request: Request = decode(message).expect("the client sends good requests");
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
     let action = match request {
@@ -296,7 +305,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
                 id: FormingId(1),
                 has_met_another: false,
                 accepts_finished: state.accepts_finished,
-                accepts_background: false,
+                accepts_background: true,
             })),
             None => failed(FailureKind::BadRequest, Outcome::NotApplied),
         },
@@ -304,13 +313,14 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             let (request, is_in_session) = without_session(request);
             let action = (state.script)(&request);
             state.requests.push(request);
+            state.background_requests += usize::from(markers.is_background);
             match action {
                 Action::Reply(response) if is_in_session => Action::Reply(in_session(response)),
                 action => action,
             }
         }
     };
-    act(connection, action, insists, incoming);
+    act(connection, action, markers.insists, incoming);
 }
 
 fn act(connection: &Connection, action: Action, insists: bool, incoming: Incoming) {

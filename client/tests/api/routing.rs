@@ -298,3 +298,17 @@ async fn a_call_insists_only_after_every_owner_has_sent_it_away() {
         assert!(lagging == 3 || served_by == owners[2].node);
     }
 }
+
+#[tokio::test]
+async fn only_background_work_is_marked_and_only_for_nodes_that_know_the_marker() {
+    for (unreachable, marked) in [(Some(&[][..]), 1), (None, 0)] {
+        let fake = cluster(1);
+        fake.node(NodeId(1)).set_unreachable(unreachable);
+        let client = fake.client().await;
+        let job = client.background();
+        client.bucket("values").put("ada", "x").await.unwrap();
+        drop(client);
+        job.bucket("values").put("ada", "y").await.unwrap();
+        assert_eq!(fake.background_requests(), marked);
+    }
+}
