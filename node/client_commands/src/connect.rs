@@ -53,6 +53,9 @@ pub struct GlobalOptions {
     /// and at each peer.
     #[arg(long, global = true)]
     pub explain: bool,
+    /// Give way to live traffic. Imports, exports, backups and restores always do.
+    #[arg(long, global = true)]
+    pub background: bool,
     /// When to use colour. The variable `NO_COLOR` turns it off, too.
     #[arg(
         long,
@@ -111,7 +114,16 @@ impl GlobalOptions {
 
     /// Connects to the cluster.
     pub async fn connect(&self) -> anyhow::Result<Client> {
-        Ok(self.builder()?.connect().await?)
+        Ok(self.prioritised(self.builder()?.connect().await?))
+    }
+
+    /// Applies `--background` to a client.
+    pub fn prioritised(&self, client: Client) -> Client {
+        if self.background {
+            client.background()
+        } else {
+            client
+        }
     }
 
     /// Returns the settings of the client, and warns of certificates that expire soon.

@@ -316,12 +316,14 @@ async fn run_as_client(
         Command::Data(command) => command.run(client, &global.request, output).await,
         Command::Inspect { target } => inspect::run(client, &target, output).await,
         Command::Ring(command) => command.run(client, output).await,
-        Command::Import(options) => import::run(client, options, output).await,
-        Command::Export(options) => export::run(client, options, output).await,
+        Command::Import(options) => import::run(&client.background(), options, output).await,
+        Command::Export(options) => export::run(&client.background(), options, output).await,
         Command::Backup(backup::BackupCommand::Create(options)) => {
-            backup::create::run(client, &options, output).await
+            backup::create::run(&client.background(), &options, output).await
         }
-        Command::Restore(options) => backup::restore::run(client, &options, output).await,
+        Command::Restore(options) => {
+            backup::restore::run(&client.background(), &options, output).await
+        }
         Command::Bench(options) => bench::run(client, options, configured_port, output).await,
         _ => bail!("this command needs no cluster, so connecting to one is a bug"),
     }

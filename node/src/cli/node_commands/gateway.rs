@@ -43,7 +43,7 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
     let (builder, exposure) = options.exposure.check(global, options.listen, plain)?;
     let stop = stop_signal()?;
     start_log()?;
-    let client = builder.observer(Propagation).connect().await?;
+    let client = global.prioritised(builder.observer(Propagation).connect().await?);
     let settings = Settings {
         is_read_only: options.read_only,
         hosts: options.hosts,

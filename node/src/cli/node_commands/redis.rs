@@ -89,7 +89,7 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
     let (builder, exposure) = options.exposure.check(global, options.listen, plain)?;
     let stop = stop_signal()?;
     start_log()?;
-    let client = builder.connect().await?;
+    let client = global.prioritised(builder.connect().await?);
     let prefixes = options
         .strong_prefixes
         .iter()
