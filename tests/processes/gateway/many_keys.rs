@@ -177,3 +177,19 @@ async fn a_session_never_reads_an_owner_that_lacks_its_write() -> anyhow::Result
 }
 
 const SESSION: &str = "starling-session";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_background_batch_is_written_and_an_unknown_priority_is_refused() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("c", "counter").await?;
+    let changes = json!([{ "op": "increment", "number": 1 }]);
+    let batch = json!({ "keys": [{ "sort": "", "changes": changes }] });
+    for (priority, status) in [("live", 200), ("background", 200), ("urgent", 400)] {
+        let headers = [("starling-priority", priority)];
+        api.send("POST c/keys/k/batch", &headers, &batch, status)
+            .await?;
+    }
+    let counter = cluster.client().await?.bucket("c").counter("k");
+    ensure!(counter.read().await?.value() == 2);
+    cluster.finish()
+}

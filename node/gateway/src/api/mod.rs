@@ -11,6 +11,7 @@ mod changes;
 mod conditions;
 mod leases;
 mod pages;
+mod priority;
 mod read;
 mod schema;
 mod session;
@@ -76,6 +77,7 @@ pub(crate) fn router(gateway: &Arc<Gateway>) -> Router<Arc<Gateway>> {
         .route("/v1/openapi.json", get(async move || Json(document)))
         .route_layer(middleware::from_fn_with_state(state(), follow_new_kind))
         .route_layer(middleware::from_fn_with_state(state(), session::pass_on))
+        .route_layer(middleware::from_fn(priority::apply))
         .route_layer(middleware::from_fn(schema::refuse_undeclared))
 }
 
@@ -123,6 +125,10 @@ fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
         .flatten()
         {
             operation.tags = None;
+            operation
+                .parameters
+                .get_or_insert_default()
+                .push(utoipa::openapi::RefOr::T(priority::parameter()));
             operation
                 .responses
                 .responses

@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::priority::client_of;
 use super::read::Entry;
 use super::session::{InSession, bucket_in};
 use super::{BucketPath, KeyPath};
@@ -91,7 +92,7 @@ pub(super) async fn get_keys(
     Path(path): Path<BucketPath>,
     Query(options): Query<ListOptions>,
 ) -> Result<Json<KeyPage>, Problem> {
-    let all = gateway.client.bucket(path.bucket).keys();
+    let all = client_of(&gateway).bucket(path.bucket).keys();
     let all = options
         .scope
         .into_iter()

@@ -12,6 +12,7 @@ use serde_bytes::ByteBuf;
 use utoipa::{IntoParams, ToSchema};
 
 use super::conditions::{Conditions, etag};
+use super::priority::client_of;
 use super::schema::Valid;
 use super::session::{InSession, bucket_in};
 use super::{BucketPath, CONTEXT, KeyPath, TTL};
@@ -329,8 +330,7 @@ async fn fetch(
                 "a strong key is always read by a majority: leave out r",
             ));
         }
-        let (found, ttl) = gateway
-            .client
+        let (found, ttl) = client_of(gateway)
             .strong(&bucket.name)
             .get_with_ttl(&key)
             .await?

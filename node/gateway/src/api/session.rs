@@ -8,6 +8,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use super::priority::client_of;
 use super::{CONTEXT, header};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
@@ -21,7 +22,7 @@ pub(super) type InSession = Option<Extension<Session>>;
 pub(super) fn bucket_in(session: &InSession, gateway: &Gateway, name: &str) -> Bucket {
     match session {
         Some(Extension(session)) => session.bucket(name),
-        None => gateway.client.bucket(name),
+        None => client_of(gateway).bucket(name),
     }
 }
 
@@ -73,11 +74,12 @@ pub(super) fn parse_context(text: &str) -> Result<Context, Problem> {
 
 fn resume(gateway: &Gateway, text: &str) -> Result<Session, Problem> {
     match text {
-        "new" => Ok(gateway.client.session()),
+        "new" => Ok(client_of(gateway).session()),
         TOO_LONG => Err(Problem::new(StatusCode::GONE, "session_lost", LONG_SESSION)),
-        _ => Ok(gateway
-            .client
-            .resume(&hex(&URL_SAFE_NO_PAD.decode(text).unwrap_or_default()))?),
+        _ => {
+            let token = hex(&URL_SAFE_NO_PAD.decode(text).unwrap_or_default());
+            Ok(client_of(gateway).resume(&token)?)
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::response::{AppendHeaders, IntoResponse};
 
 use super::conditions::{self, Conditions, etag};
+use super::priority::client_of;
 use super::writing::{Sent, Ttl, Writing, Written};
 use crate::problem::Problem;
 use starling::StrongCall;
@@ -35,7 +36,7 @@ pub(super) async fn write(writing: &Writing<'_>, edits: &[Edit]) -> Result<Sent,
             ));
         }
     };
-    let bucket = writing.gateway.client.strong(&writing.properties.name);
+    let bucket = client_of(writing.gateway).strong(&writing.properties.name);
     // `Some(None)` if the key must not exist.
     let required = if writing.conditions == Conditions::default() {
         None

@@ -19,6 +19,7 @@ use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::priority::client_of;
 use super::schema::Valid;
 use super::session::ROOM;
 use super::{BucketPath, header};
@@ -213,7 +214,7 @@ pub(super) async fn save_checkpoint(
         ))
     });
     let last: Option<std::collections::BTreeMap<_, _>> = numbered.collect();
-    let bucket = gateway.client.bucket(path.bucket);
+    let bucket = client_of(&gateway).bucket(path.bucket);
     for (partition, cursor) in
         last.ok_or_else(|| Problem::bad_request("expected the cursor of a `position` event"))?
     {
