@@ -87,7 +87,7 @@ pub use limits::{
 pub use markers::Markers;
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
 pub use node_status::{
-    Formats, LimitedBucket, NodeStatus, Overdue, ProcessUsage, Reason, Refill, Vitals,
+    Formats, LimitedBucket, MemoryUsage, NodeStatus, Overdue, ProcessUsage, Reason, Refill, Vitals,
 };
 pub use operation_id::BadOperationId;
 pub use requests::{

@@ -69,6 +69,22 @@ pub struct Vitals {
     /// The progress of the vnodes that it is copying from other owners, if there are any.
     #[serde(default)]
     pub refill: Option<Box<Refill>>,
+    /// Where its memory goes. `None` from older nodes.
+    #[serde(default)]
+    pub memory: Option<Box<MemoryUsage>>,
+}
+
+/// The large users of a node's memory, in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryUsage {
+    /// Cached rows, blocks, indexes and filters.
+    pub cache_bytes: u64,
+    /// New rows that are not in a table file yet.
+    pub write_buffer_bytes: u64,
+    /// Held or reserved by the reads and writes that the node coordinates.
+    pub request_bytes: u64,
+    /// The records of recent operations that are kept in memory.
+    pub record_bytes: u64,
 }
 
 /// The progress of the vnodes that a node is copying from other owners.

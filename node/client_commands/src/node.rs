@@ -5,6 +5,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use bytesize::ByteSize;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
@@ -24,8 +25,8 @@ use views::text::format_age;
 pub enum NodeCommand {
     /// Show what a node reports about itself, and how the other nodes see it.
     ///
-    /// Also shows how regularly they receive its heartbeats. Exit code 0 if all nodes that answer
-    /// consider it up, otherwise 2.
+    /// Also shows how regularly they receive its heartbeats, and where its memory goes. Exit code 0
+    /// if all nodes that answer consider it up, otherwise 2.
     Info {
         /// The node's name, or the first digits of its id.
         node: String,
@@ -69,14 +70,29 @@ impl NodeCommand {
         };
         let id = find_node(client, &node)?;
         let answers = require_one(ask_all_nodes(client, |client| client.member_info(id)).await)?;
+        // A node that has not answered would only make the command wait again.
+        let has_answered = answers
+            .iter()
+            .any(|(_, answer)| answer.as_ref().is_ok_and(|info| info.asked == id.0));
+        let memory = match has_answered {
+            true => memory_of(client, id).await,
+            false => None,
+        };
         if output.is_json() {
             output.json(&json!({
                 "v": 1,
                 "node": id.to_string(),
+                "memory": memory.map(|parts| {
+                    Value::from_iter(parts.map(|(_, field, bytes)| (field, bytes)))
+                }),
                 "asked": answers.iter().map(answer_json).collect::<Vec<_>>(),
             }))?;
         } else {
             print(&answers, id, output)?;
+            if let Some(parts) = memory {
+                let parts = parts.map(|(label, _, bytes)| format!("{label} {}", ByteSize(bytes)));
+                output.line(format_args!("memory   {}", parts.join("   ")))?;
+            }
         }
         let mut views = answers
             .iter()
@@ -84,6 +100,26 @@ impl NodeCommand {
         let is_up = views.all(|info| info.view.state == MemberState::Alive);
         Ok(if is_up { Exit::Done } else { Exit::Degraded })
     }
+}
+
+/// Returns the label, the JSON field and the bytes of each part of a node's memory.
+async fn memory_of(
+    client: &Client,
+    node: NodeId,
+) -> Option<[(&'static str, &'static str, u64); 5]> {
+    let vitals = client.node_status().on_node(node).await.ok()?.vitals?;
+    let (process, memory) = vitals.process.zip(vitals.memory)?;
+    Some([
+        ("resident", "resident_bytes", process.memory_bytes),
+        ("cache", "cache_bytes", memory.cache_bytes),
+        (
+            "write buffers",
+            "write_buffer_bytes",
+            memory.write_buffer_bytes,
+        ),
+        ("requests", "request_bytes", memory.request_bytes),
+        ("records", "record_bytes", memory.record_bytes),
+    ])
 }
 
 /// Drains a node, and says whether it can be stopped.

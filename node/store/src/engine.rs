@@ -73,6 +73,10 @@ pub struct EngineStatistics {
     pub disk_bytes: u64,
     /// The part of them that is in logs.
     pub log_bytes: u64,
+    /// The memory of its caches.
+    pub cache_bytes: u64,
+    /// The memory of its write buffers.
+    pub write_buffer_bytes: u64,
     /// How often writers were slowed down or stopped since the store was opened.
     pub stalls: u64,
     /// About how many rows each table has, by [`Table::index`].

@@ -74,6 +74,12 @@ pub struct Statistics {
     pub disk_bytes: u64,
     /// How often the store has slowed its writers down, or stopped them.
     pub stalls: u64,
+    /// The memory of the store's caches.
+    pub cache_bytes: u64,
+    /// The memory of the store's write buffers.
+    pub write_buffer_bytes: u64,
+    /// The memory of the deferred records.
+    pub record_bytes: u64,
     /// The number of stamps from peers that were too far in the future.
     pub stamps_ahead: u64,
     /// How far the wall clock is ahead of the cluster's median time, in milliseconds; 0 if they
@@ -121,6 +127,9 @@ pub struct VnodeStatistics {
     /// none since the start.
     pub agreed: Option<Time>,
 }
+
+/// An operation id and a span, in a tree whose nodes are about half full.
+const DEFERRED_RECORD_BYTES: u64 = 128;
 
 /// Returns the size of all clocks together.
 fn clocks(replica: &Replica) -> ClockSize {
@@ -187,6 +196,8 @@ impl Statistics {
                 .collect(),
             records: replica.vnodes().map(Vnode::records).sum(),
             freed_records: replica.freed_records(),
+            record_bytes: count(replica.awake().map(Vnode::deferred_records).sum())
+                * DEFERRED_RECORD_BYTES,
             clocks: clocks(replica),
             hints: replica.hints().kept(),
             hints_kept: replica.hints().total(),
@@ -247,6 +258,7 @@ impl Statistics {
         self.watches += other.watches;
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;
+        self.record_bytes += other.record_bytes;
         self.freed_records += other.freed_records;
         self.events += other.events;
         self.log.bytes += other.log.bytes;

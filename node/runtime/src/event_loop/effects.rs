@@ -6,7 +6,7 @@ use super::EventLoop;
 use crate::shard::{LoopEvent, ServerEffect};
 use protocol::control::{self, Control, Update};
 use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice};
-use wire::{ProcessUsage, Vitals};
+use wire::{MemoryUsage, ProcessUsage, Vitals};
 
 impl EventLoop {
     /// Carries out effects until there are none left.
@@ -87,8 +87,20 @@ impl EventLoop {
         let certificates = self.health.certificates();
         let requests = self.metrics.requests();
         let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let statistics = self.health.statistics();
+        let memory = MemoryUsage {
+            cache_bytes: statistics.cache_bytes,
+            write_buffer_bytes: statistics.write_buffer_bytes,
+            request_bytes: self
+                .handler
+                .metrics
+                .memory_request_bytes
+                .get()
+                .unsigned_abs(),
+            record_bytes: statistics.record_bytes,
+        };
         Measurements {
-            statistics: self.health.statistics(),
+            statistics,
             links: self.handler.peers.links(),
             key: self.endpoint.own_key(),
             certificates: certificates.problems(),
@@ -105,6 +117,7 @@ impl EventLoop {
                         uptime_ms: milliseconds(usage.uptime),
                     })
                 }),
+                memory: Some(Box::new(memory)),
                 with_old_authority: certificates.with_old_authority(),
                 ..Vitals::default()
             },

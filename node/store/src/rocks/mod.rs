@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
 use rocksdb::properties::{
-    ACTUAL_DELAYED_WRITE_RATE, BACKGROUND_ERRORS, ESTIMATE_NUM_KEYS,
-    ESTIMATE_PENDING_COMPACTION_BYTES, IS_WRITE_STOPPED, num_files_at_level,
+    ACTUAL_DELAYED_WRITE_RATE, BACKGROUND_ERRORS, BLOCK_CACHE_USAGE, ESTIMATE_NUM_KEYS,
+    ESTIMATE_PENDING_COMPACTION_BYTES, IS_WRITE_STOPPED, SIZE_ALL_MEM_TABLES, num_files_at_level,
 };
 use rocksdb::{
     ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME,
@@ -289,6 +289,12 @@ impl Engine for RocksEngine {
         EngineStatistics {
             disk_bytes,
             log_bytes,
+            // All tables share one block cache.
+            cache_bytes: self.database.number(Table::Data, BLOCK_CACHE_USAGE) + self.rows.bytes(),
+            write_buffer_bytes: Table::ALL
+                .iter()
+                .map(|&table| self.database.number(table, SIZE_ALL_MEM_TABLES))
+                .sum(),
             stalls: stalls.sum(),
             rows,
         }

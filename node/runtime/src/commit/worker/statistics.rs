@@ -66,6 +66,8 @@ impl Worker {
             rows: engine.rows_of(Table::Data),
             disk_bytes: engine.disk_bytes,
             stalls: engine.stalls,
+            cache_bytes: engine.cache_bytes,
+            write_buffer_bytes: engine.write_buffer_bytes,
             connections_at_limit: self.parts.metrics.connections_at_limit(),
             unsorted_files: backlog.files,
             unsorted_bytes: backlog.bytes,

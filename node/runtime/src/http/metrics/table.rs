@@ -189,6 +189,18 @@ table! {
         event_log_cut_vnodes: Gauge => statistics.log.cut_vnodes;
     }
 
+    "Memory" {
+        /// Bytes of cached rows, blocks, indexes and filters. They grow up to `storage.cache`.
+        memory_cache_bytes: Gauge => statistics.cache_bytes;
+        /// Bytes of write buffers: up to four times `storage.write_buffer`, and more in a burst.
+        memory_write_buffer_bytes: Gauge => statistics.write_buffer_bytes;
+        /// Bytes that the reads and writes of clients hold or have reserved.
+        memory_request_bytes: Gauge;
+        /// Estimated bytes of the records of operations in memory. They grow while an owner is
+        /// down, up to a limit.
+        memory_record_bytes: Gauge => statistics.record_bytes;
+    }
+
     "Vnodes" {
         /// Vnodes of this node.
         vnodes: Gauge => statistics.vnodes;

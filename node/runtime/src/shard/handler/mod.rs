@@ -72,6 +72,8 @@ pub(crate) struct HandlerState {
     last_ticket: u64,
     /// What the metrics show of the server's counts.
     counted: [u64; 3],
+    /// This shard's part of the gauge of the requests' memory.
+    request_bytes: i64,
 }
 
 impl HandlerState {
@@ -84,6 +86,7 @@ impl HandlerState {
             inputs: Shard::all(shard.count()).map(|_| Vec::new()).collect(),
             last_ticket: u64::try_from(shard.index()).unwrap_or(0),
             counted: [0; 3],
+            request_bytes: 0,
         }
     }
 
@@ -212,6 +215,9 @@ impl RequestHandler {
     }
 
     fn show_counts(&mut self) {
+        let bytes = i64::try_from(self.server.request_memory()).unwrap_or(0);
+        let shown = std::mem::replace(&mut self.state.request_bytes, bytes);
+        self.metrics.memory_request_bytes.inc_by(bytes - shown);
         let (coordinator, metrics) = (self.server.coordinator(), &self.metrics);
         let counts = [
             (&metrics.hedges, coordinator.hedged()),

@@ -144,6 +144,10 @@ impl RowCache {
         }
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.rows.weight() + self.outlines.weight()
+    }
+
     /// Reads a value of any table. Rows come from the cache, if they are there.
     pub(super) fn get_from(
         &self,
