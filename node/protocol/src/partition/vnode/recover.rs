@@ -3,7 +3,6 @@
 use std::ops::ControlFlow;
 
 use crate::base::archives::Archives;
-use crate::base::event::Event;
 use crate::base::keys::{
     catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
 };
@@ -23,7 +22,6 @@ use crate::partition::vnode::event_log::{EventLog, LogSize};
 use crate::partition::vnode::rows::Rows;
 use crate::partition::vnode::state::State;
 use crate::partition::vnode::summary::{Summarised, Summary};
-use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Dot};
 use ring::{NodeId, QBits, VnodeId};
 
@@ -67,12 +65,12 @@ impl Vnode {
         let summary = summary.unwrap_or_default();
         let Logged {
             clock,
-            own,
+            counters,
             deferred,
             size,
         } = Logged::read(id, setup.node, &unlogged, &summary, source)?;
         records.recover_deferred(deferred, source)?;
-        let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
+        let counters = counters.recover(&records, source)?;
         let full_sync = FullSync::recover(id, &clock, source)?;
 
         let archives = Archives::recover(id, setup.bits, source)?;
@@ -155,8 +153,8 @@ impl Remains {
 struct Logged {
     /// The unlogged dots and those of the log.
     clock: Clock,
-    /// The events of the node's own rows of bounded counters that may have reserved something.
-    own: Vec<Event>,
+    /// The bounded counters, after the node's own events.
+    counters: BoundedCounters,
     /// The operations whose records were deferred when they were logged. Their number is limited,
     /// unlike that of their events.
     deferred: Deferred,
@@ -187,7 +185,7 @@ impl Logged {
         };
         let mut logged = Self {
             clock: unlogged.clone(),
-            own: Vec::new(),
+            counters: BoundedCounters::new(node),
             deferred: Deferred::default(),
             size: size.of(known.len()),
         };
@@ -220,8 +218,7 @@ impl Logged {
             }
             if dot.actor.node == node.0 {
                 let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
-                self.own
-                    .extend(Some(event).filter(|event| event.row.leaf() == Leaf::Rights));
+                self.counters.observe(&event);
             }
             Ok(ControlFlow::Continue(()))
         })

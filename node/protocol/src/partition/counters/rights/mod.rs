@@ -94,15 +94,9 @@ pub(crate) struct BoundedCounters {
 }
 
 impl BoundedCounters {
-    /// Finds what is reserved in a store: `logged` are the events of the node's own rows that have
-    /// entries in the event log.
-    pub(crate) fn recover(
-        node: NodeId,
-        logged: &[Event],
-        records: &Records,
-        source: &dyn Source,
-    ) -> Result<Self, SourceError> {
-        let mut counters = Self {
+    /// Begins without reserves. A start passes the logged events to [`Self::observe`].
+    pub(crate) fn new(node: NodeId) -> Self {
+        Self {
             node: node.0,
             first_clocks: FirstClocks::default(),
             reserved: Reserved::default(),
@@ -112,18 +106,25 @@ impl BoundedCounters {
             changes: 0,
             duplicates_at_start: BTreeSet::new(),
             counting_twice: BTreeSet::new(),
-        };
-        logged.iter().for_each(|event| counters.observe(event));
+        }
+    }
+
+    /// Completes a start: reserves the additions of the duplicates among the records.
+    pub(crate) fn recover(
+        mut self,
+        records: &Records,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
         let stage = Stage::new(source);
         for id in records.duplicates.operations() {
             if let Some(record) = records.get(id, &stage)? {
-                counters.reserve_duplicates(id, &record);
+                self.reserve_duplicates(id, &record);
                 if increments_of(&record).next().is_some() {
-                    counters.duplicates_at_start.insert(id);
+                    self.duplicates_at_start.insert(id);
                 }
             }
         }
-        Ok(counters)
+        Ok(self)
     }
 
     /// Returns how often rights have changed since the vnode started. A request that waits for
