@@ -115,6 +115,10 @@ pub struct LoadRequest {
     pub first: WriteRequest,
     /// The other keys with their changes.
     pub others: Vec<(Key, Vec<Edit>)>,
+    /// The time to live of each other key in milliseconds, if the write has one too. Empty if all
+    /// have that of the write. Older nodes refuse it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ttls_ms: Vec<u64>,
 }
 
 impl BackupEntry {

@@ -355,3 +355,22 @@ async fn an_overtaken_run_begins_again() -> anyhow::Result<()> {
     ensure!(verified.damage.is_empty() && verified.backups[1..] == [manifest.id]);
     scene.cluster.finish()
 }
+
+#[tokio::test]
+async fn expiring_values_share_loads_and_keep_their_own_expiry() -> anyhow::Result<()> {
+    let scene = Scene::new(Kind::Value).await?;
+    for hours in 1..=200 {
+        let put = scene.client.bucket("b").put(hours.to_string(), "v");
+        put.ttl(Duration::from_secs(3_600 * hours)).await?;
+    }
+    scene.create(&drop).await?;
+    let writes = Cell::new(0);
+    let count =
+        |event: Event<'_>| writes.update(|n| n + u32::from(matches!(event, Event::Writing)));
+    scene.restore("copy", Mode::Empty, &count).await?;
+    ensure!((1..=4).contains(&writes.take()));
+    // A value with another expiry would be replaced.
+    scene.restore("copy", REPLACE, &count).await?;
+    ensure!(writes.get() == 0);
+    scene.cluster.finish()
+}

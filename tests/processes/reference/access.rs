@@ -250,7 +250,11 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     all.extend(writes(admin));
     if let [Request::Write(first), ..] = writes(admin) {
         let others = Vec::new();
-        all.push(Request::Load(LoadRequest { first, others }));
+        all.push(Request::Load(LoadRequest {
+            first,
+            others,
+            ttls_ms: Vec::new(),
+        }));
     }
     all.extend(restore_requests(admin));
     let node = admin

@@ -194,7 +194,13 @@ impl Job<'_> {
             requirements: Vec::new(),
         };
         self.restore
-            .load(self.index, &self.key, item, Vec::new(), step.expires_ms)
+            .load(
+                self.index,
+                &self.key,
+                item,
+                Vec::new(),
+                step.expires_ms.as_slice(),
+            )
             .await
     }
 

@@ -11,14 +11,14 @@ use super::plan::Step;
 use super::targets::TargetIndex;
 use super::{Event, Outcome, Restore};
 use crate::clock::millis;
-use crate::error::{Error, persist};
+use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{Edit, LoadRequest, NO_TTL, WriteItem, WriteRequest};
 use starling::{ErrorKind, Key, Scope};
 
-/// The loads in the making, by target and by partition of the live ring.
+/// The loads in the making, by target, by partition of the live ring, and by whether they expire.
 #[derive(Default)]
 pub(super) struct Loads<'a> {
-    open: BTreeMap<(TargetIndex, u32), Load<'a>>,
+    open: BTreeMap<(TargetIndex, u32, bool), Load<'a>>,
     bytes: usize,
 }
 
@@ -27,6 +27,8 @@ pub(super) struct Loads<'a> {
 pub(super) struct Load<'a> {
     jobs: Vec<Job<'a>>,
     edits: Vec<Vec<Edit>>,
+    /// When the versions of each key expire. Empty if none do.
+    expires_ms: Vec<u64>,
     pieces: usize,
     bytes: usize,
 }
@@ -34,18 +36,19 @@ pub(super) struct Load<'a> {
 impl<'a> Loads<'a> {
     /// Returns whether a key with this one write can share a load.
     pub(super) fn takes(step: &Step) -> bool {
-        step.expires_ms.is_none() && step.pieces <= MAX_PIECES && step.bytes <= MAX_BYTES
+        step.pieces <= MAX_PIECES && step.bytes <= MAX_BYTES
     }
 
     /// Adds a key. Returns a load that is to be sent.
     pub(super) fn add(&mut self, partition: u32, job: Job<'a>, step: Step) -> Option<Load<'a>> {
-        let place = (job.index, partition);
+        let place = (job.index, partition, step.expires_ms.is_some());
         let key = &job.key;
         let bytes =
             step.bytes + key.partition.len() + key.sort.len() + step.pieces * size_of::<Edit>();
         let load = self.open.entry(place).or_default();
         load.jobs.push(job);
         load.edits.push(step.edits);
+        load.expires_ms.extend(step.expires_ms);
         load.pieces += step.pieces;
         load.bytes += bytes;
         self.bytes += bytes;
@@ -88,9 +91,14 @@ impl Load<'_> {
         let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
         let _turn = restore.load_turns.acquire().await;
         (restore.observer)(Event::Writing);
-        match restore.load(*index, key, item, others, None).await {
-            // A program has written one of the keys.
-            Err(error) if error.is(ErrorKind::NotCurrent) => {
+        match restore
+            .load(*index, key, item, others, &self.expires_ms)
+            .await
+        {
+            // A program has written one of the keys, or the node takes only one time to live.
+            Err(Error::Cluster(error))
+                if error.kind() == ErrorKind::NotCurrent || is_of_older_node(&error) =>
+            {
                 let jobs = stream::iter(self.jobs).map(Job::run);
                 return jobs.buffer_unordered(8).try_collect().await;
             }
@@ -111,16 +119,19 @@ impl Restore<'_> {
         key: &Key,
         item: WriteItem,
         others: Vec<(Key, Vec<Edit>)>,
-        expires_ms: Option<u64>,
+        expires_ms: &[u64],
     ) -> Result<(), Error> {
-        let ttl_ms = expires_ms.map(|at_ms| at_ms.saturating_sub(self.time.now_ms()).max(1));
+        let now_ms = self.time.now_ms();
+        let mut ttls_ms = expires_ms
+            .iter()
+            .map(|at_ms| at_ms.saturating_sub(now_ms).max(1));
         let first = WriteRequest {
             bucket: self.target(index).name.clone(),
             partition: key.partition.clone(),
             items: vec![item],
             operation: self.client.next_operation(),
             age_ms: 0,
-            ttl_ms: ttl_ms.or(Some(NO_TTL)),
+            ttl_ms: ttls_ms.next().or(Some(NO_TTL)),
             w: Some(self.majority(index, key)),
             durability: None,
             return_value: false,
@@ -130,7 +141,11 @@ impl Restore<'_> {
             scope: Scope::Local,
             finished: None,
         };
-        let load = LoadRequest { first, others };
+        let load = LoadRequest {
+            first,
+            others,
+            ttls_ms: ttls_ms.collect(),
+        };
         persist(async |age| {
             self.renew_claim(index).await?;
             let mut load = load.clone();

@@ -33,6 +33,8 @@ pub struct Command {
     /// The time to live of the versions that are written, in milliseconds, from the first try on;
     /// `None` for ever.
     pub ttl_ms: Option<u64>,
+    /// With `ttl_ms`, a load may give each target its own time to live. Otherwise empty.
+    pub target_ttls_ms: Vec<u64>,
     /// The rows to answer with, as this vnode shows them right after the write.
     pub read_back: Option<Box<Selection>>,
     /// The events of its increments say what the counters were right after them.
@@ -204,6 +206,7 @@ impl Command {
             age_ms: 0,
             queued_ms: 0,
             ttl_ms: None,
+            target_ttls_ms: Vec::new(),
             read_back: None,
             keeps_results: false,
             can_hear: false,
@@ -312,9 +315,10 @@ impl Command {
             .saturating_add(self.queued_ms)
     }
 
-    /// What is left of the time to live. A retry expires when its first try would have.
-    pub(crate) fn remaining_ttl_ms(&self) -> Option<u64> {
-        self.ttl_ms.map(|ttl| ttl.saturating_sub(self.elapsed_ms()))
+    /// Returns the rest of a target's time to live. A retry expires when its first try would have.
+    pub(crate) fn remaining_ttl_ms(&self, target: usize) -> Option<u64> {
+        let ttl_ms = self.target_ttls_ms.get(target).copied().or(self.ttl_ms);
+        ttl_ms.map(|ttl| ttl.saturating_sub(self.elapsed_ms()))
     }
 
     /// Returns the rows in which it writes versions that carry the operation's id.

@@ -176,6 +176,7 @@ impl Write {
                 targets: std::mem::take(&mut command.targets),
                 read_back: command.read_back.take(),
                 heard: command.heard.take(),
+                target_ttls_ms: std::mem::take(&mut command.target_ttls_ms),
                 ..*command
             },
             durability: self.operation.durability,

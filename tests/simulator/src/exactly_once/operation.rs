@@ -57,6 +57,7 @@ impl RetriedOperation {
             heard: None,
             finished: None,
             queued_ms: 0,
+            target_ttls_ms: Vec::new(),
         };
         Self {
             command,

@@ -85,6 +85,7 @@ impl Job {
             RestoreStep::Write(write) => Request::Load(LoadRequest {
                 first: self.write(write, now, timeout),
                 others: Vec::new(),
+                ttls_ms: Vec::new(),
             }),
             RestoreStep::ReadContents | RestoreStep::Done(_) => {
                 contents_read(&bucket, &self.subject, self.read.1.clone())

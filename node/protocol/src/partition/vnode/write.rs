@@ -377,7 +377,7 @@ impl Writer<'_> {
                 }
                 context.join(&Context::of(plan.beside));
             }
-            let ttl_ms = command.remaining_ttl_ms();
+            let ttl_ms = command.remaining_ttl_ms(plan.target);
             let timestamp = plan
                 .default_timestamp
                 .unwrap_or_else(|| register::ordinary_timestamp(hlc));

@@ -22,7 +22,11 @@ impl ClientApi {
     pub(super) fn accept_load(&self, now: Moment, load: LoadRequest) -> Result<Accepted, Failure> {
         load.check().map_err(|error| failure::of_limit(&error))?;
 
-        let LoadRequest { mut first, others } = load;
+        let LoadRequest {
+            mut first,
+            others,
+            ttls_ms,
+        } = load;
         first.sloppy = Some(false);
         let bucket = first.bucket.clone();
         let id = op_id(first.operation);
@@ -38,7 +42,15 @@ impl ClientApi {
         };
         let command = &mut write.command;
         command.digest = digest_of(&(command.digest, &others))?;
-        for (key, mut changes) in others {
+        if !ttls_ms.is_empty() {
+            let of_first = command.ttl_ms.filter(|_| ttls_ms.len() == others.len());
+            command.target_ttls_ms =
+                vec![of_first.ok_or_else(failure::mixed_ttls)?; command.targets.len()];
+            command.target_ttls_ms.extend(&ttls_ms);
+            command.digest = digest_of(&(command.digest, &ttls_ms))?;
+        }
+        for (at, (key, mut changes)) in others.into_iter().enumerate() {
+            let own_ms = ttls_ms.get(at).copied();
             let location = self.locate_anywhere(&bucket, &key)?;
             if location.vnode != write.vnode {
                 return Err(failure::bad_request(
@@ -47,8 +59,13 @@ impl ClientApi {
                 ));
             }
             self.check_room(location.bucket)?;
-            let lifetimes = Lifetimes::take(location.bucket, ttl_ms, &mut changes, now.wall_ms)?;
-            if lifetimes.of_versions_ms != command.ttl_ms {
+            let lifetimes = Lifetimes::take(
+                location.bucket,
+                own_ms.or(ttl_ms),
+                &mut changes,
+                now.wall_ms,
+            )?;
+            if lifetimes.of_versions_ms != own_ms.or(command.ttl_ms) {
                 return Err(failure::mixed_ttls());
             }
             let item = WriteItem {

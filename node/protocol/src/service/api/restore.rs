@@ -218,6 +218,7 @@ fn write_notes(
             heard: None,
             finished: None,
             queued_ms: 0,
+            target_ttls_ms: Vec::new(),
         },
     };
     let operation = ClientOperation::Write(operation);

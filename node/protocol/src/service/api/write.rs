@@ -128,6 +128,7 @@ impl ClientApi {
                 heard: None,
                 finished: write.finished.filter(|_| may_defer),
                 queued_ms: 0,
+                target_ttls_ms: Vec::new(),
             },
         };
         let query = StateQuery::new(kind, location.bucket.siblings, now);

@@ -222,7 +222,11 @@ fn feeds() -> Vec<Request> {
             keep_ms: 60_000,
             timeout_ms: TIMEOUT_MS,
         })),
-        Request::Load(LoadRequest { first, others }),
+        Request::Load(LoadRequest {
+            first,
+            others,
+            ttls_ms: Vec::new(),
+        }),
         Request::Sample(SampleRequest {
             bucket: "set".to_owned(),
             ring_partition: 0,

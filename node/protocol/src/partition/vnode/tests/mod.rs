@@ -354,6 +354,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         keeps_results: false,
         finished: None,
         queued_ms: 0,
+        target_ttls_ms: Vec::new(),
     }
 }
 
