@@ -1,9 +1,10 @@
-//! Goes through the keys of a backup, partition by partition, and starts the work for each.
+//! Goes through the keys of a backup, several partitions at a time, and starts the work for each.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::{LocalBoxFuture, try_join};
+use futures_util::future::{LocalBoxFuture, try_join, try_join_all};
 use futures_util::{TryStreamExt, stream};
 use tokio::sync::mpsc;
 
@@ -30,11 +31,11 @@ struct Walk<'a> {
     /// How many of them an interrupted restore has finished.
     finished_before: usize,
     /// The hashes of the keys of the backup, if all others are to be deleted.
-    seen: Option<BTreeSet<u128>>,
+    seen: Option<RefCell<BTreeSet<u128>>>,
 }
 
 /// The layers of one partition.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct PartitionLayers<'a> {
     saved: &'a [Layer],
     /// Those in the other backup of `--undo` or `--since`.
@@ -74,7 +75,7 @@ impl Restore<'_> {
             partitions: self.partitions(),
             done: 0,
             finished_before: noted as usize,
-            seen: deletes_extra.then(BTreeSet::new),
+            seen: deletes_extra.then(RefCell::default),
         };
         while walk.done < walk.partitions.len() {
             run(async |work| self.read_some(&mut walk, work).await).await?;
@@ -88,7 +89,7 @@ impl Restore<'_> {
                 noted = done;
             }
         }
-        match &walk.seen {
+        match &walk.seen.map(RefCell::into_inner) {
             Some(seen) => run(async |work| self.delete_extra(seen, work).await).await,
             None => Ok(()),
         }
@@ -136,47 +137,60 @@ impl Restore<'_> {
         walk: &mut Walk<'_>,
         work: mpsc::Sender<Work<'a>>,
     ) -> Result<(), Error> {
+        let loads = RefCell::default();
+        let began = clock::now();
+        while walk.done < walk.partitions.len() && began.elapsed() < NOTE_EVERY {
+            // The keys of one partition would keep only its owners busy.
+            let end = walk.partitions.len().min(walk.done + PARTITIONS_AT_ONCE);
+            let reads = (walk.done..end).map(|at| self.read_partition(walk, at, &loads, &work));
+            try_join_all(reads).await?;
+            walk.done = end;
+            (self.observer)(Event::Read(walk.done, walk.partitions.len()));
+        }
+        for load in loads.into_inner().into_rest() {
+            work.send(Box::pin(load.send())).await.ok();
+        }
+        Ok(())
+    }
+
+    async fn read_partition<'a>(
+        &'a self,
+        walk: &Walk<'_>,
+        at: usize,
+        loads: &RefCell<Loads<'a>>,
+        work: &mpsc::Sender<Work<'a>>,
+    ) -> Result<(), Error> {
         let targets = self.targets_in(self.backup);
         let other_backup = self.options.mode.other();
         let other_targets = other_backup
             .map(|backup| self.targets_in(backup))
             .unwrap_or_default();
-        let token = self.token().map(|token| token.0);
-        let mut loads = Loads::default();
-        let began = clock::now();
-
-        while let Some(mut layers) = walk.partitions.get(walk.done).copied()
-            && began.elapsed() < NOTE_EVERY
-        {
-            if layers.saved == layers.other && targets == other_targets {
-                // Nothing has changed between the two backups.
-                layers = PartitionLayers::default();
-            }
-            let progress = if walk.done < walk.finished_before {
-                KeyProgress::Finished
-            } else {
-                KeyProgress::Unknown
-            };
-            let mut keys = SavedKeys::new(self.repository, layers.saved, &targets, token);
-            let mut other = SavedKeys::new(self.repository, layers.other, &other_targets, token);
-            while let Some(saved) = self.unless_damaged(keys.next(&mut other).await)? {
-                let job = self.job(saved, progress);
-                if !self.selects(&job.key) || !job.machine.is_needed() {
-                    continue;
-                }
-                if let Some(seen) = &mut walk.seen {
-                    seen.insert(self.hash(job.index, &job.key));
-                }
-                if let Some(next) = self.work(job, &mut loads) {
-                    // If the receiver is gone, its error ends the restore.
-                    work.send(next).await.ok();
-                }
-            }
-            walk.done += 1;
-            (self.observer)(Event::Read(walk.done, walk.partitions.len()));
+        let layers = walk.partitions[at];
+        if layers.saved == layers.other && targets == other_targets {
+            // Nothing has changed between the two backups.
+            return Ok(());
         }
-        for load in loads.into_rest() {
-            work.send(Box::pin(load.send())).await.ok();
+        let progress = if at < walk.finished_before {
+            KeyProgress::Finished
+        } else {
+            KeyProgress::Unknown
+        };
+        let token = self.token().map(|token| token.0);
+        let mut keys = SavedKeys::new(self.repository, layers.saved, &targets, token);
+        let mut other = SavedKeys::new(self.repository, layers.other, &other_targets, token);
+        while let Some(saved) = self.unless_damaged(keys.next(&mut other).await)? {
+            let job = self.job(saved, progress);
+            if !self.selects(&job.key) || !job.machine.is_needed() {
+                continue;
+            }
+            if let Some(seen) = &walk.seen {
+                seen.borrow_mut().insert(self.hash(job.index, &job.key));
+            }
+            let next = self.work(job, &mut loads.borrow_mut());
+            if let Some(next) = next {
+                // If the receiver is gone, its error ends the restore.
+                work.send(next).await.ok();
+            }
         }
         Ok(())
     }
@@ -316,5 +330,6 @@ async fn run<'a>(
     try_join(find(sender), writing).await.map(drop)
 }
 
+const PARTITIONS_AT_ONCE: usize = 8;
 const KEYS_AT_ONCE: usize = 64;
 const NOTE_EVERY: Duration = Duration::from_secs(2);
