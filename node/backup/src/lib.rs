@@ -33,7 +33,7 @@ pub use layers::Overlay;
 pub use prune::{Pruned, Retention, prune};
 pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
 pub use restore::{
-    Event, KeyProgress, KeyRestore, KeyRules, Mode, Outcome, Overwrites, Reason, RestoreOptions,
-    RestoreStep, RestoreWrite, Selection, restore,
+    Event, KeyProgress, KeyRestore, KeyRules, Mode, Outcome, Overwrites, Part, PartsReport, Reason,
+    RestoreOptions, RestoreStep, RestoreWrite, Selection, restore,
 };
 pub use verify::{Damage, Verified, verify};

@@ -4,6 +4,8 @@
 //! at least one sees the other, and withdraws. The holder renews its claim before it writes. One
 //! that is not renewed for a while may be removed, which its holder sees at the next renewal. Only
 //! steady clocks count.
+//!
+//! The parts of one restore write different keys, so their claims do not exclude each other.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,15 +31,32 @@ pub(super) struct Claim {
 /// The claims of other restores, each with its bucket.
 type Others<'a> = BTreeSet<(&'a str, Note)>;
 
+/// The upper half of a claim's holder: 48 bits of the hash that the parts of a restore share, and
+/// the number of the part. 0 for a restore without parts, as in earlier releases.
+#[derive(Clone, Copy)]
+pub(super) struct ClaimScope(u128);
+
+impl ClaimScope {
+    pub(super) fn of(part_id: Option<(u128, u32)>) -> Self {
+        Self(part_id.map_or(0, |(id, number)| (id >> 80 << 16) | u128::from(number)))
+    }
+
+    fn excludes(self, holder: u128) -> bool {
+        let other = holder >> 64;
+        other == self.0 || other >> 16 != self.0 >> 16
+    }
+}
+
 /// Claims all these buckets or none. Waits while a restore that has one may have been interrupted.
 pub(super) async fn acquire(
     notes: &Notes<'_>,
     buckets: &[&str],
+    scope: ClaimScope,
     observer: &dyn Fn(Event<'_>),
 ) -> Result<Vec<Claim>, Error> {
     let mut abandoned = Others::new();
     loop {
-        let holder = u128::from(random()?);
+        let holder = (scope.0 << 64) | u128::from(random()?);
         let began = clock::now();
         let own = [Note::Claim(holder, 0)];
         each(buckets, async |bucket| {
@@ -47,7 +66,7 @@ pub(super) async fn acquire(
                 .await
         })
         .await?;
-        let mut others = read(notes, buckets).await?;
+        let mut others = read(notes, buckets, scope).await?;
         others.retain(|(_, note)| !own.contains(note));
         if others.is_empty() {
             let claim = |bucket: &&str| Claim {
@@ -59,7 +78,7 @@ pub(super) async fn acquire(
         }
         each(buckets, async |bucket| notes.write(bucket, &[], &own).await).await?;
         observer(Event::Notice(WAITING));
-        abandoned = await_end(notes, buckets, others).await?;
+        abandoned = await_end(notes, buckets, scope, others).await?;
     }
 }
 
@@ -67,6 +86,7 @@ pub(super) async fn acquire(
 async fn await_end<'a>(
     notes: &Notes<'_>,
     buckets: &[&'a str],
+    scope: ClaimScope,
     mut seen: Others<'a>,
 ) -> Result<Others<'a>, Error> {
     let mut since = clock::now();
@@ -74,7 +94,7 @@ async fn await_end<'a>(
         // Two that have withdrawn must not meet again.
         sleep(Duration::from_millis(50 + random()? % 400)).await;
         let asked_at = clock::now();
-        let others = read(notes, buckets).await?;
+        let others = read(notes, buckets, scope).await?;
         let mut new = others.difference(&seen).peekable();
         if new.peek().is_some() {
             since = clock::now();
@@ -102,6 +122,13 @@ impl Claim {
             // A renewal that was slower still leaves too little time.
             oldest = 2 * RENEW_EVERY;
         }
+        Ok(())
+    }
+
+    /// Makes sure that the claim still stands.
+    pub(super) async fn renew_now(&self, notes: &Notes<'_>) -> Result<(), Error> {
+        let mut renewed = self.renewed.lock().await;
+        *renewed = self.renew(notes, renewed.0).await?;
         Ok(())
     }
 
@@ -137,10 +164,15 @@ impl Claim {
     }
 }
 
-async fn read<'a>(notes: &Notes<'_>, buckets: &[&'a str]) -> Result<Others<'a>, Error> {
+async fn read<'a>(
+    notes: &Notes<'_>,
+    buckets: &[&'a str],
+    scope: ClaimScope,
+) -> Result<Others<'a>, Error> {
     let all = each(buckets, async |bucket| {
         let all = notes.read(bucket).await?.into_iter().flatten();
-        let claims = all.filter(|note| matches!(note, Note::Claim(..)));
+        let claims =
+            all.filter(|note| matches!(*note, Note::Claim(holder, _) if scope.excludes(holder)));
         Ok(Vec::from_iter(claims.map(|claim| (bucket, claim))))
     });
     Ok(all.await?.into_iter().flatten().collect())

@@ -11,12 +11,15 @@ mod key;
 mod loads;
 mod notes;
 mod options;
+mod parts;
 mod plan;
 mod saved;
 mod targets;
 #[cfg(test)]
 mod tests;
 mod walk;
+
+use std::cell::Cell;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::Semaphore;
@@ -25,13 +28,14 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::cluster_time::ClusterTime;
 use crate::error::Error;
 use crate::repository::{Manifest, Repository};
-use claims::Claim;
+use claims::{Claim, ClaimScope};
 use notes::{Note, Notes};
 use starling::{Client, Key};
 use targets::{Target, TargetIndex};
 
 pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, RestoreWrite};
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
+pub use parts::{Part, PartsReport};
 
 /// What the keys of a restore share.
 struct Restore<'a> {
@@ -46,6 +50,8 @@ struct Restore<'a> {
     /// One for each target, except in a dry run.
     claims: Vec<Claim>,
     load_turns: Semaphore,
+    /// A key has failed, or a damaged object was skipped.
+    has_left_out_keys: Cell<bool>,
 }
 
 /// How much of its buckets a restore has written when it ends.
@@ -53,6 +59,8 @@ struct Restore<'a> {
 enum Ending {
     /// All, so the next restore has nothing to continue, and finds buckets that have keys.
     Filled,
+    /// Its own part. The other parts still need the notes of their progress.
+    Part,
     Partial,
 }
 
@@ -78,9 +86,16 @@ pub async fn restore(
         notes: Notes::new(client, observer),
         targets: targets::check(client, backup, options).await?,
         claims: Vec::new(),
+        has_left_out_keys: Cell::new(false),
         load_turns: Semaphore::new(LOADS_AT_ONCE),
     };
     restore.read_notes(Target::exists).await?;
+    if options.part.is_some() && !options.is_dry_run && restore.unfinished().next().is_none() {
+        observer(Event::Notice(
+            "an earlier run has finished this part; no key is written",
+        ));
+        return restore.conclude_parts().await;
+    }
     restore.check_objects().await?;
     for target in &restore.targets {
         target
@@ -93,7 +108,18 @@ pub async fn restore(
     }
     // After a failure the claims stay, so that the next restore outwaits the writes in flight.
     restore.write_all().await?;
-    for target in restore.targets.iter().filter(|_| !options.is_dry_run) {
+    if options.is_dry_run {
+        return Ok(());
+    } else if let Some(id) = restore.part_id() {
+        restore.finish_part(id).await?;
+        restore.release(Ending::Part).await?;
+        return restore.conclude_parts().await;
+    }
+    for target in restore
+        .targets
+        .iter()
+        .filter(|target| target.needs_size_limit())
+    {
         target.limit_size(client).await?;
     }
     let is_whole = options
@@ -111,7 +137,7 @@ pub async fn restore(
 impl Restore<'_> {
     /// Creates and claims the buckets.
     async fn begin(&mut self) -> Result<(), Error> {
-        for target in &self.targets {
+        for target in self.unfinished() {
             target.prepare(self.client, self.backup.term).await?;
         }
         let names: Vec<_> = self
@@ -119,18 +145,29 @@ impl Restore<'_> {
             .iter()
             .map(|target| target.name.as_str())
             .collect();
-        self.claims = claims::acquire(&self.notes, &names, self.observer).await?;
+        self.claims = claims::acquire(
+            &self.notes,
+            &names,
+            ClaimScope::of(self.part_id()),
+            self.observer,
+        )
+        .await?;
         // Another restore may have come and gone since the first look.
         if let Err(error) = self.read_notes(|_| true).await {
             self.release(Ending::Partial).await.ok();
             return Err(error);
+        }
+        for target in self.unfinished() {
+            self.begin_part(target).await?;
         }
         let Some(filling) = self.filling() else {
             return Ok(());
         };
         let note_filling = async |target: &Target| {
             // The count of partitions is not true of a bucket that begins now.
-            let is_void = |note: &Note| matches!(note, Note::Finished(..)) && !self.is_continued();
+            let is_void = |note: &Note| {
+                matches!(*note, Note::Finished(id, _) if id == self.id()) && !self.is_continued()
+            };
             let void: Vec<_> = target.notes.iter().copied().filter(is_void).collect();
             self.notes.write(&target.name, &[filling], &void).await
         };
@@ -139,20 +176,39 @@ impl Restore<'_> {
     }
 
     async fn read_notes(&mut self, is_wanted: impl Fn(&Target) -> bool) -> Result<(), Error> {
-        let filling = self.filling();
         let targets = self.targets.iter_mut().filter(|target| is_wanted(target));
-        let reads = stream::iter(targets)
-            .map(|target| target.read_notes(self.client, &self.notes, filling));
-        reads.buffered(BUCKETS_AT_ONCE).try_collect().await
+        let reads = stream::iter(targets).map(|target| target.read_notes(&self.notes));
+        reads.buffered(BUCKETS_AT_ONCE).try_collect::<()>().await?;
+        self.check_parts()?;
+        let Some(filling) = self.filling() else {
+            return Ok(());
+        };
+        let shared_id = self.part_id().map(|(id, _)| id);
+        let targets = self.targets.iter_mut().filter(|target| is_wanted(target));
+        let checks = stream::iter(targets)
+            .map(|target| target.check_empty(self.client, &self.notes, filling, shared_id));
+        checks.buffered(BUCKETS_AT_ONCE).try_collect().await
+    }
+
+    /// Returns the targets, except those in which an earlier run has finished this part.
+    fn unfinished(&self) -> impl Iterator<Item = &Target> {
+        self.targets
+            .iter()
+            .filter(|target| !self.has_finished(target))
     }
 
     /// Ends the claims.
     async fn release(&self, ending: Ending) -> Result<(), Error> {
         let release = async |claim: &Claim, name| {
             let mut outdated = Vec::new();
-            if ending == Ending::Filled {
+            if ending != Ending::Partial {
                 outdated.extend(self.notes.read(name).await?.unwrap_or_default());
-                outdated.retain(|note| matches!(note, Note::Filling(_) | Note::Finished(..)));
+                outdated.retain(|note| match *note {
+                    Note::Filling(id) | Note::Finished(id, _) => {
+                        ending == Ending::Filled || id == self.id()
+                    }
+                    _ => false,
+                });
             }
             claim.release(&self.notes, &outdated).await
         };
@@ -188,7 +244,13 @@ impl Restore<'_> {
         self.filling().is_some_and(has)
     }
 
+    /// Returns the hash under which this command notes its progress.
     fn id(&self) -> u128 {
+        self.part_id()
+            .map_or_else(|| self.selection_id(), |id| hash_of(&id))
+    }
+
+    fn selection_id(&self) -> u128 {
         let selection = self.options.selection.as_ref();
         let selection =
             selection.map(|selection| (&selection.bucket, &selection.key, &selection.sort));
@@ -221,6 +283,9 @@ impl Restore<'_> {
     }
 
     fn report(&self, index: TargetIndex, key: &Key, outcome: &Outcome) {
+        if matches!(outcome, Outcome::Failed(_)) {
+            self.has_left_out_keys.set(true);
+        }
         (self.observer)(Event::Key(&self.target(index).name, key, outcome));
     }
 }

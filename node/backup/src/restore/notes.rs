@@ -21,6 +21,14 @@ pub(super) enum Note {
     Filling(u128),
     /// It has finished so many partitions. Only its first bucket has this note.
     Finished(u128, u32),
+    /// The restore with this hash has so many parts, and some have not finished.
+    Shared(u128, u32),
+    /// The last of its parts has to set the size limit.
+    LimitDue(u128),
+    /// Its part with this number has finished.
+    PartDone(u128, u32),
+    /// That part could not write some keys.
+    PartIncomplete(u128, u32),
     /// The key with this hash needs several writes, and may be half written.
     Begun(u128),
 }
@@ -35,11 +43,26 @@ pub(super) struct Notes<'a> {
 }
 
 impl Note {
+    /// Returns the hash of the restore in parts that this note is about.
+    pub(super) fn shared_id(self) -> Option<u128> {
+        match self {
+            Self::Shared(id, _)
+            | Self::LimitDue(id)
+            | Self::PartDone(id, _)
+            | Self::PartIncomplete(id, _) => Some(id),
+            Self::Claim(..) | Self::Filling(_) | Self::Finished(..) | Self::Begun(_) => None,
+        }
+    }
+
     fn encode(self) -> ByteBuf {
         let (letter, id, count) = match self {
             Self::Claim(holder, renewals) => (b'c', holder, renewals),
             Self::Filling(restore) => (b'f', restore, 0),
             Self::Finished(restore, partitions) => (b'p', restore, partitions),
+            Self::Shared(restore, parts) => (b's', restore, parts),
+            Self::LimitDue(restore) => (b'l', restore, 0),
+            Self::PartDone(restore, part) => (b'd', restore, part),
+            Self::PartIncomplete(restore, part) => (b'i', restore, part),
             Self::Begun(key) => (b'k', key, 0),
         };
         ByteBuf::from([&[letter][..], &id.to_be_bytes(), &count.to_be_bytes()].concat())
@@ -53,6 +76,10 @@ impl Note {
             b'c' => Some(Self::Claim(id, count)),
             b'f' => Some(Self::Filling(id)),
             b'p' => Some(Self::Finished(id, count)),
+            b's' => Some(Self::Shared(id, count)),
+            b'l' => Some(Self::LimitDue(id)),
+            b'd' => Some(Self::PartDone(id, count)),
+            b'i' => Some(Self::PartIncomplete(id, count)),
             b'k' => Some(Self::Begun(id)),
             _ => None,
         }
@@ -72,6 +99,10 @@ impl<'a> Notes<'a> {
                 Scope::Local
             }),
         }
+    }
+
+    pub(super) fn are_kept(&self) -> bool {
+        self.are_kept.get()
     }
 
     /// Returns the notes of a bucket. `None` if the nodes keep none.
@@ -95,6 +126,9 @@ impl<'a> Notes<'a> {
         add: &[Note],
         remove: &[Note],
     ) -> Result<(), Error> {
+        if add.is_empty() && remove.is_empty() {
+            return Ok(());
+        }
         let operation = self.client.next_operation();
         let encode = |notes: &[Note]| notes.iter().copied().map(Note::encode).collect();
         let write = async |_: Duration| {

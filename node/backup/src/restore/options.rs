@@ -1,5 +1,6 @@
 //! What a restore is asked to do, and what it reports.
 
+use super::parts::{Part, PartsReport};
 use crate::error::Error;
 use crate::repository::Manifest;
 use starling::Key;
@@ -17,6 +18,10 @@ pub struct RestoreOptions {
     pub skips_damage: bool,
     /// Whether to report what would change, and write nothing.
     pub is_dry_run: bool,
+    /// The part to write, if several processes share the restore.
+    pub part: Option<Part>,
+    /// Whether to give up an earlier restore in parts.
+    pub forgets_parts: bool,
 }
 
 /// One bucket of a backup, or some of its keys.
@@ -72,6 +77,8 @@ pub enum Event<'a> {
     Read(usize, usize),
     /// It leaves out the rest of a partition, because of this object.
     Skipped(&'a Error),
+    /// A part has ended, and all parts are in this state.
+    Parts(&'a PartsReport),
     /// It is about to send a write.
     Writing,
     /// It is done with a key of a bucket.

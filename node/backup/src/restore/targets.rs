@@ -182,18 +182,20 @@ impl Target {
         Ok(())
     }
 
-    /// Reads the notes of the live bucket. With `filling`, it must be empty, or have this note of
-    /// an interrupted restore.
-    pub(super) async fn read_notes(
+    pub(super) async fn read_notes(&mut self, notes: &Notes<'_>) -> Result<(), Error> {
+        self.notes = notes.read(&self.name).await?.unwrap_or_default();
+        Ok(())
+    }
+
+    /// Checks that the live bucket is empty, unless the same restore has written its keys: in an
+    /// interrupted run, which has left the note `filling`, or in the parts with `shared_id`.
+    pub(super) async fn check_empty(
         &mut self,
         client: &Client,
         notes: &Notes<'_>,
-        filling: Option<Note>,
+        filling: Note,
+        shared_id: Option<u128>,
     ) -> Result<(), Error> {
-        self.notes = notes.read(&self.name).await?.unwrap_or_default();
-        let Some(filling) = filling else {
-            return Ok(());
-        };
         self.is_empty = !self.notes.contains(&filling);
         let first_keys = async |_| {
             let keys = client.bucket(&self.name).keys().stream();
@@ -210,6 +212,11 @@ impl Target {
         self.has_front_settings = is_settings && !keys.is_empty() && keys.iter().all(is_of_front);
         self.is_empty &= !self.has_front_settings;
         if self.is_empty && !keys.is_empty() {
+            // Another part may have begun since the notes were read.
+            let mut latest = notes.read(&self.name).await?.into_iter().flatten();
+            if shared_id.is_some() && latest.any(|note| note.shared_id() == shared_id) {
+                return Ok(());
+            }
             return Err(refused(
                 &format!("bucket {} has keys", self.name),
                 "choose --missing, --replace, --undo or --since, or another name with --into",
@@ -236,9 +243,13 @@ impl Target {
         }
     }
 
-    /// Sets the limit on its size. That comes last: a bucket that was full would refuse its keys.
+    pub(super) fn needs_size_limit(&self) -> bool {
+        self.settings.iter().any(is_limit)
+    }
+
+    /// Sets the saved size limit. That comes last: a bucket that was full would refuse its keys.
     pub(super) async fn limit_size(&self, client: &Client) -> Result<(), Error> {
-        if let Some(&limit) = self.settings.iter().find(|setting| is_limit(setting)) {
+        if let Some(&limit) = self.saved.settings.iter().find(|setting| is_limit(setting)) {
             persist(|_| client.set_bucket(&self.name, &[limit])).await?;
         }
         Ok(())

@@ -81,10 +81,11 @@ impl Restore<'_> {
             run(async |work| self.read_some(&mut walk, work).await).await?;
             let done = u32::try_from(walk.done).unwrap_or(0);
             if self.filling().is_some() && !self.options.is_dry_run && done > noted {
-                let new = Note::Finished(self.id(), done);
+                let mut new = vec![Note::Finished(self.id(), done)];
+                new.extend(self.incomplete_note());
                 let old = Note::Finished(self.id(), noted);
                 self.notes
-                    .write(&self.targets[0].name, &[new], &[old])
+                    .write(&self.targets[0].name, &new, &[old])
                     .await?;
                 noted = done;
             }
@@ -117,14 +118,19 @@ impl Restore<'_> {
                 other: other.map_or(&[], |other| &other.layers),
             });
         }
-        partitions
+        match self.options.part {
+            Some(part) => part.select(partitions),
+            None => partitions,
+        }
     }
 
     /// Returns the targets by the ids that their buckets have in a backup.
     fn targets_in(&self, backup: &Manifest) -> TargetsById {
         let mut by_id = TargetsById::new();
         for (index, target) in self.indexed_targets() {
-            if let Some(bucket) = backup.bucket(&target.saved.name) {
+            if let Some(bucket) = backup.bucket(&target.saved.name)
+                && !self.has_finished(target)
+            {
                 by_id.insert(bucket.id, index);
             }
         }
@@ -221,6 +227,7 @@ impl Restore<'_> {
     fn unless_damaged<T>(&self, read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
         match read {
             Err(error) if error.is_damage() && self.options.skips_damage => {
+                self.has_left_out_keys.set(true);
                 (self.observer)(Event::Skipped(&error));
                 Ok(None)
             }

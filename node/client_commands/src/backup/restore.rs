@@ -16,7 +16,8 @@ use crate::output::Output;
 use crate::progress_bar;
 use crate::text::bytes_json;
 use backup::{
-    BackupId, Event, Manifest, Mode, Outcome, Reason, Repository, RestoreOptions, Selection,
+    BackupId, Event, Manifest, Mode, Outcome, Part, PartsReport, Reason, Repository,
+    RestoreOptions, Selection,
 };
 use starling::{Client, Key};
 use views::text::{escape, group_digits};
@@ -63,6 +64,14 @@ pub struct Options {
     /// from the earlier backup stay as they are.
     #[arg(long, value_name = "NAME", group = "mode")]
     since: Option<BackupId>,
+    /// Write only this part, such as 3/16, while other machines write the other parts with the same
+    /// options. Only for a plain restore, or with --missing.
+    #[arg(long, value_name = "I/N", conflicts_with_all = ["replace", "undo", "since", "only_key"])]
+    part: Option<Part>,
+    /// Give up an earlier restore in parts, which keeps other restores out of its buckets. The keys
+    /// that it has written stay.
+    #[arg(long, conflicts_with = "part")]
+    forget_parts: bool,
     /// Raise live bounded counters, although what was sold can then be sold again.
     #[arg(long)]
     allow_oversell: bool,
@@ -124,6 +133,8 @@ impl Options {
             allows_oversell: self.allow_oversell,
             skips_damage: self.skip_damaged,
             is_dry_run: self.dry_run,
+            part: self.part,
+            forgets_parts: self.forget_parts,
         })
     }
 
@@ -145,6 +156,7 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
     let bar = progress_bar::draw(None, "{bar:30} {pos}/{len} partitions, {eta} left");
     let counts = RefCell::new(BTreeMap::from(NAMES.map(|name| (name, 0))));
     let [has_skipped, has_flags, has_kept] = [false; 3].map(Cell::new);
+    let parts = Cell::new(None);
     let observer = |event: Event<'_>| match event {
         Event::Bucket(change) => output.note(format_args!(
             "{} {change}",
@@ -159,6 +171,7 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
             has_skipped.set(true);
             bar.suspend(|| output.note(format_args!("warning: {error}; some keys are left out")));
         }
+        Event::Parts(report) => parts.set(Some(report.clone())),
         Event::Writing => {}
         Event::Key(bucket, key, outcome) => {
             *counts.borrow_mut().entry(name_of(outcome)).or_default() += 1;
@@ -188,6 +201,9 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
             summary(&counts)
         ),
         result => result.with_context(|| stopped(backup.id, &counts))?,
+    }
+    if let Some((part, report)) = options.part.zip(parts.take()) {
+        return finish_part(part, &report, backup.id, &counts, output);
     }
     let exit = finish(options, backup.id, &counts, output)?;
     Ok(if has_skipped.get() {
@@ -235,6 +251,57 @@ fn finish(
         Exit::Failed
     } else {
         Exit::Done
+    })
+}
+
+/// Prints the result of one part, and the state of the whole restore.
+fn finish_part(
+    part: Part,
+    report: &PartsReport,
+    id: BackupId,
+    counts: &BTreeMap<&str, u64>,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let PartsReport {
+        unfinished,
+        incomplete,
+    } = report;
+    let is_complete = unfinished.is_empty() && incomplete.is_empty();
+    if output.is_json() {
+        output.json(&json!({
+            "v": 1,
+            "backup": id.to_string(),
+            "dry_run": false,
+            "keys": counts,
+            "part": part.to_string(),
+            "unfinished_parts": unfinished,
+            "incomplete_parts": incomplete,
+            "complete": is_complete,
+        }))?;
+    } else {
+        output.note(format_args!(
+            "finished part {part} of backup {id}: {}",
+            summary(counts)
+        ));
+        for (numbers, state) in [
+            (unfinished, "have not finished"),
+            (incomplete, "have left out keys"),
+        ] {
+            let numbers = Vec::from_iter(numbers.iter().map(u32::to_string)).join(", ");
+            if !numbers.is_empty() {
+                output.note(format_args!(
+                    "the restore is not complete; parts that {state}: {numbers}"
+                ));
+            }
+        }
+        if is_complete {
+            output.note("all parts have finished: the restore is complete");
+        }
+    }
+    Ok(if incomplete.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Failed
     })
 }
 
