@@ -6,6 +6,7 @@ mod disaster;
 mod guards;
 mod modes;
 mod moves;
+mod parts;
 mod repository;
 mod s3;
 
