@@ -3,6 +3,7 @@
 
 mod access;
 mod backups;
+mod bulk_jobs;
 mod documents;
 mod fronts;
 mod import;
