@@ -39,6 +39,7 @@ impl Data {
             }
             create.await?;
         }
+        client.create_bucket(JOB).kind(Kind::Counter).await?;
         let writes = (0..keys / GROUP).map(|_| AtomicU8::new(0)).collect();
         Ok(Self { client, writes })
     }
@@ -65,6 +66,20 @@ impl Data {
             });
             batch.timeout(TIMEOUT).await?;
             self.writes[group].store(writes, SeqCst);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Writes an eighth as many keys again, in the large batches of a nightly job.
+    pub async fn write_large_batches(&self) -> anyhow::Result<()> {
+        for_each(0..self.groups() * GROUP / 8 / LARGE_BATCH, async |number| {
+            let batch = self.client.bucket(JOB).batch(number.to_string(), |keys| {
+                for sort in 0..LARGE_BATCH {
+                    _ = keys.key(sort.to_string()).counter().add(1);
+                }
+            });
+            batch.timeout(TIMEOUT).await?;
             Ok(())
         })
         .await
@@ -161,6 +176,8 @@ fn random_value() -> String {
 }
 
 const EXPIRING: &str = "sessions";
+const JOB: &str = "job";
+const LARGE_BATCH: usize = 500;
 /// The keys in a group.
 const GROUP: usize = 20;
 /// A write to the group is under way, so a read may show either state.

@@ -81,6 +81,14 @@ async fn phases(cluster: &mut Cluster, data: &Data, recorder: &Recorder) -> anyh
 
     recorder.begin("outage");
     cluster.stop(3, "KILL").await?;
+    data.write_large_batches().await?;
+
+    recorder.begin("return");
+    cluster.start(3)?;
+    cluster.wait_until_healthy().await?;
+
+    recorder.begin("lost node");
+    cluster.stop(3, "KILL").await?;
     data.write(0..data.groups() / 8).await?;
 
     recorder.begin("replace");
