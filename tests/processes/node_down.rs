@@ -1,4 +1,4 @@
-//! Watches and scans beside an owner that stays down.
+//! Watches, scans and starts beside an owner that stays down.
 
 use std::time::Duration;
 
@@ -65,5 +65,40 @@ async fn a_scan_passes_a_deleted_map_whose_counters_wait_for_an_owner() -> anyho
     let output = cluster.run_line("scan views site").await?;
     output.expect(0, &["home"])?;
     ensure!(!output.out.contains("4.999"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_memory_of_a_start_does_not_grow_with_the_missed_batches() -> anyhow::Result<()> {
+    let options = Options {
+        nodes: 2,
+        partition_bits: 0,
+        ..Options::default()
+    };
+    let mut cluster = Cluster::start(options).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("b").kind(Kind::Set).n(2).await?;
+    client.bucket("b").set("k").add("first").w(2).await?;
+    cluster.node(1).kill()?;
+    let mut peaks = Vec::new();
+    for batches in [0..50, 50..500] {
+        for batch in batches {
+            let batch = client.bucket("b").batch(format!("{batch:0200}"), |keys| {
+                for sort in 0..500 {
+                    _ = keys.key(sort.to_string()).set().add("element");
+                }
+            });
+            batch.w(1).await?;
+        }
+        cluster.node(0).kill()?;
+        cluster.node(0).start()?;
+        until("the vnode has started", || async {
+            client.bucket("b").set("k").add("next").w(1).await.ok()
+        })
+        .await?;
+        peaks.push(cluster.node(0).peak_memory()?);
+    }
+    // The margin is for the write buffers. The events would take more than 100 MiB.
+    ensure!(peaks[1] < peaks[0] + (48 << 20), "{peaks:?}");
     Ok(())
 }

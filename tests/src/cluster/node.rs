@@ -181,6 +181,23 @@ impl Node {
         signal.send(child.id())
     }
 
+    /// Returns the most memory that the process has had, in bytes.
+    ///
+    /// # Errors
+    /// If no process runs.
+    pub fn peak_memory(&self) -> anyhow::Result<u64> {
+        let child = self.child.as_ref().context("no process is running")?;
+        let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|&word| word != "VmHWM:");
+        Ok(words
+            .nth(1)
+            .context("the process has ended")?
+            .parse::<u64>()?
+            << 10)
+    }
+
     /// Sets the binary of the node from its next start on. `None` is the one that is being tested.
     /// Any other one may be too old for several shards.
     ///

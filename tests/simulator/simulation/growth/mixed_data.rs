@@ -10,7 +10,7 @@ use protocol::keys::KeyPrefix;
 use protocol::vnode::{Action, Command, TargetExpiry};
 use ring::{BucketId, NodeId, Token};
 use simulator::step_cluster::{StepCluster, command};
-use wire::{Expiry, Precondition, StrongAction};
+use wire::{Expiry, FinishedTracker, Precondition, StrongAction};
 
 /// A cluster, and a client that writes through its first two nodes.
 pub(super) struct MixedData {
@@ -50,6 +50,15 @@ impl MixedData {
     pub(super) fn delete_large_set(&mut self) {
         let delete = self.command(Action::Clear(None));
         assert!(self.send(delete));
+    }
+
+    /// Adds a hundred elements at once, as a client whose records are deferred.
+    pub(super) fn write_batch(&mut self) {
+        let elements = (0..100).map(|_| self.random.u64(..).to_string().into());
+        let action = Action::each(Leaf::Element, elements.collect(), &Update::Add);
+        let mut batch = self.command(action);
+        batch.finished = Some(FinishedTracker::new(1).finished());
+        assert!(self.send(batch));
     }
 
     /// Writes a random key, which is a new one about every second time.

@@ -81,6 +81,18 @@ fn an_owner_catches_up_with_a_truncated_log_in_linear_time() {
     });
 }
 
+#[test]
+fn an_owner_catches_up_with_missed_batches_in_linear_time() {
+    assert_linear(|keys| {
+        let mut data = load(keys, config());
+        data.cluster.cut(LOST);
+        (0..keys / 20).for_each(|_| data.write_batch());
+        data.cluster.advance(10);
+        data.cluster.heal();
+        refill(data, &[LOST])
+    });
+}
+
 /// Returns small pages, and no scrub, whose work depends on time and not on the job.
 fn config() -> ReplicaConfig {
     let mut config = ReplicaConfig {

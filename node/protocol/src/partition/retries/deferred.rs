@@ -150,6 +150,29 @@ mod tests {
     use super::{Actor, Dot, DotSet, Ranges, Span};
 
     #[test]
+    fn comparing_a_span_does_not_visit_its_dots() {
+        let actor = Actor { node: 1, nonce: 1 };
+        let last = 1 << 60;
+        let mut dots = DotSet::default();
+        dots.insert(Dot::new(actor, last));
+        assert!(
+            Ranges::of(&dots)
+                .overlap(Span {
+                    actor,
+                    first: 1,
+                    last
+                })
+                .is_some()
+        );
+        dots.insert_range(actor, 1, last);
+        assert!(Ranges::of(&dots).cover(Span {
+            actor,
+            first: 1,
+            last
+        }));
+    }
+
+    #[test]
     fn ranges_judge_a_span_as_its_single_dots_would() {
         let actors = [1, 2].map(|node| Actor { node, nonce: 1 });
         let all = || {
