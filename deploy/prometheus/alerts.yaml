@@ -77,14 +77,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of space."
-          runbook_url: docs/troubleshoot.md#the-disk-is-full
+          runbook_url: docs/disk-problems.md#the-disk-is-full
       - alert: StarlingDiskFilling
         expr: starling_disk_free_bytes < starling_store_bytes / 2
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has less than half as much free as it stores."
-          runbook_url: docs/troubleshoot.md#the-disk-is-full
+          runbook_url: docs/disk-problems.md#the-disk-is-full
       - alert: StarlingDiskDamaged
         expr: |-
           starling_vnodes_quarantined > 0 or starling_hints_damaged > 0
@@ -94,14 +94,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damaged data."
-          runbook_url: docs/troubleshoot.md#the-disk-is-damaged
+          runbook_url: docs/disk-problems.md#the-disk-is-damaged
       - alert: StarlingDiskFails
         expr: increase(starling_failed_commits_total[10m]) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk."
-          runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+          runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
       - alert: StarlingOwnerLags
         expr: |-
           starling_overdue_there_dots > 0
@@ -110,7 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A peer of {{ $labels.instance }} is up, and does not store its writes."
-          runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+          runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
       - alert: StarlingCatchingUp
         expr: |-
           starling_vnodes_catching_up + starling_vnodes_recovering_votes > 0
@@ -155,7 +155,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "An owner will soon have to copy whole vnodes from {{ $labels.instance }}."
-          runbook_url: docs/troubleshoot.md#the-disk-is-full
+          runbook_url: docs/disk-problems.md#the-disk-is-full
       - alert: StarlingHintsKept
         expr: starling_hints > 0
         for: 1h

@@ -85,7 +85,7 @@ tests:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations:
               summary: a refuses writes for lack of space.
-              runbook_url: docs/troubleshoot.md#the-disk-is-full
+              runbook_url: docs/disk-problems.md#the-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'starling_disk_free_bytes{instance="a"}', values: 90 40x80}
@@ -98,7 +98,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a has less than half as much free as it stores.
-              runbook_url: docs/troubleshoot.md#the-disk-is-full
+              runbook_url: docs/disk-problems.md#the-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'starling_corruptions_total{instance="a"}', values: 0x20 1x60}
@@ -110,7 +110,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: a has found damaged data.
-              runbook_url: docs/troubleshoot.md#the-disk-is-damaged
+              runbook_url: docs/disk-problems.md#the-disk-is-damaged
   - interval: 1m
     input_series:
       - {series: 'starling_failed_commits_total{instance="a"}', values: 0+1x80}
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations:
               summary: a cannot write to its disk.
-              runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+              runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
   - interval: 1m
     input_series:
       - {series: 'starling_overdue_there_dots{instance="a"}', values: 0 7x80}
@@ -135,7 +135,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: A peer of a is up, and does not store its writes.
-              runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+              runbook_url: docs/disk-problems.md#the-disk-hangs-or-fails
   - interval: 1m
     input_series:
       - {series: 'starling_vnodes_catching_up{instance="a"}', values: 0 3x80}
@@ -208,7 +208,7 @@ tests:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
               summary: An owner will soon have to copy whole vnodes from a.
-              runbook_url: docs/troubleshoot.md#the-disk-is-full
+              runbook_url: docs/disk-problems.md#the-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'starling_hints{instance="a"}', values: 0 5x80}

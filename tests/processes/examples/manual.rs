@@ -126,6 +126,7 @@ fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
         "docs/access.md",
         "docs/ring.md",
         "docs/troubleshoot.md",
+        "docs/disk-problems.md",
         "docs/emergencies.md",
         "docs/upgrade.md",
         "docs/regions.md",
