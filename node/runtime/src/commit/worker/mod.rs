@@ -131,10 +131,11 @@ impl Worker {
 
     fn next_turn(&self) -> Time {
         let now = self.parts.clock.time();
-        if self.unrecovered.is_some() || !self.queue.is_empty() {
+        if self.unrecovered.is_some() {
             return now;
         }
         let timeouts = [
+            self.queue.poll_timeout(now),
             self.parts.replica.poll_timeout(),
             self.disk.as_ref().and_then(Disk::next_check),
             self.watch.next_check(),
@@ -169,7 +170,7 @@ impl Worker {
         if engine.opening() != Some(self.opening) {
             return Err(BatchError::Reopened);
         }
-        let (mut inputs, memory) = self.queue.take();
+        let (mut inputs, memory) = self.queue.take(self.parts.clock.time());
         self.shared
             .waiting
             .fetch_sub(inputs.len(), Ordering::Relaxed);
@@ -257,6 +258,7 @@ impl Worker {
     fn succeed(&mut self, inputs: usize, commit: &Commit) {
         let now = self.parts.clock.time();
         self.parts.replica.handle_committed(now, commit.barrier);
+        self.queue.handle_committed(now);
         self.release_topology();
         self.refresh_views();
         if !commit.changes.is_empty() {

@@ -9,6 +9,9 @@
 //! A commit takes a bounded cost from one lane, and never splits an input. An empty lane loses its
 //! turn. So a cheap input waits for at most one expensive commit, and every lane makes progress.
 //!
+//! A batch of many hundred keys can take long by itself. While clients also send cheap writes, the
+//! expensive lane rests after such a commit, so that most cheap writes find the committer free.
+//!
 //! Two orders always hold: that of the clients' writes to one partition key, and that of a setting,
 //! such as a new layout, and all other inputs.
 
@@ -16,11 +19,13 @@
 mod tests;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use crate::commit::Queued;
 use protocol::cost::Cost;
 use protocol::messages::{PeerReply, PeerRequest};
 use protocol::replica::Input;
+use protocol::time::Time;
 use ring::Token;
 use wire::Durability;
 
@@ -33,6 +38,10 @@ pub(super) struct Queue {
     last_number: u64,
     /// The position of the last commit in [`TURNS`].
     turn: usize,
+    last_cheap_write: Option<Time>,
+    /// When the current commit began, if it has a huge batch of a client.
+    huge_since: Option<Time>,
+    rests_until: Time,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,10 +70,33 @@ impl Queue {
         entries.all(|entry| entry.cost.is_cheap() && is_quick(&entry.input))
     }
 
+    /// Returns when [`Self::take`] will have inputs.
+    pub(super) fn poll_timeout(&self, now: Time) -> Option<Time> {
+        match TURNS.into_iter().any(|lane| self.is_ready(now, lane)) {
+            true => Some(now),
+            false => (!self.is_empty()).then_some(self.rests_until),
+        }
+    }
+
+    /// Ends a commit, and lets the expensive lane rest if that is due.
+    pub(super) fn handle_committed(&mut self, now: Time) {
+        if let Some(took) = self.huge_since.take().map(|since| now.since(since))
+            && took >= LONG_COMMIT
+            && self
+                .last_cheap_write
+                .is_some_and(|at| now.since(at) < GIVES_WAY_FOR)
+        {
+            self.rests_until = now.after((2 * took).min(LONGEST_REST));
+        }
+    }
+
     /// Takes the inputs of the next commit. Also returns their [memory](Cost::memory).
-    pub(super) fn take(&mut self) -> (Vec<Input>, usize) {
+    pub(super) fn take(&mut self, now: Time) -> (Vec<Input>, usize) {
         let turns = (1..=TURNS.len()).map(|step| (self.turn + step) % TURNS.len());
-        let Some(turn) = turns.into_iter().find(|&turn| self.is_ready(TURNS[turn])) else {
+        let Some(turn) = turns
+            .into_iter()
+            .find(|&turn| self.is_ready(now, TURNS[turn]))
+        else {
             return (Vec::new(), 0);
         };
         self.turn = turn;
@@ -77,13 +109,18 @@ impl Queue {
         let mut inputs = Vec::with_capacity(self.lanes[lane as usize].len().min(limit));
         let (mut work, mut memory) = (0, 0);
         while work < limit
-            && self.is_ready(lane)
+            && self.is_ready(now, lane)
             && let Some(entry) = self.lanes[lane as usize].pop_front()
         {
             if lane == Lane::Expensive {
                 for token in written_tokens(&entry.input) {
                     self.expensive_tokens.remove(&(token, entry.number));
                 }
+            }
+            match entry.input {
+                Input::Write { .. } if entry.cost.rows >= HUGE_ROWS => self.huge_since = Some(now),
+                Input::Write { .. } if lane == Lane::Cheap => self.last_cheap_write = Some(now),
+                _ => {}
             }
             work += entry.cost.work();
             memory += entry.cost.memory();
@@ -93,7 +130,10 @@ impl Queue {
     }
 
     /// Returns whether the first input of a lane may go. No input overtakes the cheap lane.
-    fn is_ready(&self, lane: Lane) -> bool {
+    fn is_ready(&self, now: Time, lane: Lane) -> bool {
+        if lane == Lane::Expensive && now < self.rests_until {
+            return false;
+        }
         let first = |lane| self.lanes[lane as usize].front().map(|entry| entry.number);
         first(lane).is_some_and(|number| first(Lane::Cheap).is_none_or(|cheap| number <= cheap))
     }
@@ -215,3 +255,7 @@ const TURNS: [Lane; 6] = [
 /// A commit ends with the input that reaches this much [work](Cost::work).
 const CHEAP_WORK: usize = 512;
 const EXPENSIVE_WORK: usize = 128;
+const HUGE_ROWS: usize = 512;
+const LONG_COMMIT: Duration = Duration::from_millis(5);
+const LONGEST_REST: Duration = Duration::from_millis(60);
+const GIVES_WAY_FOR: Duration = Duration::from_secs(1);

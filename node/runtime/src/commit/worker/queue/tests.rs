@@ -1,6 +1,7 @@
 //! The order in which the committer takes cheap and expensive inputs.
 
 use std::iter;
+use std::time::Duration;
 
 use super::{CHEAP_WORK, Input, Queue, Queued};
 use crdt::{Context, OpId};
@@ -40,7 +41,12 @@ fn commit(queue: &mut Queue) -> Vec<u64> {
         Input::Write { ticket, .. } => ticket,
         _ => SETTING,
     };
-    queue.take().0.into_iter().map(ticket).collect()
+    queue
+        .take(Time::default())
+        .0
+        .into_iter()
+        .map(ticket)
+        .collect()
 }
 
 fn order(inputs: impl IntoIterator<Item = Queued>) -> Vec<u64> {
@@ -97,4 +103,22 @@ fn a_setting_keeps_its_place_among_all_inputs() {
         write(3, 3, 1),
     ];
     assert_eq!(order(inputs), [0, 1, SETTING, 3, 2]);
+}
+
+#[test]
+fn huge_batches_rest_only_beside_cheap_writes() {
+    let at = |ms| Time::at(Duration::from_millis(ms));
+    for (cheap_writes, next_ms) in [(0, 20), (1, 60)] {
+        let mut queue = Queue::default();
+        queue.extend((0..cheap_writes).map(|_| write(9, 1, 1)));
+        commit(&mut queue);
+        queue.extend([write(0, 0, 1_000), write(1, 0, 1_000)]);
+        assert_eq!(commit(&mut queue), [0]);
+        queue.handle_committed(at(20));
+        assert_eq!(queue.poll_timeout(at(20)), Some(at(next_ms)));
+        queue.extend([write(9, 1, 1)]);
+        assert_eq!(queue.poll_timeout(at(20)), Some(at(20)));
+        assert_eq!(commit(&mut queue), [9]);
+        assert_eq!(queue.take(at(next_ms)).0.len(), 1);
+    }
 }
