@@ -6,9 +6,10 @@ use protocol::disk_space::Room;
 use protocol::messages::Selection;
 use protocol::replica::ReplicaConfig;
 use protocol::vnode::Action;
-use ring::NodeId;
+use ring::{ClusterId, NodeId, QBits, Region, ReplicaCount, Zone};
+use simulator::rings::of_zones;
 use simulator::step_cluster::{StepCluster, command, increment};
-use wire::Durability;
+use wire::{Durability, Precondition, StrongAction};
 
 /// Returns owners that share a counter of 1, and have `backlog` other keys each.
 fn diverged(backlog: usize) -> (StepCluster, [NodeId; 3]) {
@@ -81,4 +82,35 @@ fn a_counter_is_deleted_although_each_owner_lacks_increments() {
             assert!(cluster.rows(owner).len() < backlog + 5);
         }
     }
+}
+
+#[test]
+fn a_full_region_deletes_a_strong_key_through_another_region() {
+    let zone = |name| Zone::default().in_region(Region::new(name).unwrap());
+    let zones = ["a", "a", "a", "b", "b", "b", "c", "c", "c"].map(zone);
+    let ring = of_zones(
+        ClusterId(1),
+        zones.into_iter(),
+        QBits::new(0).unwrap(),
+        ReplicaCount::DEFAULT,
+    );
+    let mut cluster = StepCluster::with_strong_keys(9, ring, ReplicaConfig::default());
+    let write = |cluster: &mut StepCluster, node, sequence, value: Option<&[u8]>| {
+        let write = StrongAction::Write {
+            value: value.map(|value| value.to_vec().into()),
+            condition: Precondition::None,
+            ttl_ms: None,
+            extended_ttl: None,
+        };
+        let ticket = cluster.send_strong(NodeId(node), "k", sequence, write);
+        cluster
+            .await_strong(ticket)
+            .expect("six of nine owners are healthy");
+    };
+    cluster.advance(10);
+    write(&mut cluster, 1, 1, Some(b"old"));
+    (1..=3).for_each(|node| cluster.set_room(NodeId(node), Room::Scarce));
+    cluster.advance(10);
+    write(&mut cluster, 2, 2, None);
+    write(&mut cluster, 9, 3, Some(b"new"));
 }

@@ -123,8 +123,11 @@ impl Owner<'_, '_> {
                 after = number;
             }
             let mut jobs = self.state.jobs.values();
-            let has_commands =
-                jobs.any(|job| job.needs_proposer() && !matches!(job.origin, Origin::Peer(..)));
+            let is_own = |job: &Job| match job.origin {
+                Origin::Peer(peer, _) => self.substitutes_for(peer),
+                Origin::Client(_) | Origin::Maintenance => true,
+            };
+            let has_commands = jobs.any(|job| job.needs_proposer() && is_own(job));
             let has_woken =
                 has_proposed
                     && self.state.jobs.values().any(|job| {
@@ -248,8 +251,12 @@ impl Owner<'_, '_> {
         let now = self.now();
         let is_ready = self.is_ready();
         let (is_forwarded, proposer) = match job.origin {
-            Origin::Peer(peer, _) => (true, self.proposer_for(peer)),
-            Origin::Client(_) | Origin::Maintenance => (false, self.other_proposer()),
+            Origin::Peer(peer, _) if !self.substitutes_for(peer) => (true, self.proposer_for(peer)),
+            Origin::Peer(..) | Origin::Maintenance => (false, self.other_proposer()),
+            Origin::Client(_) => (
+                false,
+                self.other_proposer().or_else(|| self.distant_substitute()),
+            ),
         };
         if let Some(term) = term.filter(|_| is_ready) {
             job.step = match self.decide(job, term)? {

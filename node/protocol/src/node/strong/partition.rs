@@ -217,6 +217,29 @@ impl Owner<'_, '_> {
         (!self.vnodes.takes_growth() || self.peers.lags_here()) && 2 * able() > others.len() + 1
     }
 
+    /// Returns an owner in another region that should propose, if all owners in this region step
+    /// back. Their clients ask no other region.
+    pub(super) fn distant_substitute(&self) -> Option<NodeId> {
+        let others = self.state.view.others.iter().copied();
+        let mut able = others.filter(|&owner| self.peers.keeps_up(owner));
+        let is_distant = |owner| self.vnodes.topology.is_distant(owner);
+        if self.steps_back() && able.clone().all(is_distant) {
+            able.find(|&owner| Some(owner) != self.state.suspect)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether this node treats the commands that a peer forwards like those of its own
+    /// clients, because the peer is a sick node of another region.
+    pub(super) fn substitutes_for(&self, peer: NodeId) -> bool {
+        self.vnodes.topology.is_distant(peer)
+            && self.peers.fitness(peer).is_some()
+            && !self.peers.keeps_up(peer)
+            && self.vnodes.takes_growth()
+            && !self.peers.lags_here()
+    }
+
     pub(super) fn read<T>(
         &mut self,
         read: impl FnOnce(&Vnode, &Stage<'_>) -> Result<T, SourceError>,
