@@ -1,5 +1,7 @@
 //! What a vnode is asked to write, and what it answers.
 
+mod rejected;
+
 use bytes::Bytes;
 
 use crate::base::keys::{KeyPrefix, RowKey, token_of};
@@ -13,6 +15,8 @@ use crdt::window::End;
 use crdt::{Actor, Context, Dot, OpId};
 use ring::{NodeId, Token};
 use wire::{Expiry, Finished, Siblings};
+
+pub use rejected::Rejected;
 
 /// A client's write. The server has checked it and decoded its contexts. All of it is applied in
 /// one atomic batch.
@@ -508,90 +512,6 @@ pub enum Sending {
     Held(Vec<NodeId>),
     /// Nothing: there was nothing to change, and every owner holds durably what is there.
     Nothing,
-}
-
-/// Why a vnode refused a write. Nothing was changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rejected {
-    /// The row has as many siblings as it may: the client has to read them and write over them.
-    TooManySiblings {
-        /// The limit.
-        limit: usize,
-    },
-    /// The operation changes more rows than one batch may.
-    TooManyRows {
-        /// The limit.
-        limit: usize,
-    },
-    /// The operation would write more bytes of other values again than one batch may.
-    RewritesTooMuch {
-        /// The limit in bytes.
-        limit: usize,
-    },
-    /// The first try was too long ago to know whether it was applied.
-    TooLate {
-        /// The retry window in milliseconds.
-        window_ms: u64,
-    },
-    /// The key has expired since the first try, which may have extended it.
-    ExpiredSinceFirstTry,
-    /// It sets or depends on a time to live, and this node does not know the time.
-    TimeUnknown,
-    /// The coordinator has to hear other owners first. No client is told so.
-    Unheard,
-    /// A full sync has brought a row of an earlier attempt, and may not have brought the others.
-    StillCopying,
-    /// The operation id was used for another change.
-    OperationReused,
-    /// The counter would leave the range of 64 bits.
-    CounterOverflow,
-    /// The vnode keeps too many operation records: the client may retry when the oldest have
-    /// expired.
-    TooManyRecords {
-        /// The limit.
-        limit: u64,
-    },
-    /// The key shows something here that the context does not cover.
-    NotCurrent,
-    /// The write requires that its key exists.
-    KeyMissing,
-    /// A removal cannot tell how much of a counter its context has seen.
-    CounterChanged,
-    /// The key is larger than the write allows.
-    KeyTooLarge,
-    /// This vnode lacks events of other owners that the write depends on.
-    OwnersDiffer,
-    /// The kind has no such change.
-    NotOfKind,
-    /// There is too little free disk space: see [`Room`](crate::base::disk_space::Room).
-    DiskFull,
-    /// This node holds too few rights of a bounded counter to spend that much now.
-    Insufficient {
-        /// The amount to spend.
-        asked: u64,
-        /// The amount that this node may spend now.
-        available: u64,
-        /// The value of the counter as this node knows it.
-        value: u64,
-    },
-    /// This node holds too few rights, and the owners with the missing rights are unreachable. So
-    /// may be owners that must first confirm what was added.
-    OutOfReach {
-        /// The amount to spend.
-        asked: u64,
-        /// The value of the counter as this node knows it.
-        value: u64,
-        /// The part of it that unreachable owners hold.
-        away: u64,
-        /// One of these owners.
-        waits_for: NodeId,
-    },
-    /// This node may have lost what it did with a bounded counter. It first has to hear from this
-    /// owner, and take over what that owner has seen.
-    NotWhole {
-        /// An owner that it waits for.
-        waits_for: NodeId,
-    },
 }
 
 /// Stands for the dot that a planned version does not have yet. No actor has this name: the numbers
