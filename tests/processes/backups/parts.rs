@@ -90,7 +90,12 @@ async fn four_parts_write_each_counter_once_although_one_is_interrupted() -> any
         .map(|part| restore(&cluster, part, 0, "is not complete"));
     tokio::try_join!(try_join_all(others), interrupt(&cluster, &client, "3/4"))?;
     ensure!(!has_limit(&client).await?);
-    for other in ["--replace", "--part 1/2", "--part 3/4 --missing"] {
+    for other in [
+        "--replace",
+        "--missing --dry-run",
+        "--part 1/2",
+        "--part 3/4 --missing",
+    ] {
         restore(&cluster, other, 1, "unfinished restore in 4 parts").await?;
     }
     restore(&cluster, "--part 1/4", 0, "have not finished: 3").await?;
@@ -132,6 +137,16 @@ async fn parts_with_missing_share_one_backup_and_can_be_given_up() -> anyhow::Re
     restore(&cluster, "--missing --part 2/3", 1, "--forget-parts").await?;
     restore(&cluster, "--missing --forget-parts", 0, "400 equal").await?;
     restore(&cluster, "--missing", 0, "400 equal").await?;
+
+    run(
+        &cluster,
+        &[
+            "restore r --bucket b --into other --part 1/2",
+            "restore r --bucket b --into other --missing --forget-parts",
+        ],
+    )
+    .await?;
+    ensure!(client.bucket_details("other").await?.max_size.is_some());
     ensure!(copies(&client).await? == [7; KEYS]);
     cluster.finish()
 }

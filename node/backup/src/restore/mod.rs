@@ -90,11 +90,13 @@ pub async fn restore(
         load_turns: Semaphore::new(LOADS_AT_ONCE),
     };
     restore.read_notes(Target::exists).await?;
-    if options.part.is_some() && !options.is_dry_run && restore.unfinished().next().is_none() {
-        observer(Event::Notice(
-            "an earlier run has finished this part; no key is written",
-        ));
-        return restore.conclude_parts().await;
+    if options.part.is_some() && restore.unfinished().next().is_none() {
+        observer(Event::Notice(FINISHED_PART));
+        return if options.is_dry_run {
+            Ok(())
+        } else {
+            restore.conclude_parts().await
+        };
     }
     restore.check_objects().await?;
     for target in &restore.targets {
@@ -115,12 +117,11 @@ pub async fn restore(
         restore.release(Ending::Part).await?;
         return restore.conclude_parts().await;
     }
-    for target in restore
-        .targets
-        .iter()
-        .filter(|target| target.needs_size_limit())
-    {
-        target.limit_size(client).await?;
+    for target in &restore.targets {
+        if target.needs_size_limit() {
+            target.limit_size(client).await?;
+        }
+        restore.set_due_limit(target, &target.notes).await?;
     }
     let is_whole = options
         .selection
@@ -296,3 +297,5 @@ fn hash_of(value: &impl serde::Serialize) -> u128 {
 
 const BUCKETS_AT_ONCE: usize = 16;
 const LOADS_AT_ONCE: usize = 12;
+const FINISHED_PART: &str = "an earlier run has finished this part, so no key is written or \
+                             checked; to restore the backup again, choose another number of parts";

@@ -96,7 +96,7 @@ impl Restore<'_> {
             matches!(options.mode, Mode::Empty | Mode::Missing) && self.notes.are_kept();
         if options.part.is_some() && !may_split {
             return Err(Error::Refused(CANNOT_SPLIT.to_owned()));
-        } else if options.forgets_parts || options.is_dry_run {
+        } else if options.forgets_parts {
             return Ok(());
         }
         for target in &self.targets {
@@ -107,7 +107,7 @@ impl Restore<'_> {
                     return Err(Error::Refused(format!(
                         "bucket {} belongs to an unfinished restore in {count} parts; nothing was \
                          written: run its remaining parts with the same --backup and options, or \
-                         give it up with --forget-parts in a restore without --part",
+                         give it up with --forget-parts --missing instead of --part",
                         target.name
                     )));
                 }
@@ -121,6 +121,7 @@ impl Restore<'_> {
         let id = self.part_id().map(|(id, _)| id);
         let is_replaced = |note: &Note| {
             (id.is_some() || self.options.forgets_parts)
+                && !matches!(note, Note::LimitDue(_))
                 && note.shared_id().is_some_and(|other| Some(other) != id)
         };
         let replaced = Vec::from_iter(target.notes.iter().copied().filter(is_replaced));
@@ -128,6 +129,22 @@ impl Restore<'_> {
         let limit = id.filter(|_| target.needs_size_limit()).map(Note::LimitDue);
         let added = Vec::from_iter(self.shared_note().into_iter().chain(limit));
         self.notes.write(&target.name, &added, &replaced).await
+    }
+
+    /// Sets the size limit that parts have put off, also if those parts were given up.
+    pub(super) async fn set_due_limit(
+        &self,
+        target: &Target,
+        notes: &BTreeSet<Note>,
+    ) -> Result<(), Error> {
+        let due = notes
+            .iter()
+            .filter(|note| matches!(note, Note::LimitDue(_)));
+        let due = Vec::from_iter(due.copied());
+        if !due.is_empty() {
+            target.limit_size(self.client).await?;
+        }
+        self.notes.write(&target.name, &[], &due).await
     }
 
     /// Returns the note that this part has left out keys, if it has.
@@ -166,12 +183,8 @@ impl Restore<'_> {
                 .extend((1..=count).filter(|&number| !is_done(number)));
             report.incomplete.extend((1..=count).filter(is_incomplete));
             if (1..=count).all(is_done) && notes.contains(&shared) {
-                if notes.contains(&Note::LimitDue(id)) {
-                    target.limit_size(self.client).await?;
-                }
-                self.notes
-                    .write(&target.name, &[], &[shared, Note::LimitDue(id)])
-                    .await?;
+                self.set_due_limit(target, &notes).await?;
+                self.notes.write(&target.name, &[], &[shared]).await?;
             }
         }
         (self.observer)(Event::Parts(&report));

@@ -226,7 +226,10 @@ fn finish(
         bail!(
             "backup {id} does not have this key; no key was written: try an older one with --backup"
         );
-    } else if NAMES[..3].iter().all(|&name| counts[name] == 0) && options.since.is_none() {
+    } else if NAMES[..3].iter().all(|&name| counts[name] == 0)
+        && options.since.is_none()
+        && options.part.is_none()
+    {
         output.note(
             "note: no key changes; if this backup is from after the mistake, choose an older one \
              with --backup",
