@@ -59,7 +59,7 @@ struct Restore<'a> {
 enum Ending {
     /// All, so the next restore has nothing to continue, and finds buckets that have keys.
     Filled,
-    /// Its own part. The other parts still need the notes of their progress.
+    /// One part has finished. The other parts still need the notes of their progress.
     Part,
     Partial,
 }

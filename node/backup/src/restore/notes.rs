@@ -23,11 +23,11 @@ pub(super) enum Note {
     Finished(u128, u32),
     /// The restore with this hash has so many parts, and some have not finished.
     Shared(u128, u32),
-    /// The last of its parts has to set the size limit.
+    /// The restore with this hash has put off the size limit until all parts have finished.
     LimitDue(u128),
-    /// Its part with this number has finished.
+    /// The restore with this hash has finished the part with this number.
     PartDone(u128, u32),
-    /// That part could not write some keys.
+    /// The restore with this hash has left out keys in the part with this number.
     PartIncomplete(u128, u32),
     /// The key with this hash needs several writes, and may be half written.
     Begun(u128),
