@@ -31,6 +31,7 @@ mod excerpt;
 mod expiry;
 mod failure;
 mod field_path;
+mod find;
 mod fingerprint;
 mod finished;
 mod forming;
@@ -75,6 +76,11 @@ pub use excerpt::{Pick, Requirement, hash_of_value};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
 pub use field_path::{BadFieldPath, FieldPath};
+pub use find::{
+    Candidate, CandidatePage, Condition, FindBasis, FindCursor, FindRequest, FindResponse,
+    FindRound, Index, IndexBuild, IndexOrder, MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_INDEX_PATH,
+    MAX_INDEXES, Partitions,
+};
 pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in, has_format_7};
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};

@@ -10,6 +10,20 @@ pub enum Mutant {
     ResetBeforeSave,
     /// An operation that was or may be retried is reported as finished, so its record is freed.
     RetriedRecordFreed,
+    /// A find returns its candidates without confirming them.
+    FindTrustsCandidates,
+    /// One owner of each partition is enough for a find, whatever its r.
+    FindAsksOneOwner,
+    /// The candidates of a round end at the latest stop of any node.
+    FindKeepsLongestPage,
+    /// Replies by different layouts form one quorum.
+    FindMixesLayouts,
+    /// A candidate is a hit if any value matches, even a value with another term.
+    FindMatchesAnyTerm,
+    /// Only the least matching element of a set can confirm a candidate.
+    FindMatchesLeastElement,
+    /// A find skips the values that share their term with an excluded bound.
+    FindExcludesTermOfBound,
 }
 
 ring::mutant_switch!();

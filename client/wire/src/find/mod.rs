@@ -1,0 +1,217 @@
+//! Secondary indexes, and finding documents by a field.
+//!
+//! A merge never invents a version. So if the merge of r replicas shows a value, one of those
+//! replicas stores that value. Each node indexes the versions that it stores. The client unites the
+//! *candidates* of r owners of each partition, and confirms each candidate with an ordinary read. A
+//! surplus index entry costs one read, and only a missing entry could make an answer wrong.
+
+mod condition;
+mod round;
+mod terms;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::field_path::FieldPath;
+use crate::requests::Key;
+use ring::{LayoutId, mutant};
+
+pub use condition::Condition;
+pub use round::FindRound;
+
+/// The most indexes of one bucket.
+pub const MAX_BUCKET_INDEXES: usize = 8;
+/// The most indexes of a cluster.
+pub const MAX_INDEXES: usize = 1_000;
+/// The most bytes of all names in the path of an index.
+pub const MAX_INDEX_PATH: usize = 255;
+/// The most candidates that a node returns for one request.
+pub const MAX_CANDIDATES: u32 = 256;
+
+/// An index of the register, or of the set's elements, at one path in a bucket of maps.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Index {
+    /// The indexed field.
+    pub field: FieldPath,
+    /// How the values are compared.
+    pub order: IndexOrder,
+}
+
+/// How an index compares values. Nodes cannot tell `42` from `"42"`, so the index has to say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum IndexOrder {
+    /// Byte by byte.
+    Text,
+    /// As decimal numbers. Other values are not indexed.
+    Numbers,
+}
+
+/// An index that a node has not finished building.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexBuild {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The indexed field, as [`FieldPath`] prints it.
+    pub field: String,
+    /// The progress, from 0 to 99.
+    pub percent: u8,
+}
+
+/// Asks one node for its candidates.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindRequest {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The indexed field.
+    pub field: FieldPath,
+    /// The wanted values.
+    pub condition: Condition,
+    /// Whether the condition is a range of numbers, which an index of text must refuse.
+    pub needs_numbers: bool,
+    /// Where to continue. `None` for the beginning.
+    pub cursor: Option<FindCursor>,
+    /// The most candidates to return, from 1 to [`MAX_CANDIDATES`].
+    pub limit: u32,
+    /// How many owners of each partition must answer. `None` for the bucket's default.
+    pub r: Option<u8>,
+    /// How long the node may take, in milliseconds.
+    pub timeout_ms: u32,
+}
+
+/// A position in an index, which is valid at every node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindCursor {
+    /// See [`FindBasis::index`].
+    pub index: u64,
+    /// The first position to return.
+    pub from: ByteBuf,
+}
+
+/// The answer to a [`FindRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindResponse {
+    /// The node's view of the cluster.
+    pub basis: FindBasis,
+    /// The candidates.
+    pub page: CandidatePage,
+}
+
+/// Replies count towards one quorum only if they have the same basis.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindBasis {
+    /// The layout that the node reads by.
+    pub layout: LayoutId,
+    /// The number of partitions in that layout.
+    pub partitions: u32,
+    /// The node's region.
+    pub region: String,
+    /// A hash of the index and of the bucket's generation.
+    pub index: u64,
+    /// The order of the index.
+    pub order: IndexOrder,
+    /// The r of the request, or the bucket's default.
+    pub r: u8,
+}
+
+/// The candidates in a range of an index.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CandidatePage {
+    /// The candidates, in the order of their positions.
+    pub candidates: Vec<Candidate>,
+    /// The first position that was not searched. `None` at the end of the range.
+    pub next: Option<ByteBuf>,
+    /// The partitions whose candidates are complete, and count towards r.
+    pub partitions: Partitions,
+    /// Whether a partition is left out because its index is still being built.
+    pub is_building: bool,
+    /// Whether a partition is left out because its vnode does not count for reads.
+    pub is_catching_up: bool,
+}
+
+/// A set of partitions, with one bit for each.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partitions(ByteBuf);
+
+/// A key of which some replica stores a value that may match.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Candidate {
+    /// The [term](IndexOrder::term) of the value, followed by the key as nodes store it.
+    pub position: ByteBuf,
+    /// The key.
+    pub key: Key,
+}
+
+impl Candidate {
+    /// Returns the first position behind all index entries of this candidate.
+    #[must_use]
+    pub fn end(&self) -> ByteBuf {
+        [&self.position[..], &[u8::MAX]].concat().into()
+    }
+}
+
+impl CandidatePage {
+    /// Adds the page of another shard or node, which begins at the same position.
+    pub fn unite(&mut self, other: Self) {
+        self.partitions.extend(other.partitions.iter());
+        self.is_building |= other.is_building;
+        self.is_catching_up |= other.is_catching_up;
+        // Behind the earlier stop, the candidates of one of the two are missing.
+        self.next = earlier(self.next.take(), other.next);
+        self.candidates.extend(other.candidates);
+        if let Some(next) = &self.next {
+            self.candidates
+                .retain(|candidate| candidate.position < *next);
+        }
+        self.candidates.sort();
+        self.candidates.dedup();
+    }
+}
+
+fn earlier(one: Option<ByteBuf>, other: Option<ByteBuf>) -> Option<ByteBuf> {
+    mutant!(FindKeepsLongestPage => return one.max(other));
+    one.into_iter().chain(other).min()
+}
+
+impl Partitions {
+    /// Returns whether the set has a partition.
+    #[must_use]
+    pub fn contains(&self, partition: u32) -> bool {
+        self.0
+            .get(partition as usize / 8)
+            .is_some_and(|byte| byte >> (partition % 8) & 1 == 1)
+    }
+
+    /// Returns the partitions in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = u32> {
+        (0..)
+            .take(self.0.len().saturating_mul(8))
+            .filter(|&partition| self.contains(partition))
+    }
+}
+
+impl Extend<u32> for Partitions {
+    fn extend<I: IntoIterator<Item = u32>>(&mut self, partitions: I) {
+        for partition in partitions {
+            let (at, bit) = (partition as usize / 8, 1 << (partition % 8));
+            if let Some(byte) = self.0.get_mut(at) {
+                *byte |= bit;
+            } else {
+                self.0.resize(at, 0);
+                self.0.push(bit);
+            }
+        }
+    }
+}
+
+impl fmt::Display for IndexOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Text => "text",
+            Self::Numbers => "numbers",
+        })
+    }
+}

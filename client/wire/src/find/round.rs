@@ -1,0 +1,70 @@
+//! Collects the replies of nodes to one request, until every partition has r owners.
+
+use std::collections::BTreeMap;
+
+use super::{CandidatePage, FindBasis, FindResponse};
+use ring::{NodeId, mutant};
+
+/// The latest reply of each node to one [`FindRequest`](super::FindRequest).
+#[derive(Debug, Default)]
+pub struct FindRound {
+    replies: BTreeMap<NodeId, FindResponse>,
+}
+
+impl FindRound {
+    /// Adds a reply. If the replies suffice, ends the round and returns their united candidates.
+    pub fn handle_reply(&mut self, node: NodeId, reply: FindResponse) -> Option<FindResponse> {
+        let basis = reply.basis.clone();
+        self.replies.insert(node, reply);
+        let is_counted = |reply: &FindResponse| count_together(&reply.basis, &basis);
+        let counted: Vec<_> = self
+            .replies
+            .values()
+            .filter(|reply| is_counted(reply))
+            .collect();
+        let has_quorum = |partition| {
+            let owners = counted
+                .iter()
+                .filter(|reply| reply.page.partitions.contains(partition));
+            mutant!(FindAsksOneOwner => return owners.count() > 0);
+            owners.count() >= basis.r.into()
+        };
+        if !(0..basis.partitions).all(has_quorum) {
+            return None;
+        }
+        let mut page = CandidatePage::default();
+        for reply in std::mem::take(&mut self.replies)
+            .into_values()
+            .filter(is_counted)
+        {
+            page.unite(reply.page);
+        }
+        Some(FindResponse { basis, page })
+    }
+
+    /// Returns whether a new reply of a node could help to end the round.
+    #[must_use]
+    pub fn needs_reply(&self, node: NodeId) -> bool {
+        self.replies
+            .get(&node)
+            .is_none_or(|FindResponse { basis, page }| {
+                page.is_building
+                    || page.is_catching_up
+                    || self.replies.values().any(|other| other.basis != *basis)
+            })
+    }
+
+    /// Returns the nodes that are still building the index.
+    pub fn building(&self) -> impl Iterator<Item = NodeId> {
+        self.replies
+            .iter()
+            .filter(|(_, reply)| reply.page.is_building)
+            .map(|(&node, _)| node)
+    }
+}
+
+/// A leaving owner and its successor answer by different layouts. A write may have missed both.
+fn count_together(one: &FindBasis, other: &FindBasis) -> bool {
+    mutant!(FindMixesLayouts => return one.region == other.region && one.index == other.index);
+    one == other
+}
