@@ -261,7 +261,9 @@ pub use bucket::{
 };
 pub use bytes::Bytes;
 pub use call::Profile;
-pub use client::{AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, NewBucket, Tls};
+pub use client::{
+    AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, NewBucket, NewIndex, Tls,
+};
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use key_target::{IntoBytes, MAX_SESSION_BYTES};
@@ -280,8 +282,8 @@ pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, FailureCode, Grant,
-    Inspection, Key, KeyExpiry, KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId,
-    Outcome, Quota, Right, Scope, Siblings, State, Status, parse_duration,
+    Index, IndexOrder, Inspection, Key, KeyExpiry, KeyPart, Kind, LeaseHolder, MemberInfo,
+    NodeStatus, OperationId, Outcome, Quota, Right, Scope, Siblings, State, Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

@@ -192,6 +192,7 @@ fn name(request: &Request) -> &'static str {
         Request::CreateBucket(_) | Request::CreateStrongBucket { .. } => "create_bucket",
         Request::ShowBucket { .. } => "show_bucket",
         Request::ChangeBucket { .. } => "change_bucket",
+        Request::Indexes { .. } => "list_indexes",
         Request::Sample(_) => "sample",
         Request::Status => "status",
         Request::Contents(_) => "contents",

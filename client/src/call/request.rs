@@ -78,6 +78,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
+        | Request::Indexes { .. }
         | Request::ChangeBucket { .. }
         | Request::Status
         | Request::NodeStatus
@@ -96,7 +97,9 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
 /// Returns the bucket that must exist for a request.
 pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
     match request {
-        Request::ShowBucket { name } | Request::ChangeBucket { name, .. } => Some(name),
+        Request::ShowBucket { name }
+        | Request::Indexes { name }
+        | Request::ChangeBucket { name, .. } => Some(name),
         _ => request.bucket(),
     }
 }
@@ -193,6 +196,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
+        | Request::Indexes { .. }
         | Request::ChangeBucket { .. }
         | Request::Status
         | Request::NodeStatus

@@ -5,6 +5,7 @@ mod admin;
 mod backup;
 mod buckets;
 mod builder;
+mod indexes;
 mod quorums;
 mod url;
 
@@ -28,6 +29,7 @@ use wire::{ForeignNode, Key, OperationId};
 pub use admin::AdminRequest;
 pub use buckets::{BucketSize, BucketTtl, NewBucket};
 pub use builder::{ClientBuilder, Tls};
+pub use indexes::NewIndex;
 
 /// A client of a cluster. Clones are cheap and share all state; dropping the last one closes the
 /// connections.

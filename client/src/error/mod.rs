@@ -162,6 +162,14 @@ impl Error {
         })
     }
 
+    pub(crate) fn of_field_path(error: wire::BadFieldPath) -> Self {
+        Self::local(
+            ErrorKind::BadRequest,
+            format!("nothing was sent, because {error}"),
+        )
+        .caused_by(error)
+    }
+
     /// Returns the error for an answer that does not fit the request.
     pub(crate) fn unexpected(node: NodeId, outcome: Outcome) -> Self {
         Self::new(Details {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::duration::format_duration;
+use super::field_path::FieldPath;
+use super::find::Index;
 use super::requests::{Durability, OperationId};
 use super::responses::Bucket;
 use super::siblings::Siblings;
@@ -47,6 +49,10 @@ pub enum BucketChange {
     EmptyAcceptingMissingOwners(OperationId),
     /// The same for `Drop`.
     DropAcceptingMissingOwners(OperationId),
+    /// Declares an index, or confirms an equal index. Older nodes do not know this change.
+    CreateIndex(Index),
+    /// Removes the index of a field, if there is one. Older nodes do not know this change.
+    DropIndex(FieldPath),
 }
 
 impl BucketChange {
@@ -58,7 +64,7 @@ impl BucketChange {
             | Self::Drop(id)
             | Self::EmptyAcceptingMissingOwners(id)
             | Self::DropAcceptingMissingOwners(id) => Some(id),
-            Self::Set(_) | Self::RaiseTerm(_) => None,
+            Self::Set(_) | Self::RaiseTerm(_) | Self::CreateIndex(_) | Self::DropIndex(_) => None,
         }
     }
 

@@ -162,6 +162,11 @@ pub enum Request {
     Restore(RestoreRequest),
     /// Returns who has used this node recently. Older nodes do not know this request.
     Traffic,
+    /// Returns the indexes of a bucket. Older nodes do not know this request.
+    Indexes {
+        /// The bucket's name.
+        name: String,
+    },
 }
 
 impl Request {
@@ -186,6 +191,7 @@ impl Request {
             | Self::CreateBucket(_)
             | Self::CreateStrongBucket { .. }
             | Self::ShowBucket { .. }
+            | Self::Indexes { .. }
             | Self::ChangeBucket { .. }
             | Self::Status
             | Self::MemberInfo { .. }

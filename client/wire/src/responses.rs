@@ -6,6 +6,7 @@ use serde_bytes::ByteBuf;
 
 use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
+use super::find::Index;
 use super::traffic::TrafficReport;
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
@@ -96,6 +97,8 @@ pub enum Response {
     ExpiringBucket(BucketDetails, KeyExpiry),
     /// Who has used the node recently.
     Traffic(TrafficReport),
+    /// The indexes of a bucket.
+    Indexes(Vec<Index>),
 }
 
 /// The state of a key.

@@ -78,6 +78,8 @@ pub enum Feature {
     NarrowPulls,
     /// Context tokens that name the increments which their dots leave out.
     OmittedIncrements,
+    /// Secondary indexes, whose entries an older node would not maintain.
+    FieldIndexes,
 }
 
 impl Gate {
@@ -134,7 +136,8 @@ impl Gate {
             Feature::Documents
             | Feature::OwnFitness
             | Feature::NarrowPulls
-            | Feature::OmittedIncrements => 7,
+            | Feature::OmittedIncrements
+            | Feature::FieldIndexes => 7,
         };
         self.format >= since
     }

@@ -100,6 +100,7 @@ impl ClientApi {
             | Response::Bucket(_)
             | Response::BucketDetails(_)
             | Response::Sample(_)
+            | Response::Indexes(_)
             | Response::Strong(_)
             | Response::Watch(_)
             | Response::Backup(_)

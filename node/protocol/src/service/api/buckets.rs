@@ -9,8 +9,8 @@ use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Defau
 use crate::service::sizes::BucketSizes;
 use ring::ReplicaCount;
 use wire::{
-    BucketChange, BucketDetails, BucketSetting, CreateBucket, Failure, Kind, LimitedBucket,
-    Request, Response, Siblings,
+    BucketChange, BucketDetails, BucketSetting, Confirmation, CreateBucket, Failure, Kind,
+    LimitedBucket, Request, Response, Siblings,
 };
 
 impl ClientApi {
@@ -50,8 +50,26 @@ impl ClientApi {
         Ok(Accepted::Task(NodeTask::CreateBucket { name, properties }))
     }
 
-    /// Returns the existing bucket, if the request is a creation that would change nothing.
-    pub(super) fn created_already(&self, request: &Request) -> Option<wire::Bucket> {
+    /// Returns the bucket's name and the response, if the request creates a bucket or an index that
+    /// exists already.
+    pub(super) fn created_already(&self, request: &Request) -> Option<(String, Response)> {
+        let cluster = self.cluster().ok()?;
+        if let Request::ChangeBucket {
+            name,
+            change: BucketChange::CreateIndex(index),
+        } = request
+        {
+            let unchanged = Response::Confirmed(Confirmation {
+                is_new: false,
+                unconfirmed: Vec::new(),
+            });
+            return cluster
+                .bucket(name)
+                .ok()?
+                .indexes()
+                .contains(index)
+                .then(|| (name.clone(), unchanged));
+        }
         let accepted = if let Request::CreateBucket(create) = request {
             self.accept_bucket(create.clone())
         } else if let Request::CreateStrongBucket { name, n } = request {
@@ -62,11 +80,8 @@ impl ClientApi {
         let Ok(Accepted::Task(NodeTask::CreateBucket { name, .. })) = accepted else {
             return None;
         };
-        let cluster = self.cluster().ok()?;
-        Some(describe_bucket(
-            cluster.bucket(&name).ok()?,
-            cluster.ring.layout(),
-        ))
+        let bucket = describe_bucket(cluster.bucket(&name).ok()?, cluster.ring.layout());
+        Some((name, Response::Bucket(bucket)))
     }
 
     /// The control machine checks the change against the bucket, which this node may not know yet.
@@ -77,6 +92,11 @@ impl ClientApi {
     ) -> Result<Accepted, Failure> {
         let known = self.serving()?.buckets.of_name(&name);
         wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
+        if matches!(change, BucketChange::CreateIndex(_))
+            && !self.cluster()?.gate.has(Feature::FieldIndexes)
+        {
+            return Err(failure::gate_closed("cannot have indexes"));
+        }
         if let BucketChange::Set(settings) = &change {
             self.check_size_limit(settings)?;
             for setting in settings {

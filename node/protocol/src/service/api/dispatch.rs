@@ -39,17 +39,15 @@ impl ClientApi {
             let policy = self.policy().ok_or_else(|| self.without_cluster())?;
             let decision = policy.decide(requester, &request);
             if decision.verdict != Verdict::Allowed
-                && let Some(bucket) = self.created_already(&request)
+                && let Some((name, response)) = self.created_already(&request)
             {
                 // Such a creation only shows the bucket, so it needs the same rights as showing
                 // does.
-                let show = Request::ShowBucket {
-                    name: bucket.name.clone(),
-                };
+                let show = Request::ShowBucket { name };
                 let decision = policy.decide(requester, &show);
                 if decision.verdict == Verdict::Allowed {
                     admit(&show, &decision)?;
-                    return Ok(Accepted::Reply(Response::Bucket(bucket)));
+                    return Ok(Accepted::Reply(response));
                 }
             }
             admit(&request, &decision)?;
@@ -102,6 +100,9 @@ impl ClientApi {
             Request::CreateBucket(create) => self.accept_bucket(create),
             Request::ShowBucket { name } => self.show_bucket(&name).map(Accepted::Reply),
             Request::ChangeBucket { name, change } => self.accept_bucket_change(name, change),
+            Request::Indexes { name } => Ok(Accepted::Reply(Response::Indexes(
+                self.cluster()?.bucket(&name)?.indexes().to_vec(),
+            ))),
             Request::Sample(request) => self.accept_sample(now, &request),
             Request::Access(request) => self.accept_access(request),
             Request::Status => task(NodeTask::Status),

@@ -84,6 +84,7 @@ impl RequestSummary {
             | Request::CreateBucket(_)
             | Request::CreateStrongBucket { .. }
             | Request::ShowBucket { .. }
+            | Request::Indexes { .. }
             | Request::ChangeBucket { .. }
             | Request::Status
             | Request::MemberInfo { .. }
@@ -172,6 +173,10 @@ pub fn describe_change(request: &Request) -> String {
         Request::ChangeBucket { name, change } => match change {
             BucketChange::Set(settings) => format!("{name}{}", describe_settings(settings)),
             BucketChange::RaiseTerm(term) => format!("{name} term>{term}"),
+            BucketChange::CreateIndex(index) => {
+                format!("{name} field={} order={}", index.field, index.order)
+            }
+            BucketChange::DropIndex(field) => format!("{name} field={field}"),
             BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),
             BucketChange::EmptyAcceptingMissingOwners(_)
             | BucketChange::DropAcceptingMissingOwners(_) => {

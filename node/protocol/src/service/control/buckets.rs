@@ -26,7 +26,7 @@ use crate::service::cluster::{
 };
 use common::time::Moment;
 use ring::{NodeId, RingState};
-use wire::{Bucket, BucketChange, Failure, Response};
+use wire::{Bucket, BucketChange, Confirmation, Failure, Response};
 
 /// What a client wants done with a bucket.
 #[derive(Debug)]
@@ -95,7 +95,13 @@ impl Control {
         consulted: &Holders,
     ) {
         if let Some(record) = self.existing_bucket(&name, &task) {
-            let described = self.describe_record(record).map(Response::Bucket);
+            let described = match task {
+                BucketTask::Create(_) => self.describe_record(record).map(Response::Bucket),
+                BucketTask::Change(_) => Ok(Response::Confirmed(Confirmation {
+                    is_new: false,
+                    unconfirmed: Vec::new(),
+                })),
+            };
             self.respond(ticket, described.unwrap_or_else(Response::Failed));
         } else if self.needs_ballot(&task) {
             self.queue_task(now.time, ticket, name, task);
@@ -114,14 +120,18 @@ impl Control {
         self.state_with_ballots().is_some()
     }
 
-    /// Returns the bucket that a task wants to create, if a ballot has already decided it.
+    /// Returns the record if a ballot has already decided the bucket or index that a task creates.
     fn existing_bucket(&self, name: &str, task: &BucketTask) -> Option<&BucketRecord> {
         mutant!(ExistingBucketNeedsMajority => return None);
-        let BucketTask::Create(wanted) = task else {
-            return None;
-        };
         let record = self.state()?.buckets.find(name).ok()?;
-        (record.is_decided && record.differences(*wanted).is_empty()).then_some(record)
+        let exists = match task {
+            BucketTask::Create(wanted) => record.differences(*wanted).is_empty(),
+            BucketTask::Change(BucketChange::CreateIndex(index)) => {
+                record.indexes().contains(index)
+            }
+            BucketTask::Change(_) => false,
+        };
+        (record.is_decided && exists).then_some(record)
     }
 
     fn change_without_ballot(

@@ -312,6 +312,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::ShowBucket { .. }
             | Request::ChangeBucket { .. }
             | Request::Sample(_)
+            | Request::Indexes { .. }
             | Request::CreateStrongBucket { .. }
             | Request::Strong(_)
             | Request::Leases(_)
@@ -351,6 +352,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Confirmed(_)
             | Response::BucketDetails(_)
             | Response::Sample(_)
+            | Response::Indexes(_)
             | Response::Strong(_)
             | Response::Watch(_)
             | Response::Backup(_)

@@ -11,6 +11,7 @@
 //! was written to it stays on the disks and is not shown.
 
 mod error;
+mod indexes;
 mod properties;
 mod record;
 
@@ -142,6 +143,10 @@ impl Buckets {
         match change {
             BucketChange::Set(settings) => record.set_defaults(record.properties().with(settings)?),
             BucketChange::RaiseTerm(term) => record.raise_term(term_above(*term, stamp.wall_ms)),
+            BucketChange::CreateIndex(index) => {
+                record.create_index(index, self.iter().map(|other| other.indexes().len()).sum())?;
+            }
+            BucketChange::DropIndex(field) => record.drop_index(field),
             BucketChange::Empty(id) | BucketChange::EmptyAcceptingMissingOwners(id) => {
                 record.life.generation = next_generation(&record)?;
                 record.life.last_request = request_hash(*id);
@@ -149,6 +154,7 @@ impl Buckets {
             }
             BucketChange::Drop(id) | BucketChange::DropAcceptingMissingOwners(id) => {
                 record.life.is_dropped = true;
+                record.declared = indexes::DeclaredIndexes::default();
                 record.life.last_request = request_hash(*id);
             }
         }

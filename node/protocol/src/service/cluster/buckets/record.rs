@@ -6,6 +6,7 @@ use serde::ser::SerializeTuple;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
+use super::indexes::DeclaredIndexes;
 use super::{BucketProperties, Defaults};
 use crate::mutants::mutant;
 use ring::{BucketId, NodeId, ReplicaCount};
@@ -39,6 +40,9 @@ pub struct BucketRecord {
     /// Whether a ballot has decided it, so that nothing can displace it. Format 4 has added this.
     #[serde(default)]
     pub is_decided: bool,
+    /// Format 7 has added this.
+    #[serde(default)]
+    pub(super) declared: DeclaredIndexes,
 }
 
 /// What has become of a bucket since its name was first used. It has its default value as long as
@@ -103,6 +107,7 @@ impl BucketRecord {
                 ..Life::default()
             },
             is_decided: false,
+            declared: DeclaredIndexes::default(),
         }
     }
 
@@ -251,7 +256,7 @@ impl BucketRecord {
         (
             Reverse((self.progress(), self.is_decided)),
             creation,
-            Reverse(life.revision),
+            Reverse((life.revision, &self.declared)),
             rest,
         )
     }
@@ -265,9 +270,11 @@ impl BucketRecord {
 /// Leaves out the last fields while they are empty, because earlier releases do not accept them.
 impl Serialize for BucketRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_life = self.is_decided || !self.is_plain();
+        let has_indexes = self.declared != DeclaredIndexes::default();
+        let has_decision = has_indexes || self.is_decided;
+        let has_life = has_decision || !self.is_plain();
         let has_extension = has_life || !self.extension.is_empty();
-        let optional = [has_extension, has_life, self.is_decided];
+        let optional = [has_extension, has_life, has_decision, has_indexes];
         let length = 7 + optional.map(usize::from).iter().sum::<usize>();
         let mut fields = serializer.serialize_tuple(length)?;
         fields.serialize_element(&self.id)?;
@@ -283,8 +290,11 @@ impl Serialize for BucketRecord {
         if has_life {
             fields.serialize_element(&self.life)?;
         }
-        if self.is_decided {
+        if has_decision {
             fields.serialize_element(&self.is_decided)?;
+        }
+        if has_indexes {
+            fields.serialize_element(&self.declared)?;
         }
         fields.end()
     }
