@@ -45,6 +45,12 @@ struct Candidate {
 }
 
 impl RequiredFields<'_> {
+    /// Counts the names that the row has, in any spelling.
+    fn count_in(&self, row: &CsvRow) -> usize {
+        let is_present = |name: &&&str| row.fields.iter().any(|own| is_similar(own, name));
+        self.names.iter().filter(is_present).count()
+    }
+
     /// Returns the first name that the row lacks, if names are compared by `is_match`.
     fn missing_in(&self, row: &CsvRow, is_match: fn(&str, &str) -> bool) -> Option<&str> {
         let is_missing = |name: &&str| !row.fields.iter().any(|own| is_match(own, name));
@@ -73,14 +79,17 @@ pub(super) fn find(
         None => separators(source.format),
     };
     let mut candidates = Vec::new();
-    let mut widest: Option<CsvRow> = None;
+    // If no row is the header, the error is about the row with most of the names, not a title.
+    let mut closest: Option<CsvRow> = None;
+    let closeness = |row: &CsvRow| (required.count_in(row), row.fields.len());
     for separator in separators {
         let rows = first_rows(source, separator)?;
-        let width = |row: &CsvRow| row.fields.len();
-        if let Some(first) = rows.first()
-            && widest.as_ref().map_or(0, width) < width(first)
+        if let Some(best) = rows
+            .iter()
+            .min_by_key(|row| Reverse(required.count_in(row)))
+            && closest.as_ref().map(closeness) < Some(closeness(best))
         {
-            widest = Some(first.clone());
+            closest = Some(best.clone());
         }
         // Excel can save the separator in a first line such as `sep=;`.
         let is_hint = |row: &CsvRow| row.fields.first().is_some_and(|f| f.starts_with("sep="));
@@ -99,7 +108,7 @@ pub(super) fn find(
     if let Some(header) = choose(source, &candidates, required)? {
         return layout(source, header, required);
     }
-    let Some(first) = widest else {
+    let Some(closest) = closest else {
         // An empty file has no records. That is not an error.
         return Ok(TableLayout {
             separator: default_separator(source.format),
@@ -109,9 +118,11 @@ pub(super) fn find(
             notes: Vec::new(),
         });
     };
-    let columns: Vec<&str> = first.fields.iter().map(String::as_str).collect();
-    let name = required.missing_in(&first, is_similar).unwrap_or_default();
-    Err(refusal(source, &first, &missing_field(name, &columns)))
+    let columns: Vec<&str> = closest.fields.iter().map(String::as_str).collect();
+    let name = required
+        .missing_in(&closest, is_similar)
+        .unwrap_or_default();
+    Err(refusal(source, &closest, &missing_field(name, &columns)))
 }
 
 /// Chooses the first row that has the names in the same letter case, or else the widest row.
