@@ -1,6 +1,7 @@
 //! `starling import` and `starling export` against real nodes: files in the formats of common
 //! programs, and copies of buckets in another cluster.
 
+mod documents;
 mod exports;
 mod inputs;
 mod other_files;

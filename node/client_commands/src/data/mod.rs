@@ -17,7 +17,7 @@ mod list;
 mod map;
 mod number;
 mod options;
-mod path;
+pub(crate) mod path;
 mod read;
 mod register;
 mod render;

@@ -10,9 +10,10 @@
 //! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
 //! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck`,
 //! `total` checks before the first write · `progress` the progress file · `write` one write · `run`
-//! the loop.
+//! the loop · `document` from a record to the fields of a document.
 
 mod csv;
+mod document;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod header;
@@ -42,6 +43,8 @@ use super::output::Output;
 use super::redis::keys::Database;
 use crate::bucket::kind_parser;
 pub use crate::format::Format;
+use document::DocumentOptions;
+pub use document::DocumentSpec;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
 use redis_front::Existing;
 pub use run::{Import, ImportSummary};
@@ -58,7 +61,7 @@ pub struct ImportOptions {
     /// The bucket to write to.
     #[arg(long)]
     bucket: String,
-    /// Create the bucket with this kind if it does not exist.
+    /// Create the bucket with this kind if it does not exist. A map stores records as documents.
     #[arg(long, value_parser = kind_parser())]
     kind: Option<BucketKind>,
     /// Format of the file; inferred from its extension if omitted.
@@ -81,6 +84,8 @@ pub struct ImportOptions {
     /// register gets the whole record, a counter counts the records, and a flag is switched on.
     #[arg(long, value_name = "FIELD")]
     value_field: Option<String>,
+    #[command(flatten)]
+    document: DocumentOptions,
     /// For values: read each key first and replace what it has, instead of adding a sibling.
     #[arg(long)]
     replace: bool,
@@ -219,8 +224,16 @@ impl ImportOptions {
                 "-w, --durability and --ttl do not apply to strong keys; nothing was imported";
             return Err(UsageError(why.to_owned()).into());
         }
+        if !self.document.is_empty() && kind != Kind::Map {
+            return Err(UsageError(format!(
+                "--counter-field, --set-field and --whole-field are only for documents; nothing \
+                 was imported: use a bucket of kind map, not {kind}"
+            ))
+            .into());
+        }
         let (key, value) = if self.is_exported() {
-            if self.sort_field.is_some() || self.value_field.is_some() {
+            if self.sort_field.is_some() || self.value_field.is_some() || !self.document.is_empty()
+            {
                 let why = "--key-field is missing; nothing was imported: name the field that holds \
                            the key";
                 return Err(UsageError(why.to_owned()).into());
@@ -231,7 +244,7 @@ impl ImportOptions {
                 (None, Some(template)) => KeySpec::template(template)?,
                 (field, _) => KeySpec::field(field.as_deref().unwrap_or_default()),
             };
-            let value = value_spec(kind, self.value_field)?;
+            let value = value_spec(kind, self.value_field, self.document)?;
             (key.sorted_by(self.sort_field), value)
         };
         if self.replace && kind != Kind::Value {
@@ -279,17 +292,21 @@ fn separator(text: &str) -> Result<char, String> {
 }
 
 /// Returns what a record writes into a key of this kind.
-fn value_spec(kind: Kind, field: Option<String>) -> Result<ValueSpec, UsageError> {
+fn value_spec(
+    kind: Kind,
+    field: Option<String>,
+    document: DocumentOptions,
+) -> Result<ValueSpec, UsageError> {
     match (kind, field) {
         (Kind::List, _) => Err(UsageError(
             "only an export can be imported into a list, because other records are written in any \
              order; nothing was imported: use `starling list push`"
                 .to_owned(),
         )),
-        (Kind::Map, _) => Err(UsageError(
-            "only an export can be imported into a map, because other records do not name the \
-             kinds of their fields; nothing was imported: use `starling map update`, or a bucket \
-             of values"
+        (Kind::Map, None) => document.into_spec().map(ValueSpec::Document),
+        (Kind::Map, Some(_)) => Err(UsageError(
+            "a map stores the whole record as a document; nothing was imported: remove \
+             --value-field"
                 .to_owned(),
         )),
         (_, Some(field)) => Ok(ValueSpec::Field(field)),
@@ -362,7 +379,7 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
         .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
-const NOT_WITH_REDIS: [&str; 15] = [
+const NOT_WITH_REDIS: [&str; 18] = [
     "kind",
     "format",
     "separator",
@@ -370,6 +387,9 @@ const NOT_WITH_REDIS: [&str; 15] = [
     "key_template",
     "sort_field",
     "value_field",
+    "counters",
+    "sets",
+    "wholes",
     "concurrency",
     "w",
     "durability",

@@ -6,6 +6,7 @@ use anyhow::bail;
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::document::DocumentSpec;
 use super::header::RequiredFields;
 use super::number::{switch, whole_number, whole_number_of_table};
 use super::record::Record;
@@ -68,6 +69,8 @@ pub enum ValueSpec {
     One,
     /// Everything, because the record is a line of an export.
     Exported,
+    /// Every field, as a field of a document.
+    Document(DocumentSpec),
 }
 
 impl KeySpec {
@@ -148,9 +151,10 @@ impl ImportPlan {
                     all_columns: false,
                 };
             }
-            ValueSpec::Record => (None, true),
-            ValueSpec::Field(name) => (Some(name.as_str()), false),
-            ValueSpec::One => (None, false),
+            ValueSpec::Record => (Vec::new(), true),
+            ValueSpec::Document(document) => (document.names().collect(), true),
+            ValueSpec::Field(name) => (vec![name.as_str()], false),
+            ValueSpec::One => (Vec::new(), false),
         };
         RequiredFields {
             names: self.key.fields().chain(value).collect(),
@@ -161,7 +165,14 @@ impl ImportPlan {
     /// Returns the write for a record, or what is wrong with the record.
     pub(super) fn convert(&self, record: &Record) -> Result<ExportRecord, String> {
         let key = self.key.key(record);
-        let value: &str = match &self.value {
+        let number = match record.json() {
+            Some(_) => whole_number,
+            None => whole_number_of_table,
+        };
+        let of_key = |text: &str| {
+            mutation(self.kind, text, number).map(|change| vec![Edit::of_key(self.kind, change)])
+        };
+        let edits = match &self.value {
             ValueSpec::Exported => {
                 let record = convert_exported(record, self.kind)?;
                 if self.is_strong && record.is_sibling {
@@ -169,18 +180,15 @@ impl ImportPlan {
                 }
                 return Ok(record);
             }
-            ValueSpec::Record => &record.text(),
-            ValueSpec::Field(name) => record.field(name)?,
-            ValueSpec::One => "1",
-        };
-        let number = match record.json() {
-            Some(_) => whole_number,
-            None => whole_number_of_table,
+            ValueSpec::Record => of_key(&record.text()),
+            ValueSpec::Field(name) => of_key(record.field(name)?),
+            ValueSpec::One => of_key("1"),
+            ValueSpec::Document(document) => document.edits(record),
         };
         Ok(ExportRecord {
             key: key?,
             kind: self.kind,
-            edits: vec![Edit::of_key(self.kind, mutation(self.kind, value, number)?)],
+            edits: edits?,
             expires_ms: None,
             is_sibling: false,
             key_expires_ms: None,
@@ -194,7 +202,16 @@ impl ImportPlan {
 
     /// Whether the records of one key must be written in the order of the file.
     pub(super) fn is_ordered(&self) -> bool {
-        self.value == ValueSpec::Exported
+        self.value == ValueSpec::Exported || self.document().is_some()
+    }
+
+    /// Returns how records become documents, if they do.
+    pub(super) fn document(&self) -> Option<&DocumentSpec> {
+        if let ValueSpec::Document(document) = &self.value {
+            Some(document)
+        } else {
+            None
+        }
     }
 
     /// Whether a record counts twice if it is written again after the cluster has forgotten its

@@ -5,6 +5,7 @@
 
 use anyhow::bail;
 
+use super::document::DocumentSpec;
 use super::header::RequiredFields;
 use super::plan::{ImportPlan, ValueSpec};
 use super::source::SourceFile;
@@ -17,7 +18,7 @@ pub(super) struct Checked {
     /// The number of records.
     pub(super) count: u64,
     /// What may be a mistake, but does not stop the import.
-    pub(super) warning: Option<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Reads all records.
@@ -30,6 +31,12 @@ pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Ch
     let mut has_valid = false;
     let mut first_error = None;
     let mut total = TotalFinder::default();
+    let mut unseen: Vec<&str> = plan
+        .document()
+        .into_iter()
+        .flat_map(DocumentSpec::names)
+        .collect();
+    let mut notation = None;
     while let Some(entry) = records.next()? {
         count += 1;
         if !has_valid || plan.may_lose_expiry() {
@@ -48,6 +55,11 @@ pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Ch
             }
         }
         if let Ok(record) = entry.record {
+            if let Some(document) = plan.document() {
+                unseen.retain(|name| !document.has_field(&record, name));
+                notation =
+                    notation.or_else(|| Some((entry.line, document.notation_warning(&record)?)));
+            }
             total.handle_record(entry.line, record, plan);
         }
     }
@@ -64,13 +76,22 @@ pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Ch
         };
         bail!("{file}:{line}: {why}; nothing was imported: {others}{advice}");
     }
-    let warning = match total.warning(plan) {
-        Some((line, warning)) => Some(format!("{file}:{line}: {warning}")),
-        None => {
-            (count == 0).then(|| format!("{file} has no records, so there is nothing to import"))
-        }
-    };
-    Ok(Checked { count, warning })
+    // After a typo in an option, the intended field would be stored with the wrong kind.
+    if let Some(name) = unseen.first().filter(|_| count > 0) {
+        bail!(
+            "{file}: no record has the field {name}; nothing was imported: correct or remove the \
+             option that names this field"
+        );
+    }
+    let empty =
+        (count == 0).then(|| format!("{file} has no records, so there is nothing to import"));
+    let warnings = notation
+        .into_iter()
+        .chain(total.warning(plan))
+        .map(|(line, warning)| format!("{file}:{line}: {warning}"))
+        .chain(empty)
+        .collect();
+    Ok(Checked { count, warnings })
 }
 
 /// Returns the kind of an exported bucket, from the first record; `None` if there is none.

@@ -81,6 +81,14 @@ impl Record {
         value.ok_or_else(|| format!("there is no field {name}: it is null"))
     }
 
+    /// Returns the cells of a row that are not blank, with their headings. JSON has no cells.
+    pub(super) fn filled_cells(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields
+            .iter()
+            .filter(|(_, cell)| self.text.is_none() && !cell.trim().is_empty())
+            .map(|(heading, cell)| (heading.as_str(), cell.as_str()))
+    }
+
     /// Returns the approximate size in bytes.
     pub(super) fn size(&self) -> usize {
         let fields = self.fields.iter();
@@ -138,20 +146,22 @@ impl<'de> Deserialize<'de> for JsonFields {
 }
 
 /// Converts a JSON value to text; `None` for null.
-fn to_text(json: &str) -> serde_json::Result<Option<String>> {
+pub(super) fn to_text(json: &str) -> serde_json::Result<Option<String>> {
     match json.as_bytes().first() {
         Some(b'"') => serde_json::from_str(json).map(Some),
         Some(b'n') => Ok(None),
-        Some(b'{' | b'[') => {
-            let mut text = String::new();
-            write_compact(json, MAX_DEPTH, &mut text)?;
-            Ok(Some(text))
-        }
+        Some(b'{' | b'[') => compact(json).map(Some),
         _ => Ok(Some(json.to_owned())),
     }
 }
 
-/// Writes JSON without spaces and with sorted names. Numbers stay as they are.
+/// Returns valid JSON without spaces and with sorted names. Numbers stay as they are.
+pub(super) fn compact(json: &str) -> serde_json::Result<String> {
+    let mut text = String::new();
+    write_compact(json, MAX_DEPTH, &mut text)?;
+    Ok(text)
+}
+
 fn write_compact(json: &str, depth: usize, into: &mut String) -> serde_json::Result<()> {
     let Some(depth) = depth.checked_sub(1) else {
         return Err(Error::custom("the JSON is nested too deeply"));

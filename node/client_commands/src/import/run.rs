@@ -162,7 +162,7 @@ impl PreparedImport {
         for note in &records.notes {
             output.note(format_args!("{}: {note}", import.source.file.display()));
         }
-        if let Some(warning) = &checked.warning {
+        for warning in &checked.warnings {
             output.note(format_args!("warning: {warning}"));
         }
         let watch = Stopwatch::start();

@@ -45,7 +45,7 @@ impl TotalFinder {
 fn number(record: &Record, plan: &ImportPlan) -> Option<f64> {
     match &plan.value {
         ValueSpec::Field(name) => record.field(name).ok()?.trim().parse().ok(),
-        ValueSpec::Record | ValueSpec::One | ValueSpec::Exported => None,
+        ValueSpec::Record | ValueSpec::One | ValueSpec::Exported | ValueSpec::Document(_) => None,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::plan::ImportPlan;
 use crate::export::ExportRecord;
 use starling::wire::{Edit, Expiry, Mutation, Outcome};
-use starling::{Bucket, Error, ErrorKind, Kind, OperationId, OuterRetries, StrongBucket};
+use starling::{Bucket, Error, ErrorKind, Kind, MapState, OperationId, OuterRetries, StrongBucket};
 use views::clock::wall;
 use views::text::milliseconds;
 
@@ -61,17 +61,47 @@ impl RecordWrite {
         };
         let mut retries = OuterRetries::resume(self.tried_before);
         let mut has_position = false;
+        let mut conflicts = 0;
+        let sets_counters = self.sets_counters();
         loop {
             match self.attempt(&mut has_position, ttl, retries.age()).await {
-                // The cluster knows the operation id, but from a write with a longer time to live:
-                // it is the same record.
-                Err(error) if is_reused(&error) && expiry.is_some() => {
+                // The cluster knows the operation id, but from a write with a longer time to live,
+                // or with other differences for its counters: it is the same record.
+                Err(error) if is_reused(&error) && (expiry.is_some() || sets_counters) => {
                     return Ok(WriteOutcome::Repeated);
+                }
+                Err(error)
+                    if error.kind() == ErrorKind::NotCurrent
+                        && sets_counters
+                        && conflicts < MAX_CONFLICTS =>
+                {
+                    conflicts += 1;
+                    tokio::time::sleep((CONFLICT_PAUSE * conflicts).mul_f64(fastrand::f64())).await;
+                }
+                // The error of a retry does not say whether its id is known or too old, but that
+                // of a first attempt does. A document can safely be written again in both cases.
+                Err(error)
+                    if error.kind() == ErrorKind::BadOperation
+                        && self.plan.document().is_some()
+                        && conflicts < MAX_CONFLICTS =>
+                {
+                    conflicts += 1;
+                    retries = OuterRetries::start();
                 }
                 Err(error) => retries.wait(error).await?,
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Whether the record is a document with counters, which must end at the record's numbers.
+    fn sets_counters(&self) -> bool {
+        self.plan.document().is_some()
+            && self
+                .record
+                .edits
+                .iter()
+                .any(|edit| edit.kind == Kind::Counter)
     }
 
     /// Returns the expiry of the record's key, if the keys of the bucket expire as a whole.
@@ -98,6 +128,7 @@ impl RecordWrite {
         ttl: Option<Duration>,
         age: Duration,
     ) -> Result<WriteOutcome, Error> {
+        let sets_counters = self.sets_counters();
         let Self {
             bucket,
             plan,
@@ -133,7 +164,20 @@ impl RecordWrite {
             }
             *has_position = true;
         }
-        let mut write = bucket.change_all(&record.key, record.edits.clone());
+        let mut write = if sets_counters {
+            let stored = bucket.map(&record.key).read().await?;
+            let edits = record
+                .edits
+                .iter()
+                .flat_map(|edit| relative_to(stored.value(), edit));
+            // Without the condition, two imports at once would both add their difference.
+            bucket
+                .change_all(&record.key, edits)
+                .context(stored.context())
+                .only_if_unchanged()
+        } else {
+            bucket.change_all(&record.key, record.edits.clone())
+        };
         if plan.replaces && plan.kind == Kind::Value && !record.is_sibling {
             write = write.context(bucket.get(&record.key).await?.context());
         }
@@ -154,6 +198,28 @@ impl RecordWrite {
     }
 }
 
+/// Turns an increment from zero into one from the stored count. Other edits stay the same.
+fn relative_to(stored: &MapState, edit: &Edit) -> Vec<Edit> {
+    let (&Mutation::Increment(wanted), Some((name, parents))) =
+        (&edit.mutation, edit.path.split_last())
+    else {
+        return vec![edit.clone()];
+    };
+    let parent = parents.iter().try_fold(stored, MapState::map);
+    let mut count = parent.map_or(0, |map| map.counter(name));
+    let mut edits = Vec::new();
+    // A difference beyond 64 bits takes several steps, so that the node reports the overflow.
+    while edits.is_empty() || count != wanted {
+        let step = wanted.saturating_sub(count);
+        count += step;
+        edits.push(Edit {
+            mutation: Mutation::Increment(step),
+            ..edit.clone()
+        });
+    }
+    edits
+}
+
 /// Returns the time until an expiry, which is in milliseconds since the Unix epoch.
 fn time_left(expires_ms: u64) -> Duration {
     Duration::from_millis(expires_ms).saturating_sub(wall())
@@ -163,3 +229,8 @@ fn time_left(expires_ms: u64) -> Duration {
 fn is_reused(error: &Error) -> bool {
     error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
 }
+
+/// How often a document is sent again after a conflict with another writer or an earlier attempt.
+const MAX_CONFLICTS: u32 = 30;
+/// How much the longest pause grows with each conflict.
+const CONFLICT_PAUSE: Duration = Duration::from_millis(10);

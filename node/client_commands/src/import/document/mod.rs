@@ -1,0 +1,319 @@
+//! Turns a record into the edits of a document, in the encoding of `docs/documents.md`.
+//!
+//! No type is guessed. That encoding stores the string `"36"` and the number 36 as the same text,
+//! so a cell is stored as written, and the struct that reads the cell decides its type.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use serde_bytes::ByteBuf;
+use serde_json::value::RawValue;
+
+use super::names;
+use super::number::{whole_number, whole_number_of_table};
+use super::record::{Record, compact, to_text};
+use crate::data::path::FieldPath;
+use crate::exit::UsageError;
+use starling::Kind;
+use starling::wire::{Edit, MAX_ELEMENTS, Mutation, check_path};
+
+/// The options that say how the fields of documents are stored.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct DocumentOptions {
+    /// For documents: a field that is a `Counter`, such as 'visits' or 'stats.visits'. The counter
+    /// is set to the number in the file. May be repeated.
+    #[arg(long = "counter-field", value_name = "FIELD")]
+    counters: Vec<String>,
+    /// For documents: a field that is a `Set`. The file has a JSON array, or a cell with commas
+    /// between the elements. May be repeated.
+    #[arg(long = "set-field", value_name = "FIELD")]
+    sets: Vec<String>,
+    /// For documents: a field that is stored as one piece of JSON, like a `Whole`. May be repeated.
+    #[arg(long = "whole-field", value_name = "FIELD")]
+    wholes: Vec<String>,
+}
+
+/// How records become documents. By default, objects are nested maps, and other fields registers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DocumentSpec {
+    named: Vec<NamedField>,
+}
+
+/// A field that an option names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct NamedField {
+    name: String,
+    path: Vec<String>,
+    storage: Storage,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Storage {
+    Plain,
+    Counter,
+    Set,
+    Whole,
+}
+
+type JsonObject<'a> = BTreeMap<String, &'a RawValue>;
+
+impl DocumentOptions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.counters.is_empty() && self.sets.is_empty() && self.wholes.is_empty()
+    }
+
+    pub(super) fn into_spec(self) -> Result<DocumentSpec, UsageError> {
+        let mut named: Vec<NamedField> = Vec::new();
+        for (storage, fields) in [
+            (Storage::Counter, self.counters),
+            (Storage::Set, self.sets),
+            (Storage::Whole, self.wholes),
+        ] {
+            // Sorted, so that the order of the options does not matter to the progress file.
+            for name in BTreeSet::from_iter(fields) {
+                let path = path_of(&name);
+                let overlaps = |other: &&NamedField| {
+                    other.path.starts_with(&path) || path.starts_with(&other.path)
+                };
+                if let Some(NamedField { name: other, .. }) = named.iter().find(overlaps) {
+                    return Err(UsageError(format!(
+                        "the options for the fields {other} and {name} overlap; nothing was \
+                         imported: remove one of them"
+                    )));
+                }
+                named.push(NamedField {
+                    name,
+                    path,
+                    storage,
+                });
+            }
+        }
+        Ok(DocumentSpec { named })
+    }
+}
+
+impl DocumentSpec {
+    /// Returns the fields that the options name.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.named.iter().map(|field| field.name.as_str())
+    }
+
+    /// Returns the edits that create the document in an empty key.
+    pub(super) fn edits(&self, record: &Record) -> Result<Vec<Edit>, String> {
+        let mut edits = Vec::new();
+        if let Some(json) = record.json() {
+            self.push_object(&[], Storage::Plain, json, &mut edits)?;
+        }
+        for (heading, cell) in record.filled_cells() {
+            if heading.is_empty() {
+                return Err(format!(
+                    "the column with {cell:?} has no name: give it a heading"
+                ));
+            }
+            let path = path_of(heading);
+            let named = self
+                .named
+                .iter()
+                .find(|field| names::is_same_trimmed(&field.name, heading));
+            let (path, storage) = named.map_or((&path, Storage::Plain), |field| {
+                (&field.path, field.storage)
+            });
+            push_field(path, of_cell(storage, cell), &mut edits)?;
+        }
+        if edits.is_empty() {
+            return Err("all fields are empty, so the document would not exist".to_owned());
+        }
+        Ok(edits)
+    }
+
+    /// Members inherit the storage of their object, which is how a map of counters is named.
+    fn push_object(
+        &self,
+        parent: &[String],
+        inherited: Storage,
+        json: &str,
+        edits: &mut Vec<Edit>,
+    ) -> Result<(), String> {
+        for (name, value) in self.members(parent, json)? {
+            let path = [parent, &[name]].concat();
+            let named = self.named.iter().find(|field| field.path == path);
+            let storage = named.map_or(inherited, |field| field.storage);
+            let json = value.get();
+            if json.starts_with('{') && storage != Storage::Whole {
+                self.push_object(&path, storage, json, edits)?;
+            } else if json != "null" {
+                push_field(&path, of_json(storage, json), edits)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Parses an object. Members that an option names get the option's spelling, as columns do.
+    fn members<'a>(&self, parent: &[String], json: &'a str) -> Result<JsonObject<'a>, String> {
+        let mut members: JsonObject<'_> =
+            serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let wanted = self
+            .named
+            .iter()
+            .filter_map(|field| field.path.strip_prefix(parent)?.first());
+        for name in wanted.clone() {
+            let similar = members.keys().filter(|own| {
+                names::is_similar(own, name) && wanted.clone().all(|other| other != *own)
+            });
+            let similar: Vec<&str> = similar.map(String::as_str).collect();
+            if !similar.is_empty() && !members.contains_key(name) {
+                let own = names::find(name, &similar)?.to_owned();
+                let value = members.remove(&own);
+                members.extend(value.map(|value| (name.clone(), value)));
+            }
+        }
+        Ok(members)
+    }
+
+    /// Whether a record has a named field, even an empty one. A row has all named fields, because
+    /// the header of its table was checked.
+    pub(super) fn has_field(&self, record: &Record, name: &str) -> bool {
+        let path = path_of(name);
+        record.json().is_none_or(|json| {
+            let found = path
+                .iter()
+                .enumerate()
+                .try_fold(json, |json, (depth, name)| {
+                    let mut members = self.members(path.get(..depth)?, json).ok()?;
+                    members.remove(name).map(RawValue::get)
+                });
+            found.is_some()
+        })
+    }
+
+    /// Returns a warning if a cell has a number or a boolean in a spreadsheet's notation. Such a
+    /// cell is neither converted nor refused, because the field may be a string.
+    pub(super) fn notation_warning(&self, record: &Record) -> Option<String> {
+        let is_digits = |text: &str| {
+            !text.is_empty()
+                && text
+                    .bytes()
+                    .all(|byte| byte.is_ascii_digit() || byte == b'.')
+        };
+        let (heading, cell) = record.filled_cells().find(|(heading, cell)| {
+            let parts = cell.trim_start_matches('-').split_once(',');
+            let is_number = parts.is_some_and(|(left, right)| is_digits(left) && is_digits(right));
+            (is_number || matches!(*cell, "TRUE" | "FALSE" | "True" | "False"))
+                && self
+                    .names()
+                    .all(|name| !names::is_same_trimmed(name, heading))
+        })?;
+        Some(format!(
+            "{cell:?} in the column {heading} is stored as written, so only a string can read it: \
+             if such cells are numbers or booleans, write them like 1234.5 or true, and import the \
+             file again"
+        ))
+    }
+}
+
+/// Splits a heading or an option at its dots. A text that is no path, such as `No.`, is one name.
+fn path_of(text: &str) -> Vec<String> {
+    let text = names::trim(text);
+    let path = text.parse::<FieldPath>().ok().and_then(|path| {
+        path.names()
+            .iter()
+            .map(|name| String::from_utf8(name.clone()).ok())
+            .collect()
+    });
+    path.unwrap_or_else(|| vec![text.to_owned()])
+}
+
+/// The content of a field that is not a map.
+enum Content {
+    Register(String),
+    Counter(i64),
+    Set(BTreeSet<String>),
+}
+
+fn of_json(storage: Storage, json: &str) -> Result<Content, String> {
+    let text = |json: &str| {
+        let text = to_text(json).map_err(|error| error.to_string())?;
+        text.ok_or_else(|| "a set cannot hold null".to_owned())
+    };
+    Ok(match storage {
+        Storage::Plain => Content::Register(text(json)?),
+        Storage::Whole => Content::Register(compact(json).map_err(|error| error.to_string())?),
+        Storage::Counter => Content::Counter(whole_number(&text(json)?)?),
+        Storage::Set => {
+            let elements: Vec<&RawValue> = serde_json::from_str(json)
+                .map_err(|error| format!("a set needs a JSON array ({error})"))?;
+            Content::Set(
+                elements
+                    .iter()
+                    .map(|element| text(element.get()))
+                    .collect::<Result<_, _>>()?,
+            )
+        }
+    })
+}
+
+fn of_cell(storage: Storage, cell: &str) -> Result<Content, String> {
+    match storage {
+        Storage::Plain => Ok(Content::Register(cell.to_owned())),
+        Storage::Counter => whole_number_of_table(cell).map(Content::Counter),
+        Storage::Whole => {
+            let json: &RawValue = serde_json::from_str(cell).map_err(|error| {
+                format!("--whole-field needs JSON, but the cell has {cell:?} ({error})")
+            })?;
+            of_json(storage, json.get())
+        }
+        Storage::Set if cell.trim_start().starts_with('[') => of_json(storage, cell),
+        Storage::Set if cell.trim().contains([';', '|', '\n', '\r']) => Err(format!(
+            "{cell:?} could be one element or several: separate elements by commas, or write a \
+             JSON array"
+        )),
+        Storage::Set => {
+            let elements = cell
+                .split(',')
+                .map(str::trim)
+                .filter(|element| !element.is_empty());
+            Ok(Content::Set(elements.map(str::to_owned).collect()))
+        }
+    }
+}
+
+/// Adds the edits of one field, or returns an error that names the field.
+fn push_field(
+    names: &[String],
+    content: Result<Content, String>,
+    edits: &mut Vec<Edit>,
+) -> Result<(), String> {
+    let invalid = |why: String| format!("the field {:?}: {why}", names.join("."));
+    let path: Vec<ByteBuf> = names.iter().cloned().map(ByteBuf::from).collect();
+    check_path(&path).map_err(|error| {
+        invalid(format!(
+            "{error}: rename the field, or pass its parent to --whole-field"
+        ))
+    })?;
+    let (kind, mutations) = match content.map_err(invalid)? {
+        Content::Register(text) => (Kind::Register, vec![Mutation::Put(ByteBuf::from(text))]),
+        Content::Counter(count) => (Kind::Counter, vec![Mutation::Increment(count)]),
+        Content::Set(elements) => {
+            let elements: Vec<ByteBuf> = elements.into_iter().map(ByteBuf::from).collect();
+            let chunks = elements.chunks(MAX_ELEMENTS);
+            (
+                Kind::Set,
+                chunks.map(|chunk| Mutation::Add(chunk.to_vec())).collect(),
+            )
+        }
+    };
+    for mutation in mutations {
+        mutation
+            .check()
+            .map_err(|error| invalid(error.to_string()))?;
+        edits.push(Edit {
+            path: path.clone(),
+            kind,
+            mutation,
+        });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
