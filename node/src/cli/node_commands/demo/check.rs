@@ -6,18 +6,18 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use tokio::task::JoinSet;
 
-use super::packages::{PACKAGES, Packages, SECTIONS, SIZES};
+use super::packages::{PACKAGES, Package, Packages, SECTIONS, SIZES};
 use super::steps::Steps;
 use super::word_count::{WORDS, WordCounts};
 use starling::{Client, Error};
 use views::clock::Stopwatch;
 use views::report::ClusterReport;
-use views::text::{excerpt, group_digits};
+use views::text::group_digits;
 
 /// The expected content of a key.
 #[derive(Debug, Clone)]
 enum Expected {
-    Record(String),
+    Document(Package),
     Members(BTreeSet<String>),
     Count(i64),
 }
@@ -52,8 +52,8 @@ pub(super) async fn compare(
     client.refresh().await?;
     let mut all = Vec::new();
     let records = packages.records.iter();
-    let records = records.map(|(key, text)| (key, Expected::Record(text.clone())));
-    all.extend(compare_bucket(client, PACKAGES, "records", records, steps).await?);
+    let records = records.map(|(key, package)| (key, Expected::Document(package.clone())));
+    all.extend(compare_bucket(client, PACKAGES, "documents", records, steps).await?);
     let sections = packages.sections.iter();
     let sections = sections.map(|(key, keys)| (key, Expected::Members(keys.clone())));
     all.extend(compare_bucket(client, SECTIONS, "sets", sections, steps).await?);
@@ -140,11 +140,10 @@ async fn check_key(
     for owner in client.owners(bucket, &key) {
         let handle = client.bucket(bucket);
         let found = match &expected {
-            Expected::Record(text) => {
-                let read = handle.get(&key).local().on_node(owner.node).await?;
-                let is_equal = matches!(read.siblings(), [one] if one.as_ref() == text.as_bytes());
-                let all = || excerpt(&read.siblings().concat(), 60);
-                (!is_equal).then(|| format!("{} values: {}", read.siblings().len(), all()))
+            Expected::Document(package) => {
+                let read = client.documents::<Package>(bucket).get_or_default(&key);
+                let read = read.local().on_node(owner.node).await?.into_value();
+                (read != *package).then(|| format!("{read:?} instead of {package:?}"))
             }
             Expected::Members(members) => {
                 let read = handle.set(&key).members();

@@ -3,7 +3,7 @@
 //!
 //! | bucket | kind | key | contents |
 //! |---|---|---|---|
-//! | `packages` | value | name:architecture | the package's record |
+//! | `packages` | map | name:architecture | the package's record, as a document |
 //! | `sections` | set | section | the keys of its packages |
 //! | `sizes` | counter | section | the installed size of its packages, in KiB |
 
@@ -19,17 +19,20 @@ use serde_json::{Value, json};
 use super::steps::Steps;
 use super::{IS_UNOPTIMISED, run_tool};
 use client_commands::import::{
-    Format, Import, ImportPlan, ImportSummary, KeySpec, SourceFile, ValueSpec,
+    DocumentSpec, Format, Import, ImportPlan, ImportSummary, KeySpec, SourceFile, ValueSpec,
 };
 use starling::{Client, Kind};
 use views::clock::Stopwatch;
 use views::text::{group_digits, per_second};
 
+/// The document of a package. Every field is a register, and so can be read as text.
+pub(super) type Package = BTreeMap<String, String>;
+
 /// The data that the cluster must have after the import.
 #[derive(Debug, Default)]
 pub(super) struct Packages {
     /// Records of packages, by key.
-    pub(super) records: BTreeMap<String, String>,
+    pub(super) records: BTreeMap<String, Package>,
     /// Keys of the packages in each section.
     pub(super) sections: BTreeMap<String, BTreeSet<String>>,
     /// Total installed size of each section.
@@ -54,8 +57,9 @@ pub(super) async fn import(
     let count = group_digits(u64::try_from(records.len())?);
     steps.done(format_args!("{count} {source}"), watch.elapsed())?;
     let field = |name: &str| ValueSpec::Field(name.to_owned());
+    let document = ValueSpec::Document(DocumentSpec::default());
     for (bucket, kind, key, value) in [
-        (PACKAGES, Kind::Value, "key", ValueSpec::Record),
+        (PACKAGES, Kind::Map, "key", document),
         (SECTIONS, Kind::Set, "section", field("key")),
         (SIZES, Kind::Counter, "section", field("installed_size")),
     ] {
@@ -122,7 +126,14 @@ impl Packages {
             *packages.sizes.entry(text("section")).or_default() += size;
             let section = packages.sections.entry(text("section")).or_default();
             section.insert(text("key"));
-            packages.records.insert(text("key"), record.to_string());
+            let fields = record.as_object().into_iter().flatten();
+            let fields = fields.map(|(name, value)| {
+                let text = value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned);
+                (name.clone(), text)
+            });
+            packages.records.insert(text("key"), fields.collect());
         }
         packages
     }
@@ -211,6 +222,7 @@ mod tests {
         let records: Vec<_> = lines.iter().map(|line| record(line).unwrap()).collect();
         let packages = Packages::from_records(&records);
         assert_eq!(packages.records.len(), 3);
+        assert_eq!(packages.records["a:all"]["section"], "libs");
         assert_eq!(packages.sizes["libs"], 15);
         assert_eq!(packages.sizes["none"], 0);
         assert!(packages.sections["libs"].contains("b:all"));
