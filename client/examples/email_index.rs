@@ -1,4 +1,4 @@
-//! An index by e-mail address that follows a bucket of users.
+//! A second bucket that lists users by e-mail address, kept up to date by a watch.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
 use serde::{Deserialize, Serialize};

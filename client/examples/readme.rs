@@ -16,6 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
     client.create_bucket("customers").kind(Kind::Map).await?;
+    client.create_index("customers", "name").await?;
     let customers = client.documents::<Customer>("customers");
 
     // Concurrent edits merge, even across a network partition: every visit counts.
@@ -23,5 +24,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Each request chooses its consistency. After a write to three replicas, one is enough.
     let ada = customers.get_or_default("ada").r(1).await?;
     println!("{} visits", ada.visits);
+    // An index finds documents by a field, as consistently as a read.
+    let unnamed = customers.find("name").eq("").collect().await?;
+    println!("{} without a name", unnamed.len());
     Ok(())
 }

@@ -81,6 +81,7 @@ async fn the_commands_for_data_and_guarantees_work_as_printed() -> anyhow::Resul
         "docs/guarantees.md",
         "docs/strong-keys.md",
         "docs/watches.md",
+        "docs/indexes.md",
         "docs/backup.md",
     ] {
         let page = Page::read(page)?;
@@ -188,6 +189,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         "docs/guarantees.md",
         "docs/data-types.md",
         "docs/documents.md",
+        "docs/indexes.md",
         "docs/strong-keys.md",
         "docs/watches.md",
     ] {
