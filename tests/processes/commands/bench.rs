@@ -127,3 +127,25 @@ async fn a_benchmark_changes_only_its_own_data_unless_told_to_overwrite() -> any
     }
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn benchmarks_find_their_documents_and_refill_their_queue() -> anyhow::Result<()> {
+    let cluster = Cluster::start(one_node()).await?;
+    for (flags, reads, jobs) in [
+        ("find --prefix a", 123, 0),
+        ("document-get --prefix a --no-load", 123, 0),
+        ("indexed-update --prefix a --bucket bench-indexed", 0, 0),
+        ("document-update", 0, 0),
+        // Each round has one find, and two writes for each of its twenty jobs.
+        ("find-queue --concurrency 1", 3, 60),
+    ] {
+        let line = format!("bench --keys 30 --count 123 --json --workload {flags}");
+        let output = cluster.run_line(&line).await?;
+        ensure!(output.code == 0, "{line}: {output:?}");
+        let report: Value = serde_json::from_str(&output.out)?;
+        ensure!(report["reads"]["operations"] == reads, "{line}: {report}");
+        ensure!(report["elements_read"] == jobs, "{line}: {report}");
+        ensure!(report["not_found"] == 0, "{line}: {report}");
+    }
+    cluster.finish()
+}

@@ -31,7 +31,7 @@ impl LatencyLog {
         let mut file = BufWriter::new(file);
         Ok(Self {
             path: path.to_owned(),
-            file: writeln!(file, "unix_micros,latency_micros,result").map(|()| file),
+            file: writeln!(file, "unix_micros,latency_micros,result,operation").map(|()| file),
             began: Duration::ZERO,
         })
     }
@@ -43,11 +43,11 @@ impl LatencyLog {
     }
 
     /// Adds an operation that was due this long after the start.
-    pub(super) fn record(&mut self, due: Duration, micros: u64, is_ok: bool) {
+    pub(super) fn record(&mut self, name: &str, due: Duration, micros: u64, is_ok: bool) {
         let due = (self.began + due).as_micros();
         let result = if is_ok { "ok" } else { "failed" };
         if let Ok(file) = &mut self.file
-            && let Err(error) = writeln!(file, "{due},{micros},{result}")
+            && let Err(error) = writeln!(file, "{due},{micros},{result},{name}")
         {
             self.file = Err(error);
         }
@@ -75,13 +75,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log.csv");
         let mut log = LatencyLog::create(&path).unwrap();
-        log.record(Duration::from_millis(1), 250, true);
-        log.record(Duration::from_millis(2), 9_000, false);
+        log.record("get", Duration::from_millis(1), 250, true);
+        log.record("put", Duration::from_millis(2), 9_000, false);
         log.finish().unwrap();
         assert!(LatencyLog::create(&path).is_err());
         assert_eq!(
             fs::read_to_string(path).unwrap(),
-            "unix_micros,latency_micros,result\n1000,250,ok\n2000,9000,failed\n"
+            "unix_micros,latency_micros,result,operation\n1000,250,ok,get\n2000,9000,failed,put\n"
         );
     }
 
@@ -91,7 +91,7 @@ mod tests {
         let mut log = LatencyLog::create(&directory.path().join("log.csv")).unwrap();
         let read_only = File::open(&log.path).unwrap();
         log.file = Ok(BufWriter::with_capacity(0, read_only));
-        log.record(Duration::ZERO, 1, true);
+        log.record("get", Duration::ZERO, 1, true);
         let error = log.finish().unwrap_err().to_string();
         assert!(
             error.contains("some operations are missing from") && error.ends_with("log.csv"),

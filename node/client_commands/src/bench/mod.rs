@@ -9,10 +9,12 @@
 //! Files: `workload` the kinds of operations · `operations` running one · `worker` the loop ·
 //! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
 //! processes · `report` the result · `latency_log` the single latencies · `other_data` keys that
-//! a benchmark must not change · `distribution` the choice of keys · `ycsb` its workloads.
+//! a benchmark must not change · `distribution` the choice of keys · `ycsb` its workloads ·
+//! `documents` the workloads on documents and their index.
 
 mod cpu;
 mod distribution;
+mod documents;
 mod latency_log;
 mod operations;
 mod other_data;
@@ -82,7 +84,8 @@ pub struct BenchOptions {
     /// Size of a value, at most 1MiB.
     #[arg(long, default_value = "100B", value_name = "SIZE", value_parser = value_size)]
     value_size: ByteSize,
-    /// Number of keys; 100,000 if omitted, 1,000 for `watch`, and 1 for workloads on --elements.
+    /// Number of keys; 100,000 if omitted, 1,000 for `watch` and `find-queue`, and 1 for workloads
+    /// on --elements.
     #[arg(long, value_name = "COUNT",
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     keys: Option<u64>,
@@ -112,7 +115,7 @@ pub struct BenchOptions {
     /// Replicas of each key, if the bucket is created.
     #[arg(long, value_name = "COUNT")]
     n: Option<u8>,
-    /// The bucket, created if it does not exist; bench-KIND if omitted.
+    /// The bucket, created if it does not exist; bench-KIND or bench-indexed if omitted.
     #[arg(long)]
     bucket: Option<String>,
     /// Prefix of all keys; random if omitted, so that runs do not share keys.
@@ -129,7 +132,7 @@ pub struct BenchOptions {
     /// Process ids of the nodes, if they run on this machine; detected if omitted.
     #[arg(long, value_delimiter = ',', value_name = "PID")]
     pids: Vec<u32>,
-    /// Write the start time and the latency of each operation to this new file, as CSV.
+    /// Write the start time, latency, result and name of each operation to this new file, as CSV.
     #[arg(long, value_name = "FILE")]
     latency_log: Option<PathBuf>,
 }
@@ -144,6 +147,7 @@ impl BenchOptions {
         let elements = self.workload.elements(self.elements);
         let default = match self.workload {
             Workload::Watch => WATCHED_KEYS,
+            Workload::FindQueue => WAITING_JOBS,
             _ if elements.is_preloaded => 1,
             _ => KEYS,
         };
@@ -187,6 +191,11 @@ pub async fn run(
     other_data::check(client, &options, &bucket).await?;
     let log = options.latency_log.as_deref().map(LatencyLog::create);
     let log = log.transpose()?;
+    if options.workload.has_index() {
+        documents::prepare_index(client, &bucket)
+            .await
+            .context("nothing was measured, because the index is not ready")?;
+    }
     let monitor = ProcessMonitor::new(&options.pids, client, port_in);
     if let Some(requested) = options
         .concurrency
@@ -237,6 +246,7 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
     let name = options.bucket.clone();
     let name = name.unwrap_or_else(|| match options.workload {
         Workload::RateLimit => "bench-limits".to_owned(),
+        workload if workload.has_index() => "bench-indexed".to_owned(),
         _ => format!("bench-{kind}"),
     });
     let topology = client.topology();
@@ -303,6 +313,7 @@ fn draw_progress(count: Option<u64>) -> ProgressBar {
 
 const KEYS: u64 = 100_000;
 const WATCHED_KEYS: u64 = 1_000;
+const WAITING_JOBS: u64 = 1_000;
 const CONCURRENCY: u16 = 64;
 /// Each concurrent writer of a key may leave a sibling. A key may have twice as many.
 const WRITERS_PER_KEY: u64 = 32;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::worker::Benchmark;
-use super::workload::{Workload, ycsb};
+use super::workload::{Workload, documents, ycsb};
 use starling::{Bucket, Client, Context, Error, Key, Query, Scan, StrongBucket, Write};
 
 /// Runs single operations of a benchmark.
@@ -24,6 +24,8 @@ pub(super) struct OperationResult {
     pub(super) elements: u64,
     /// A get has found no value.
     pub(super) is_not_found: bool,
+    /// The jobs that a find has returned.
+    pub(super) hits: Vec<Key>,
 }
 
 impl OperationRunner<'_> {
@@ -31,6 +33,7 @@ impl OperationRunner<'_> {
     pub(super) async fn read(&mut self, key: String) -> Result<OperationResult, Error> {
         match self.benchmark.workload {
             ycsb!() => self.run_ycsb(true).await,
+            documents!() => self.read_document(key).await,
             Workload::SetContains => self.contains(key).await,
             Workload::MapGet => self.read_field(key).await,
             Workload::Scan => self.scan_page(key).await,
@@ -58,8 +61,8 @@ impl OperationRunner<'_> {
                 let read = self.with_r(self.bucket.get(key)).await?;
                 Ok(OperationResult {
                     context: Some(read.context().clone()),
-                    elements: 0,
                     is_not_found: read.siblings().is_empty(),
+                    ..OperationResult::default()
                 })
             }
         }
@@ -110,6 +113,7 @@ impl OperationRunner<'_> {
                 Ok(OperationResult::default())
             }
             ycsb!() => self.run_ycsb(false).await,
+            documents!() => self.update_document(key).await,
             Workload::Queue => self.work(key).await,
             Workload::Watch => self.put_watched(key, context).await,
             Workload::Put
@@ -215,6 +219,7 @@ impl OperationRunner<'_> {
             | Workload::StrongGet
             | Workload::Watch
             | ycsb!()
+            | documents!()
             | Workload::Lock => {
                 self.bucket.set(key).add_all(numbers.map(element)).await?;
             }

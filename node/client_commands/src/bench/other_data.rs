@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
 
 use super::BenchOptions;
+use super::documents::{BODY, TAG};
 use super::operations::{ELEMENT, FIELD};
 use super::worker::{Benchmark, value_text};
 use super::workload::Workload;
@@ -29,7 +30,10 @@ pub(super) async fn check(
     }
     // These write more keys than can be named beforehand.
     ensure!(
-        !matches!(workload, Workload::YcsbD | Workload::YcsbE),
+        !matches!(
+            workload,
+            Workload::YcsbD | Workload::YcsbE | Workload::FindQueue
+        ),
         "this workload inserts keys, which may replace others; nothing was changed: leave out \
          --prefix or --bucket, or pass --overwrite"
     );
@@ -94,6 +98,9 @@ async fn has_other_data(
 
 /// Whether a benchmark could have written this part of a key.
 fn is_own(edit: &Edit) -> bool {
+    if matches!(&edit.path[..], [name] if [TAG, BODY].map(str::as_bytes).contains(&&name[..])) {
+        return true;
+    }
     let is_named = |name: &[u8], start: &str| {
         let number = name.strip_prefix(start.as_bytes());
         number.is_some_and(|digits| digits.len() == 10 && digits.iter().all(u8::is_ascii_digit))

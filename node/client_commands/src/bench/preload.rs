@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::operations::{ELEMENTS_PER_WRITE, OperationResult, OperationRunner};
 use super::worker::{Benchmark, KeyContexts};
+use super::workload::{Workload, documents};
 use super::{BenchOptions, draw_progress};
 use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
@@ -106,6 +107,8 @@ async fn write(
         runner.preload(key, from).await
     } else if benchmark.workload.is_ycsb() {
         runner.write_record(number).await
+    } else if matches!(benchmark.workload, documents!()) {
+        runner.create_document(benchmark.key(number)).await
     } else {
         runner.write(benchmark.key(number), None).await
     }

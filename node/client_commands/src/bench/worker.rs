@@ -17,6 +17,7 @@ use hdrhistogram::Histogram;
 
 use super::BenchOptions;
 use super::distribution::Distribution;
+use super::documents::{JobQueue, QueueStep};
 use super::latency_log::LatencyLog;
 use super::operations::{OperationResult, OperationRunner};
 use super::schedule::{Schedule, ScheduledOperation};
@@ -37,7 +38,7 @@ pub(super) struct Benchmark {
     pub(super) w: Option<u8>,
     pub(super) durability: Option<Durability>,
     pub(super) bucket: String,
-    prefix: String,
+    pub(super) prefix: String,
     pub(super) keys: u64,
     pub(super) distribution: Distribution,
     reads: u8,
@@ -51,6 +52,7 @@ pub(super) struct Benchmark {
     pub(super) inserted: AtomicU64,
     /// For `watch`: a copy of each key.
     pub(super) watched: BTreeMap<String, tokio::sync::Mutex<Live>>,
+    jobs: JobQueue,
     tally: Mutex<OperationTally>,
 }
 
@@ -114,6 +116,7 @@ impl Benchmark {
             appended: AtomicU64::new(0),
             inserted: AtomicU64::new(0),
             watched: BTreeMap::new(),
+            jobs: JobQueue::new(),
             tally: Mutex::new(OperationTally::new()?),
         })
     }
@@ -211,19 +214,30 @@ impl Benchmark {
 impl BenchWorker {
     async fn run(mut self) {
         while let Some(operation) = self.benchmark.next() {
+            let step = match self.benchmark.workload {
+                Workload::FindQueue => self.benchmark.jobs.next().await,
+                _ => None,
+            };
             let overdue = self.benchmark.wait_for(operation).await;
             let key = self.draw_key();
             let percentile = self.random.u8(..100);
-            let is_read = self
-                .benchmark
-                .workload
-                .is_read(percentile, self.benchmark.reads);
+            let is_read = step == Some(QueueStep::Find)
+                || self
+                    .benchmark
+                    .workload
+                    .is_read(percentile, self.benchmark.reads);
             let watch = Stopwatch::start();
-            let result = self.run_until_end(key, is_read).await;
+            let result = self.run_until_end(key, is_read, step.as_ref()).await;
             let latency = overdue + watch.elapsed();
             let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+            if let Some(step) = &step {
+                let hits = result.as_ref().map(|result| result.hits.as_slice());
+                self.benchmark.jobs.advance(step, hits.unwrap_or_default());
+            }
             if let Some(log) = &mut self.benchmark.tally().log {
-                log.record(operation.due, micros, result.is_ok());
+                let names = self.benchmark.workload.names();
+                let name = if is_read { names.read } else { names.write };
+                log.record(name, operation.due, micros, result.is_ok());
             }
             match result {
                 Ok(result) => {
@@ -250,9 +264,14 @@ impl BenchWorker {
     }
 
     /// Runs an operation for as long as the schedule allows. Returns the message of its error.
-    async fn run_until_end(&mut self, key: u64, is_read: bool) -> Result<OperationResult, String> {
+    async fn run_until_end(
+        &mut self,
+        key: u64,
+        is_read: bool,
+        step: Option<&QueueStep>,
+    ) -> Result<OperationResult, String> {
         let left = self.benchmark.schedule.time_left();
-        let operation = self.run_operation(key, is_read);
+        let operation = self.run_operation(key, is_read, step);
         let result = match left {
             Some(left) => tokio::time::timeout(left, operation).await,
             None => Ok(operation.await),
@@ -263,7 +282,12 @@ impl BenchWorker {
         }
     }
 
-    async fn run_operation(&mut self, key: u64, is_read: bool) -> Result<OperationResult, Error> {
+    async fn run_operation(
+        &mut self,
+        key: u64,
+        is_read: bool,
+        step: Option<&QueueStep>,
+    ) -> Result<OperationResult, Error> {
         let benchmark = Arc::clone(&self.benchmark);
         let number = self.first + key * self.step;
         let slot = usize::try_from(key).ok();
@@ -274,7 +298,9 @@ impl BenchWorker {
             bucket: &self.bucket,
             random: &mut self.random,
         };
-        if is_read {
+        if let Some(step) = step {
+            runner.run_step(step).await
+        } else if is_read {
             runner.read(benchmark.key(number)).await
         } else {
             runner.write(benchmark.key(number), context).await

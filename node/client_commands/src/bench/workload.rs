@@ -56,6 +56,17 @@ pub(super) enum Workload {
     Lock,
     /// Watch every key, write values, and wait until the watch has shown each.
     Watch,
+    /// Find single documents by a unique field. Declares an index of the field `bench-tag`.
+    Find,
+    /// Read the documents of `find` by their keys.
+    DocumentGet,
+    /// Assign a new value to one field of documents.
+    DocumentUpdate,
+    /// Like `document-update`, with an index of that field.
+    IndexedUpdate,
+    /// Find twenty of --keys new documents by an index, mark them as done, and add as many. Each
+    /// find and each write counts as one operation.
+    FindQueue,
     /// YCSB A: half reads, half updates.
     YcsbA,
     /// YCSB B: 95 % reads, and updates.
@@ -83,6 +94,18 @@ macro_rules! ycsb {
 }
 pub(super) use ycsb;
 
+/// The pattern of the workloads on documents.
+macro_rules! documents {
+    () => {
+        Workload::Find
+            | Workload::DocumentGet
+            | Workload::DocumentUpdate
+            | Workload::IndexedUpdate
+            | Workload::FindQueue
+    };
+}
+pub(super) use documents;
+
 impl Workload {
     /// Returns the kind of bucket that the workload needs.
     pub(super) fn kind(self) -> BucketKind {
@@ -98,7 +121,11 @@ impl Workload {
             | Self::Members
             | Self::Length
             | Self::Estimate => Kind::Set,
-            Self::MapUpdate | Self::MapIncrement | Self::MapGet | Self::MapRemove => Kind::Map,
+            Self::MapUpdate
+            | Self::MapIncrement
+            | Self::MapGet
+            | Self::MapRemove
+            | documents!() => Kind::Map,
             Self::HllAdd => Kind::Sketch,
             Self::ListPush => Kind::List,
             ycsb!() => Kind::Register,
@@ -111,6 +138,8 @@ impl Workload {
             Self::Put | Self::Get | Self::Mixed | Self::StrongPut | Self::StrongGet => {
                 ("get", "put")
             }
+            Self::Find | Self::FindQueue => ("find", "write"),
+            Self::DocumentGet | Self::DocumentUpdate | Self::IndexedUpdate => ("get", "update"),
             Self::Lock => ("holder", "lock"),
             Self::Watch => ("get", "watch"),
             Self::Counter | Self::RateLimit | Self::MapIncrement => ("read", "incr"),
@@ -145,6 +174,8 @@ impl Workload {
             | Self::Length
             | Self::Estimate
             | Self::YcsbC
+            | Self::Find
+            | Self::DocumentGet
             | Self::StrongGet => true,
             Self::YcsbA | Self::YcsbF => percentile < 50,
             Self::YcsbB | Self::YcsbD | Self::YcsbE => percentile < 95,
@@ -161,6 +192,9 @@ impl Workload {
             | Self::ListPush
             | Self::StrongPut
             | Self::Watch
+            | Self::DocumentUpdate
+            | Self::IndexedUpdate
+            | Self::FindQueue
             | Self::Lock => false,
         }
     }
@@ -199,6 +233,7 @@ impl Workload {
             | Self::StrongGet
             | Self::Watch
             | ycsb!()
+            | documents!()
             | Self::Lock => KeyElements::default(),
         }
     }
@@ -215,7 +250,15 @@ impl Workload {
 
     /// Whether every key must be written before the measurement.
     pub(super) fn loads_keys(self) -> bool {
-        matches!(self, Self::Get | Self::Mixed | Self::StrongGet | ycsb!())
+        matches!(
+            self,
+            Self::Get | Self::Mixed | Self::StrongGet | ycsb!() | documents!()
+        )
+    }
+
+    /// Whether the bucket needs an index. `document-get` shares the documents of `find`.
+    pub(super) fn has_index(self) -> bool {
+        matches!(self, documents!()) && self != Self::DocumentUpdate
     }
 
     pub(super) fn is_ycsb(self) -> bool {
