@@ -32,6 +32,8 @@ pub struct SeedRunner {
 struct Results<I> {
     seeds: Mutex<I>,
     coverage: Mutex<Coverage>,
+    /// The XOR of the hashes of all traces. A change that keeps the behaviour keeps this too.
+    traces: Mutex<u64>,
     failures: Mutex<FailedSeeds>,
 }
 
@@ -45,6 +47,7 @@ impl<I: Iterator<Item = u64>> Results<I> {
             let invariant = match panic::catch_unwind(|| run(seed, false)) {
                 Ok(Ok(report)) => {
                     lock(&self.coverage).join(&report.coverage);
+                    *lock(&self.traces) ^= report.trace;
                     continue;
                 }
                 Ok(Err(failure)) => {
@@ -74,6 +77,7 @@ impl SeedRunner {
         let results = Results {
             seeds: Mutex::new(seeds.into_iter()),
             coverage: Mutex::default(),
+            traces: Mutex::default(),
             failures: Mutex::default(),
         };
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
@@ -88,7 +92,8 @@ impl SeedRunner {
             .unwrap_or_else(PoisonError::into_inner);
         let runs = coverage.of("a run ended");
         let took = began.elapsed().as_secs_f64();
-        println!("{runs} seeds passed in {took:.0} s:\n{coverage}");
+        let traces = *lock(&results.traces);
+        println!("{runs} seeds passed in {took:.0} s, traces {traces:016x}:\n{coverage}");
         println!(
             "the runs in which two features met:{}",
             coverage.table_of_pairs()
