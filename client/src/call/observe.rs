@@ -101,7 +101,7 @@ impl ClientCore {
                 (bucket.to_owned(), Some(token))
             }
             Some((bucket, Location::RingPartition(_))) => (bucket.to_owned(), None),
-            None => (String::new(), None),
+            None => (request.bucket().unwrap_or_default().to_owned(), None),
         }
     }
 }
@@ -193,6 +193,7 @@ fn name(request: &Request) -> &'static str {
         Request::ShowBucket { .. } => "show_bucket",
         Request::ChangeBucket { .. } => "change_bucket",
         Request::Indexes { .. } => "list_indexes",
+        Request::Find(_) => "find",
         Request::Sample(_) => "sample",
         Request::Status => "status",
         Request::Contents(_) => "contents",

@@ -68,8 +68,9 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::InSession(session) => session.work.bucket_and_partition_key(),
         Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
         Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
-        // Watches and backups choose their owners themselves.
-        Request::Watch(_)
+        // Finds, watches and backups choose their owners themselves.
+        Request::Find(_)
+        | Request::Watch(_)
         | Request::Backup(_)
         | Request::Topology
         | Request::Forming
@@ -108,6 +109,7 @@ pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
 /// which a node answers from memory, and for one about a lease, which must not wait behind others.
 pub(super) fn queued_access(request: &Request) -> Option<Access> {
     let access = match request {
+        Request::Find(_) => return Some(Access::Read),
         Request::Strong(strong) => match strong.action {
             StrongAction::Get => Access::Read,
             StrongAction::Write { .. } => Access::Write,
@@ -173,6 +175,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Read(read) => read.timeout_ms = allowed_ms,
         Request::Scan(scan) => scan.timeout_ms = allowed_ms,
         Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
+        Request::Find(find) => find.timeout_ms = allowed_ms,
         Request::Sample(sample) => sample.timeout_ms = allowed_ms,
         Request::Watch(watch) => watch.timeout_ms = allowed_ms.saturating_sub(watch.wait_ms).max(1),
         Request::Backup(BackupRequest::Read(read)) => read.timeout_ms = allowed_ms,

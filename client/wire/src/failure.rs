@@ -56,6 +56,10 @@ impl FailureCode {
     pub const UNSCANNABLE_KEY: Self = Self::of("unscannable_key");
     /// The node does not keep up. It still serves a client that has found no better owner.
     pub const LAGGING: Self = Self::of("lagging");
+    /// The field of a find has no index.
+    pub const UNKNOWN_INDEX: Self = Self::of("unknown_index");
+    /// Too few owners have finished building the index of a find.
+    pub const INDEX_BUILDING: Self = Self::of("index_building");
 
     const fn of(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))

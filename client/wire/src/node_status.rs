@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ForeignNode, Role, Status};
+use super::{ForeignNode, IndexBuild, Role, Status};
 
 /// What a node knows without asking others. It answers at once, even if other nodes are down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +72,9 @@ pub struct Vitals {
     /// Where its memory goes. `None` from older nodes.
     #[serde(default)]
     pub memory: Option<Box<MemoryUsage>>,
+    /// The indexes that the node has not finished building.
+    #[serde(default)]
+    pub index_builds: Vec<IndexBuild>,
 }
 
 /// The large users of a node's memory, in bytes.

@@ -10,6 +10,7 @@ use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
 use super::excerpt::{Pick, Requirement};
 use super::expiry::KeyExpiry;
+use super::find::FindRequest;
 use super::kinds::{Edit, Kind};
 use super::restore::RestoreRequest;
 use super::ring::RingRequest;
@@ -162,6 +163,8 @@ pub enum Request {
     Restore(RestoreRequest),
     /// Returns who has used this node recently. Older nodes do not know this request.
     Traffic,
+    /// Returns this node's candidates for a find. Older nodes do not know this request.
+    Find(Box<FindRequest>),
     /// Returns the indexes of a bucket. Older nodes do not know this request.
     Indexes {
         /// The bucket's name.
@@ -179,6 +182,7 @@ impl Request {
             Self::Keys(keys) | Self::Leases(keys) => &keys.bucket,
             Self::Strong(strong) => &strong.bucket,
             Self::Watch(watch) => &watch.bucket,
+            Self::Find(find) => &find.bucket,
             Self::Sample(sample) => &sample.bucket,
             Self::Write(write) => &write.bucket,
             Self::Load(load) => &load.first.bucket,

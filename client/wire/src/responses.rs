@@ -6,7 +6,7 @@ use serde_bytes::ByteBuf;
 
 use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
-use super::find::Index;
+use super::find::{FindResponse, Index};
 use super::traffic::TrafficReport;
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
@@ -99,6 +99,8 @@ pub enum Response {
     Traffic(TrafficReport),
     /// The indexes of a bucket.
     Indexes(Vec<Index>),
+    /// The candidates for a find.
+    Candidates(Box<FindResponse>),
 }
 
 /// The state of a key.

@@ -25,8 +25,8 @@ pub mod server;
 mod service;
 
 pub use base::{
-    archives, bucket_index, cost, disk_space, event, keys, marks, messages, proposals, storage,
-    windows,
+    archives, bucket_index, cost, disk_space, event, field_index, keys, marks, messages, proposals,
+    storage, windows,
 };
 pub use common::{health, quorum, time};
 pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};

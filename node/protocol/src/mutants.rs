@@ -313,6 +313,22 @@ pub enum Mutant {
     SizesUnpublished,
     /// A node that has started is ready without the writes that it has missed.
     ReadyWhileBehind,
+    /// Only the latest version of a register has an index entry.
+    OnlyWinnersIndexed,
+    /// The elements of a set that have the same term share one index entry.
+    EntryWithoutRow,
+    /// Writes change no index entries until the build is complete.
+    BuildIgnoresWrites,
+    /// A vnode counts for finds before its index is built.
+    UnbuiltIndexCounts,
+    /// A vnode counts for finds while it is catching up.
+    FindCountsCatchingUp,
+    /// The entries of dropped indexes and vnodes stay.
+    EntriesNeverSwept,
+    /// Index entries change after each input, and not once for the batch.
+    EntriesChangeEarly,
+    /// Writes change no index entries until the agreed state has arrived.
+    EntriesAwaitPolicies,
 }
 
 impl Mutant {

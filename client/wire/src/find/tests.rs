@@ -31,8 +31,9 @@ proptest! {
     }
 
     #[test]
-    fn integers_compare_exactly(bits in any::<i128>(), shift in 1..128, step in 0..3_i128) {
-        let [low, high] = [0, step].map(|step| ((bits >> shift) + step).to_string().into_bytes());
+    fn integers_compare_exactly(bits in any::<i128>(), shift in 1..128_u32, step in 0..3_i128) {
+        let text = |step: i128| ((bits >> shift) + step).to_string().into_bytes();
+        let [low, high] = [0, step].map(text);
         prop_assert_eq!(Numbers.compare(&low, &high), Some(0.cmp(&step)));
         prop_assert!(Numbers.term(&low) <= Numbers.term(&high));
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`keys`], [`marks`] | keys in the store; entries that index some rows |
 //! | [`bucket_index`] | the tokens of each bucket that is a small part of its vnode |
+//! | [`field_index`] | the entries of secondary indexes |
 //! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
 //! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
 //! | [`cost`] | the work and memory that a request takes |
@@ -20,6 +21,7 @@ pub mod cost;
 pub mod disk_space;
 pub mod event;
 pub(crate) mod excerpts;
+pub mod field_index;
 pub(crate) mod fingerprint;
 pub mod keys;
 pub(crate) mod log_entry;

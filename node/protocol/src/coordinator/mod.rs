@@ -84,7 +84,7 @@ pub use tally::Tally;
 pub struct Coordinator {
     node: NodeId,
     config: CoordinatorConfig,
-    ring: Option<Ring>,
+    pub(crate) ring: Option<Ring>,
     /// The last operation that began before the present ring was set.
     last_before_ring: u64,
     last_begun: u64,
@@ -412,8 +412,11 @@ impl Coordinator {
             }
             Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
             Output::Archives { vnode, archives } => self.outbox.set_archive(vnode, archives.used()),
-            // Messages between replicas, which the server sends itself.
-            Output::Answer { .. } | Output::Call { .. } | Output::PhaseDone(_) => {}
+            // The server handles these outputs itself.
+            Output::Answer { .. }
+            | Output::Call { .. }
+            | Output::Found { .. }
+            | Output::PhaseDone(_) => {}
         }
     }
 

@@ -154,6 +154,7 @@ impl<C: Client, P> Server<C, P> {
                 self.begin_operation(now, ticket, waiter, (operation, format), cache);
                 Handled::Operation(deadline)
             }
+            Accepted::Find(find) => self.begin_find(now, ticket, waiter, *find),
             Accepted::Reply(response) => {
                 let is_refused = matches!(response, Response::Failed(_));
                 let kind = match is_refused {

@@ -14,6 +14,10 @@ use wire::Response;
 
 /// An action for the driver of a [`Server`](super::Server).
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost each response an allocation"
+)]
 pub enum Effect<C, P> {
     /// Send a request to peers, and call `handle_reply` once for each of them.
     Call { calls: Calls, request: NodeRequest },
@@ -101,6 +105,8 @@ impl Queued {
         let rows = match &self.input {
             Input::Write { command, .. } => return Cost::of_write(command),
             Input::Poll { poll, .. } => return Cost::of_poll(poll),
+            // Passing an index entry is much cheaper than writing a row.
+            Input::Find { search, .. } => search.limit.div_ceil(16),
             Input::Request { request, .. } => match request {
                 PeerRequest::Sync(_)
                 | PeerRequest::SyncRun(..)

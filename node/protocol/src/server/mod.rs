@@ -19,6 +19,7 @@
 //! | file | what it decides |
 //! |---|---|
 //! | `clients` | what becomes of a client's request, and its response |
+//! | `finds` | whether a find goes to the replicas |
 //! | `accounts` | quotas; which requests are remembered for `top` and `access audit` |
 //! | `intake`, `scheduler` | when background work and heavy writers go on; the memory of writes |
 //! | `compaction_lag` | which owner sets the pace of a write |
@@ -34,6 +35,7 @@ mod clients;
 mod compaction_lag;
 mod control_plane;
 mod effect;
+mod finds;
 mod intake;
 mod messages;
 mod peers;
@@ -89,6 +91,8 @@ pub struct Server<C, P> {
     accounts: Accounts,
     /// The clients' operations, by ticket: those at the coordinator, and those that wait.
     operations: FxHashMap<u64, PendingOperation<C>>,
+    /// The finds that the replicas work on, by ticket.
+    finds: FxHashMap<u64, finds::PendingFind<C>>,
     read_memory: ReadMemory<ClientOperation>,
     /// The bytes of the writes among the operations, and their limit.
     write_memory: usize,
@@ -145,6 +149,7 @@ impl<C: Client, P> Server<C, P> {
             coordinator: Coordinator::new(node, setup.coordinator),
             accounts: Accounts::new(setup.accounts, setup.seed),
             operations: FxHashMap::default(),
+            finds: FxHashMap::default(),
             read_memory: ReadMemory::new(setup.shard.count()),
             write_memory: 0,
             write_budget: intake::write_budget(setup.shard.count()),

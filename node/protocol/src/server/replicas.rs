@@ -36,6 +36,7 @@ impl<C: Client, P> Server<C, P> {
             | Output::Decided { .. }
             | Output::Polled { .. }
             | Output::Behind { .. } => self.coordinator.handle_output(now, output),
+            Output::Found { ticket, result } => self.finish_find(now.time, ticket, result),
             Output::PhaseDone(phase) => {
                 self.with_control(|control| control.handle_phase_done(now, phase));
             }

@@ -222,6 +222,13 @@ impl<C, P> Description<'_, C, P> {
             region_lags_ms: statistics.region_lags.iter().map(in_ms).collect(),
             foreign_nodes: self.control.foreign_nodes(self.now.time).cloned().collect(),
             limited_buckets: api.limited_buckets(),
+            index_builds: api.index_builds(&statistics.index_progress, |n| {
+                statistics
+                    .each
+                    .iter()
+                    .filter(|vnode| vnode.id.n == n)
+                    .count()
+            }),
             clock_dispute: (statistics.clock_dispute)
                 .map(|(peer, ahead_ms)| (api.name_of(peer), ahead_ms)),
             ..self.measured.vitals.clone()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::disk_space::Room;
+use crate::base::field_index::IndexId;
 use crate::node::repair::hints::{Hints, KeptFor};
 use crate::node::replica::{
     Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable, WatchCounts,
@@ -35,6 +36,10 @@ pub struct Statistics {
     pub lacking_voters: u64,
     /// How often this node has become the proposer of a partition.
     pub takeovers: u64,
+    /// The sum of the vnodes' progress for each index, in percent of one vnode.
+    pub index_progress: BTreeMap<IndexId, u64>,
+    /// How often a vnode has rebuilt a damaged index.
+    pub index_rebuilds: u64,
     /// What watches cost.
     pub watches: WatchCounts,
     /// The number of operation records.
@@ -183,6 +188,8 @@ impl Statistics {
             recovering_votes: count(each.iter().filter(|vnode| vnode.recovers_votes).count()),
             refill: replica.refill(now),
             takeovers: replica.takeovers(),
+            index_progress: replica.index_progress(),
+            index_rebuilds: replica.index_rebuilds(),
             watches: replica.watch_counts(),
             each,
             quarantined: replica
@@ -255,6 +262,10 @@ impl Statistics {
         self.recovering_votes += other.recovering_votes;
         self.lacking_voters += other.lacking_voters;
         self.takeovers += other.takeovers;
+        self.index_rebuilds += other.index_rebuilds;
+        for (&index, percent) in &other.index_progress {
+            *self.index_progress.entry(index).or_default() += percent;
+        }
         self.watches += other.watches;
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;

@@ -100,6 +100,7 @@ impl Outlets {
             | Output::Unheard { ticket, .. }
             | Output::Held { ticket, .. }
             | Output::Decided { ticket, .. }
+            | Output::Found { ticket, .. }
             | Output::Polled { ticket, .. } => of(*ticket),
             Output::Answer { call, .. } => of(*call),
             Output::Call { .. } => Some(shard),

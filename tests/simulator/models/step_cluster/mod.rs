@@ -8,6 +8,7 @@ mod damage;
 mod dropped_buckets;
 mod duplicates;
 mod excerpts;
+mod finds;
 mod finished;
 mod folds;
 mod full_disks;
@@ -54,6 +55,7 @@ fn with_latest_values() -> ReplicaConfig {
     let mut config = ReplicaConfig::default();
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
         is_ring_paused: false,
+        indexes: None,
         latest_buckets: [ring::BucketId(1)].into(),
     });
     config

@@ -299,6 +299,7 @@ impl CounterRun {
                 | Output::Unheard { .. }
                 | Output::Decided { .. }
                 | Output::Polled { .. }
+                | Output::Found { .. }
                 | Output::Behind { .. }
                 | Output::Archives { .. }
                 | Output::PhaseDone(_) => {}

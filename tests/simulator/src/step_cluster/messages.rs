@@ -216,6 +216,7 @@ fn is_for_server(output: &Output) -> bool {
         | Output::Held { ticket, .. }
         | Output::Decided { ticket, .. }
         | Output::Polled { ticket, .. }
+        | Output::Found { ticket, .. }
         | Output::Answer { call: ticket, .. } => ticket >= FIRST_TICKET,
         Output::Call { .. } | Output::Behind { .. } | Output::Archives { .. } => true,
         Output::PhaseDone(_) => false,

@@ -12,6 +12,7 @@ use crdt::{Context, Dot, OpId};
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, WriteDone, WriteOperation,
 };
+use protocol::field_index::IndexSearch;
 use protocol::keys::KeyPrefix;
 use protocol::messages::{Poll, PollAnswer, ReadRows, Refusal, Replicate, RowsRead, Selection};
 use protocol::replica::{Certainty, Input, Output, WriteError};
@@ -19,7 +20,7 @@ use protocol::server::ClientRequest;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Policies, Sending, Written};
 use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
-use wire::{Durability, Request, Response};
+use wire::{CandidatePage, Durability, Request, Response};
 
 /// A test that waits for an answer of a server.
 pub(super) type StepClient = TestClient<Operation>;
@@ -128,6 +129,26 @@ impl StepCluster {
             _ => None,
         });
         rows.next().expect("every read is answered")
+    }
+
+    /// Searches an index at one node.
+    ///
+    /// # Errors
+    /// If the replica refuses the search.
+    pub fn search(&mut self, node: NodeId, search: IndexSearch) -> Result<CandidatePage, Refusal> {
+        let find = Input::Find {
+            ticket: 0,
+            search: Box::new(search),
+            until: Time::NEVER,
+        };
+        let found = self
+            .handle(node, find)
+            .into_iter()
+            .find_map(|output| match output {
+                Output::Found { result, .. } => Some(result),
+                _ => None,
+            });
+        found.expect("every find is answered")
     }
 
     /// Hands a poll to the replica of a node. Returns its ticket.

@@ -15,6 +15,7 @@
 //!            "summary" | n u8 | partition u32        "twice" | key of a record
 //!            "voter" | n u8 | partition u32          "vacant" | row key of a strong key (`marks`)
 //!            "indexed" | n u8 | partition u32        "bucket" | ...     (`bucket_index`)
+//!            "built" | n u8 | partition u32 | ...    "term" | ...       (`field_index`)
 //!            "passes" | shard u64
 //!            "journal" | n u8 | partition u32 | bucket u64
 //!            "log" | n u8 | partition u32 | bucket u64 | actor 16 B | counter u64
@@ -43,7 +44,7 @@ pub use dropped::DroppedBuckets;
 pub(crate) use journals::{
     entry_key, entry_range, journal_key, journal_range, last_number, subscription_key,
 };
-use ring::{BucketId, PartitionId, QBits, Token, VnodeId};
+use ring::{BucketId, PartitionId, QBits, ReplicaCount, Token, VnodeId};
 pub use tables::{
     Bounds, catch_up_key, catch_up_key_beside, checkpoint_key, checkpoint_range, cleared_key,
     cleared_range, damaged_key, dot_of_event_key, dots_of_event_keys, duplicate_key,
@@ -458,6 +459,14 @@ pub fn prefix_of(key: &[u8]) -> Option<&[u8]> {
 /// Returns the token of a row key, or of the beginning of one.
 pub(crate) fn token_of(key: &[u8]) -> Option<Token> {
     Some(Token(u64::from_be_bytes(*key.get(1..)?.first_chunk()?)))
+}
+
+/// Returns the vnode of a row key, or of the beginning of one.
+pub(crate) fn vnode_of(key: &[u8], bits: QBits) -> Option<VnodeId> {
+    Some(VnodeId {
+        n: ReplicaCount::new(*key.first()?).ok()?,
+        partition: bits.partition(token_of(key)?),
+    })
 }
 
 /// Returns the bucket of a row key, or of the beginning of one.

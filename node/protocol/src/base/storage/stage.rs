@@ -74,6 +74,11 @@ impl<'a> Stage<'a> {
         self.changes.changes_of(Table::Data)
     }
 
+    /// Returns whether the batch deletes the rows of a whole vnode.
+    pub(crate) fn deletes_vnode(&self) -> bool {
+        self.changes.removed_from(Table::Data).next().is_some()
+    }
+
     /// Adds the changes of a batch that was made over this one.
     pub(crate) fn take(&mut self, changes: WriteBatch) {
         self.changes.extend(changes);

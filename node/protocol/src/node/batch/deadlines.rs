@@ -21,9 +21,10 @@ impl Input {
     pub fn is_overdue(&self, now: Time) -> bool {
         match self {
             // Nothing of it has happened: its client retries it, or has given it up.
-            Self::Write { until, .. } | Self::Read { until, .. } | Self::Strong { until, .. } => {
-                has_passed(*until, now)
-            }
+            Self::Write { until, .. }
+            | Self::Read { until, .. }
+            | Self::Strong { until, .. }
+            | Self::Find { until, .. } => has_passed(*until, now),
             Self::Request { request, until, .. } => {
                 serves_only_its_sender(request) && has_passed(*until, now)
             }
@@ -68,6 +69,10 @@ impl Input {
             Self::Strong { ticket, .. } => Some(Output::Decided {
                 ticket,
                 result: Err(StrongFailure::unapplied(StrongError::Refused(refusal))),
+            }),
+            Self::Find { ticket, .. } => Some(Output::Found {
+                ticket,
+                result: Err(refusal),
             }),
             Self::Poll { ticket, .. } => Some(Output::Polled {
                 ticket,

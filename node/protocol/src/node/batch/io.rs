@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::base::archives::Archives;
+use crate::base::field_index::IndexSearch;
 use crate::base::keys::{DroppedBuckets, KeyPrefix};
 use crate::base::messages::{
     Need, PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Refusal, RowsRead, StrongCommand,
@@ -17,7 +18,7 @@ use common::time::Time;
 use crdt::dots::DotSet;
 use ring::change::Phase;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
-use wire::{Durability, StrongResponse};
+use wire::{CandidatePage, Durability, StrongResponse};
 
 /// What has happened.
 #[derive(Debug, Clone)]
@@ -74,6 +75,13 @@ pub enum Input {
         ticket: u64,
         /// What is watched.
         poll: Box<Poll>,
+    },
+    /// A client's find. Answered by [`Output::Found`].
+    Find {
+        ticket: u64,
+        search: Box<IndexSearch>,
+        /// The deadline.
+        until: Time,
     },
     /// The cluster has changed in a way that may concern the polls that wait.
     InterruptPolls,
@@ -170,6 +178,7 @@ impl Input {
             Self::Write { .. }
                 | Self::Read { .. }
                 | Self::Strong { .. }
+                | Self::Find { .. }
                 | Self::Request {
                     request: PeerRequest::Replicate(_)
                         | PeerRequest::Relay(_)
@@ -278,6 +287,11 @@ pub enum Output {
         ticket: u64,
         /// The result.
         result: Result<PollAnswer, Refusal>,
+    },
+    /// The answer to [`Input::Find`].
+    Found {
+        ticket: u64,
+        result: Result<CandidatePage, Refusal>,
     },
     /// The answer to [`Input::Request`].
     Answer {

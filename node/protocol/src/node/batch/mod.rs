@@ -6,6 +6,7 @@ mod io;
 mod pending;
 mod read_ahead;
 
+use crate::base::field_index::IndexSearch;
 use crate::base::storage::{ReadAhead, Source, Stage};
 use crate::mutants::mutant;
 use common::time::Moment;
@@ -27,6 +28,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) read_ahead: Vec<ReadAhead>,
     /// The bytes of the rows that writes return.
     pub(crate) read_back_bytes: usize,
+    /// The finds with their tickets. They run when the index entries of this batch are staged.
+    pub(crate) finds: Vec<(u64, IndexSearch)>,
 }
 
 impl<'a> Batch<'a> {
@@ -41,6 +44,7 @@ impl<'a> Batch<'a> {
             touched: Vec::with_capacity(inputs),
             read_ahead: Vec::new(),
             read_back_bytes: 0,
+            finds: Vec::new(),
         }
     }
 

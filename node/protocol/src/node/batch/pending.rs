@@ -18,6 +18,8 @@ pub(crate) enum Pending {
     Strong(u64),
     /// A client's poll, by its ticket.
     Poll(u64),
+    /// A client's find, by its ticket.
+    Find(u64),
     /// A peer's request, by its call.
     Request(NodeId, u64),
 }
@@ -32,6 +34,7 @@ impl Pending {
             Input::Request { from, call, .. } => Some(Self::Request(*from, *call)),
             Input::Strong { ticket, .. } => Some(Self::Strong(*ticket)),
             Input::Poll { ticket, .. } => Some(Self::Poll(*ticket)),
+            Input::Find { ticket, .. } => Some(Self::Find(*ticket)),
             Input::Reply { .. }
             | Input::InterruptPolls
             | Input::EvictPoll(_)
@@ -70,6 +73,10 @@ impl Pending {
             Self::Strong(ticket) => Output::Decided {
                 ticket,
                 result: Err(StrongFailure::uncertain(StrongError::Refused(refusal))),
+            },
+            Self::Find(ticket) => Output::Found {
+                ticket,
+                result: Err(refusal),
             },
             Self::Poll(ticket) => Output::Polled {
                 ticket,

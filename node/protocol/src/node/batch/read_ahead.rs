@@ -64,9 +64,12 @@ impl Input {
         self.visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
     }
 
-    /// Returns the range of rows that another owner copies or compares.
+    /// Returns the range that a find searches, or that another owner copies or compares.
     #[must_use]
     pub fn range_to_read(&self, bits: QBits) -> Option<ReadAhead> {
+        if let Self::Find { search, .. } = self {
+            return Some(search.range());
+        }
         let Self::Request { request, .. } = self else {
             return None;
         };

@@ -16,6 +16,7 @@
 
 mod backoff;
 mod deletion;
+mod field_indexes;
 mod indexes;
 mod quarantine;
 mod quiet;

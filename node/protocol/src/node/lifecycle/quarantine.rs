@@ -270,6 +270,7 @@ impl Vnodes {
             }
             delete_all(id, bits, &mut batch.stage);
             self.indexes.forget(id);
+            self.field_indexes.forget(id);
             self.restart_empty(id, &batch.stage).map(Some)
         });
         if let Some((damaged, backoff)) = self.slots.damaged_mut(id) {

@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use crate::base::bucket_index;
 use crate::base::keys::{
     Bounds, RowKey, catch_up_key, checkpoint_key, cleared_range, damaged_key, data_range,
     duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, settling_key,
@@ -11,6 +10,7 @@ use crate::base::keys::{
 use crate::base::log_entry::LogEntry;
 use crate::base::marks::{fields, in_maps, samples, vacant};
 use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_keyed};
+use crate::base::{bucket_index, field_index};
 use crate::partition::retries::{Record, operation_of_key};
 use crate::partition::vnode::Vnode;
 use crdt::kinds::Leaf;
@@ -112,7 +112,7 @@ impl Verifier {
 
 /// Returns the ranges in which the store has entries of a vnode, except for the marker that it is
 /// damaged. What the vnode needs in order to restart comes last.
-pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 20] {
+pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 21] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
     [
         (Table::Data, data_range(id, bits)),
@@ -122,6 +122,7 @@ pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 20] {
         (Table::Meta, vacant::range_of_vnode(id, bits)),
         (Table::Meta, bucket_index::entries_of_vnode(id)),
         (Table::Meta, only(bucket_index::marker_key(id))),
+        (Table::Meta, field_index::markers_of_vnode(id)),
         (Table::Meta, entry_range(id)),
         (Table::Meta, journal_range(id)),
         (Table::Meta, only(voter_key(id))),

@@ -16,6 +16,7 @@
 
 use std::collections::BTreeSet;
 
+use super::field_indexes::FieldIndexes;
 use super::indexes::Indexes;
 use crate::base::keys::{DroppedBuckets, damaged_key};
 use crate::base::messages::Refusal;
@@ -50,6 +51,7 @@ pub(crate) struct Vnodes {
     pub(super) random: fastrand::Rng,
     pub(crate) pass: Pass,
     pub(super) indexes: Indexes,
+    pub(crate) field_indexes: FieldIndexes,
     /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
     pub(super) alarms: BTreeSet<(u64, VnodeId)>,
     /// The same for their records, which age by the steady clock.
@@ -59,7 +61,7 @@ pub(crate) struct Vnodes {
     /// The damage that failed the current batch.
     pub(super) damage: Option<(VnodeId, String)>,
     /// The last read error, until it is logged.
-    read_error: Option<String>,
+    pub(super) read_error: Option<String>,
     /// The vnodes with strong keys that have started since this was last emptied.
     pub(crate) started: Vec<VnodeId>,
 }
@@ -84,6 +86,7 @@ impl Vnodes {
             random,
             pass: Pass::default(),
             indexes: Indexes::default(),
+            field_indexes: FieldIndexes::default(),
             alarms: BTreeSet::new(),
             record_alarms: BTreeSet::new(),
             quarantines: 0,
@@ -297,6 +300,7 @@ impl Vnodes {
     /// not be stored.
     pub(crate) fn restart_all(&mut self, now: Time, source: &dyn Source) {
         self.indexes = Indexes::default();
+        self.field_indexes.review();
         self.handle_failed_batch(source);
         for id in self.keys().copied().collect::<Vec<_>>() {
             if let Some(vnode) = self.start(id, now, source) {
@@ -413,6 +417,7 @@ impl Vnodes {
         source: &dyn Source,
     ) -> Result<Vnode, SourceError> {
         let mut vnode = Vnode::recover(id, self.vnode_setup(may_lack_writes), source)?;
+        self.field_indexes.load(id, source)?;
         vnode.set_owners(self.topology.other_owners(id));
         vnode.set_regions(self.topology.distant(), self.topology.owners_by_region(id));
         vnode.set_first_owner(self.topology.stable_first_owner(id));

@@ -151,6 +151,9 @@ impl Replica {
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
         self.housekeeping.has_more |= self.vnodes.maintain_indexes(&config.limits, batch)?;
+        self.housekeeping.has_more |= self
+            .vnodes
+            .maintain_field_indexes(config.limits.rows_at_once, batch)?;
         self.cap_deferred_records(now);
         self.keep_records_for_absent_nodes(now);
         self.cap_journals(batch);

@@ -257,6 +257,7 @@ impl Replica {
             if handled.is_ok() || input.is_setting() {
                 let result = self.handle(input, batch);
                 handled = handled.and(result);
+                mutant!(EntriesChangeEarly => self.update_field_indexes(batch));
             }
         }
         handled?;
@@ -264,7 +265,21 @@ impl Replica {
         self.strong().drive(batch)?;
         // Polls scan by the index, and write only rows of the reserved bucket, which has none.
         self.vnodes.update_indexes(&mut batch.stage)?;
-        self.watches().drive(batch)
+        self.watches().drive(batch)?;
+        self.update_field_indexes(batch);
+        for (ticket, search) in std::mem::take(&mut batch.finds) {
+            let result = self.vnodes.search(&search, &batch.stage);
+            batch.outputs.push(Output::Found { ticket, result });
+        }
+        Ok(())
+    }
+
+    fn update_field_indexes(&mut self, batch: &mut Batch<'_>) {
+        let vnodes = &mut self.vnodes;
+        mutant!(EntriesAwaitPolicies => if vnodes.conditions.policies.indexes.is_none() { return });
+        vnodes
+            .field_indexes
+            .update(vnodes.topology.bits(), &mut batch.stage);
     }
 
     fn handle(&mut self, input: Input, batch: &mut Batch<'_>) -> Result<(), SourceError> {
@@ -314,9 +329,13 @@ impl Replica {
                 until,
             } => self.strong().handle_command(ticket, *command, until, batch),
             Input::Poll { ticket, poll } => self.watches().handle_poll(ticket, poll, batch),
+            Input::Find { ticket, search, .. } => batch.finds.push((ticket, *search)),
             Input::InterruptPolls => self.watches().interrupt(batch),
             Input::EvictPoll(ticket) => self.watches().evict(ticket, batch),
-            Input::Scrub => self.scrubber().request_all(batch.now.time),
+            Input::Scrub => {
+                self.scrubber().request_all(batch.now.time);
+                self.vnodes.field_indexes.review();
+            }
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),
             Input::Tick => self.handle_tick(batch)?,
@@ -352,6 +371,7 @@ impl Replica {
             }
             Input::Policies(policies) => {
                 self.vnodes.conditions.policies = policies;
+                self.vnodes.field_indexes.review();
                 self.vnodes.wake_all();
             }
             Input::Topology {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
 use std::time::Duration;
 
+use crate::base::field_index::IndexId;
 use crate::mutants::mutant;
 use crate::node::lifecycle::{Quarantine, Unreadable};
 use crate::node::repair::hints::Hints;
@@ -66,6 +67,21 @@ impl Replica {
     #[must_use]
     pub fn refill(&self, now: Time) -> Option<Refill> {
         self.pulls.refill.report(now, &self.vnodes)
+    }
+
+    /// Returns the sum of the vnodes' progress for each index, in percent of one vnode.
+    pub(crate) fn index_progress(&self) -> BTreeMap<IndexId, u64> {
+        self.vnodes
+            .field_indexes
+            .progress(self.vnodes.topology.bits(), |id| {
+                self.vnodes.get(id).is_some()
+            })
+    }
+
+    /// Returns how often a vnode has rebuilt a damaged index since the node started.
+    #[must_use]
+    pub fn index_rebuilds(&self) -> u64 {
+        self.vnodes.field_indexes.rebuilds
     }
 
     /// Returns how many records were forgotten because their operations were finished.

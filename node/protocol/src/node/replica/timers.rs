@@ -81,7 +81,7 @@ impl Replica {
     pub fn poll_timeout(&self) -> Option<Time> {
         let pulls = self.pulls.may_be_due() && self.vnodes.takes_growth();
         // Housekeeping goes along with the comparisons, which a node without peers does not make.
-        let is_in_use = self.vnodes.values().next().is_some();
+        let is_in_use = self.vnodes.values().next().is_some() || self.vnodes.has_entries_to_sweep();
         let alone = is_in_use.then(|| self.last_tick.after(self.config.compare_every));
         let times = [
             self.peers.poll_timeout().or(alone),

@@ -7,6 +7,7 @@ use crate::node::batch::{Input, Output};
 use crate::node::shards::{part_of, shard_of};
 use ring::change::Phase;
 use ring::{NodeId, VnodeId};
+use wire::CandidatePage;
 
 /// Stands between a node and the replicas of its shards. With a single shard it changes nothing.
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub struct Dispatcher {
     shards: usize,
     /// The comparisons that several shards answer, by the peer's call.
     comparisons: BTreeMap<u64, Comparison>,
+    /// The finds by ticket, each with the pages of the shards that have answered.
+    finds: BTreeMap<u64, Vec<CandidatePage>>,
     /// The vnodes in which each peer lags behind each shard.
     behind: BTreeMap<(NodeId, usize), BTreeSet<VnodeId>>,
     /// The phase whose work each shard has done.
@@ -35,6 +38,7 @@ impl Dispatcher {
         Self {
             shards: shards.max(1),
             comparisons: BTreeMap::new(),
+            finds: BTreeMap::new(),
             behind: BTreeMap::new(),
             done: BTreeMap::new(),
         }
@@ -92,6 +96,10 @@ impl Dispatcher {
                 let part = Input::TransferLimit(part_of(limit, self.shards));
                 self.submit_to_all(&part, submit);
             }
+            Input::Find { ticket, .. } => {
+                self.finds.insert(ticket, Vec::new());
+                self.submit_to_all(&input, submit);
+            }
             Input::Phase(_) => {
                 self.done.clear();
                 self.submit_to_all(&input, submit);
@@ -122,6 +130,32 @@ impl Dispatcher {
                 let number = |count: usize| u64::try_from(count).unwrap_or(0);
                 *tag = *tag * number(self.shards) + number(shard);
                 Some(output)
+            }
+            Output::Found {
+                ticket,
+                result: Err(_),
+            } => {
+                // The server answers the first refusal, and ignores any later ones.
+                self.finds.remove(&ticket);
+                Some(output)
+            }
+            Output::Found {
+                ticket,
+                result: Ok(mut page),
+            } => {
+                let others = self.finds.get_mut(&ticket)?;
+                if others.len() + 1 < self.shards {
+                    others.push(page);
+                    return None;
+                }
+                self.finds
+                    .remove(&ticket)?
+                    .into_iter()
+                    .for_each(|other| page.unite(other));
+                Some(Output::Found {
+                    ticket,
+                    result: Ok(page),
+                })
             }
             Output::Behind { peer, vnodes } => {
                 self.behind.insert((peer, shard), vnodes);

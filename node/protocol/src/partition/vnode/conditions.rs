@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::base::certainty::Certainty;
 use crate::base::disk_space::Room;
+use crate::base::field_index::FieldIndex;
 use common::gate::Gate;
 use ring::BucketId;
 
@@ -36,6 +37,8 @@ pub struct Policies {
     pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.
     pub latest_buckets: BTreeSet<BucketId>,
+    /// The secondary indexes. `None` until the agreed state is known and has format 7.
+    pub indexes: Option<Vec<FieldIndex>>,
 }
 
 impl Conditions {

@@ -218,6 +218,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
         Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),
         Request::Watch(watch) => ("watch", reads(&watch.bucket)),
+        Request::Find(find) => ("find", reads(&find.bucket)),
         Request::Sample(sample) => ("sample", reads(&sample.bucket)),
         Request::Inspect(inspect) => ("inspect", reads(&inspect.bucket)),
         Request::Contents(contents) => ("contents", reads(&contents.bucket)),

@@ -9,14 +9,15 @@ use super::kinds::StateQuery;
 use super::slices::EarlierSlices;
 use super::token::Subject;
 use crate::base::certainty::Certainty;
+use crate::base::field_index::IndexSearch;
 use crate::base::keys::StrongRow;
 use crate::base::messages::Excerpt;
 use crate::coordinator::ClientOperation;
 use crate::service::cluster::{BucketProperties, BucketRecord};
-use common::time::Moment;
+use common::time::{Moment, Time};
 use crdt::Context;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
-use wire::{AccessChange, BucketChange, Response, RingRequest};
+use wire::{AccessChange, BucketChange, FindBasis, Response, RingRequest};
 
 /// What the server must do with a request.
 #[derive(Debug)]
@@ -33,6 +34,16 @@ pub enum Accepted {
     Reply(Response),
     /// The request concerns the whole node or the cluster: hand it to the control machine.
     Task(NodeTask),
+    /// Search an index in this node's vnodes. The client itself collects the quorum.
+    Find(Box<AcceptedFind>),
+}
+
+/// A valid find.
+#[derive(Debug)]
+pub struct AcceptedFind {
+    pub basis: FindBasis,
+    pub search: IndexSearch,
+    pub deadline: Time,
 }
 
 /// What a client asks of a node as a whole.

@@ -71,6 +71,14 @@ impl ClientApi {
                     .flat_map(|vitals| &mut vitals.limited_buckets);
                 let hidden = limited.filter(|bucket| !has_any_right(&bucket.name));
                 hidden.for_each(|bucket| HIDDEN.clone_into(&mut bucket.name));
+                let builds = status
+                    .vitals
+                    .iter_mut()
+                    .flat_map(|vitals| &mut vitals.index_builds);
+                for build in builds.filter(|build| !has_any_right(&build.bucket)) {
+                    HIDDEN.clone_into(&mut build.bucket);
+                    HIDDEN.clone_into(&mut build.field);
+                }
             }
             Response::Traffic(report) => {
                 for hot in &mut report.keys {
@@ -100,6 +108,7 @@ impl ClientApi {
             | Response::Bucket(_)
             | Response::BucketDetails(_)
             | Response::Sample(_)
+            | Response::Candidates(_)
             | Response::Indexes(_)
             | Response::Strong(_)
             | Response::Watch(_)

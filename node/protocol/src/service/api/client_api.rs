@@ -220,6 +220,15 @@ impl ClientApi {
         failure
     }
 
+    /// Works like [`Self::serving`], but accepts a drained node, whose replicas still count for r.
+    pub(super) fn serving_replicas(&self) -> Result<&ClusterView, Failure> {
+        if self.state == ServingState::Draining {
+            self.cluster()
+        } else {
+            self.serving()
+        }
+    }
+
     /// Returns what the node knows of its cluster, if it accepts operations.
     pub(super) fn serving(&self) -> Result<&ClusterView, Failure> {
         match self.state {

@@ -65,7 +65,7 @@ impl ClientApi {
                     format.certainty = self.certainty;
                 }
                 Accepted::Reply(response) => self.conceal(requester, response),
-                Accepted::Task(_) => {}
+                Accepted::Task(_) | Accepted::Find(_) => {}
             }
             Ok(accepted)
         };
@@ -103,6 +103,7 @@ impl ClientApi {
             Request::Indexes { name } => Ok(Accepted::Reply(Response::Indexes(
                 self.cluster()?.bucket(&name)?.indexes().to_vec(),
             ))),
+            Request::Find(find) => self.accept_find(now, &find),
             Request::Sample(request) => self.accept_sample(now, &request),
             Request::Access(request) => self.accept_access(request),
             Request::Status => task(NodeTask::Status),

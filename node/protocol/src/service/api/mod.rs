@@ -26,6 +26,7 @@ mod excerpt;
 mod expiry;
 pub(crate) mod failure;
 mod fields;
+mod find;
 mod inspect;
 mod keys;
 mod kinds;
@@ -50,7 +51,7 @@ mod watch_cursor;
 mod watch_events;
 mod write;
 
-pub use accepted::{Accepted, NodeTask, ResponseFormat};
+pub use accepted::{Accepted, AcceptedFind, NodeTask, ResponseFormat};
 pub(crate) use client_api::describe_bucket;
 pub use client_api::{ClientApi, ServingState};
 pub use failure::over_quota;

@@ -62,6 +62,7 @@ impl RequestSummary {
                 restore.partition_key(),
                 b"",
             )),
+            Request::Find(find) => Some(Self::new("find", &find.bucket, b"", b"")),
             Request::Sample(sample) => Some(Self::new("sample", &sample.bucket, b"", b"")),
             Request::Inspect(inspect) => {
                 let key = &inspect.key;

@@ -8,7 +8,7 @@ use super::{Call, Control, Effect, Update};
 use crate::node::replica::{Input, StrongScope};
 use crate::partition::vnode::Policies;
 use crate::service::cluster::{BucketRecord, Changed, ClusterReply, ClusterRequest, Event, Vote};
-use common::gate::Gate;
+use common::gate::{Feature, Gate};
 use common::time::Moment;
 use ring::NodeId;
 use wire::Siblings;
@@ -152,6 +152,13 @@ impl Control {
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
             is_ring_paused: state.plan.transfers().is_paused,
+            indexes: state.gate.has(Feature::FieldIndexes).then(|| {
+                state
+                    .buckets
+                    .iter()
+                    .flat_map(BucketRecord::field_indexes)
+                    .collect()
+            }),
             latest_buckets: (state.buckets.iter())
                 .filter(|bucket| bucket.siblings == Siblings::Latest)
                 .map(BucketRecord::storage_id)

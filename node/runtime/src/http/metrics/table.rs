@@ -231,6 +231,8 @@ table! {
         /// Times that this node has become the proposer of a partition's strong keys since it
         /// started.
         strong_takeovers: Gauge => statistics.takeovers;
+        /// Times since the start that a vnode has found its index damaged, and has built it again.
+        index_rebuilds: Gauge => statistics.index_rebuilds;
         /// Polls of watches that wait for a change.
         watch_polls_waiting: Gauge => statistics.watches.waiting;
         /// Polls since the start whose cursors were older than the journal.

@@ -50,6 +50,7 @@ impl RequestHandler {
                 self.trace_begin(now, ticket, None);
             }
             Input::Request { .. } if input.as_read().is_none() => {}
+            Input::Find { .. } => {}
             Input::Hold { ticket, .. } => {
                 self.trace_begin(now, ticket, None);
                 return self.queue(queued);
@@ -62,7 +63,15 @@ impl RequestHandler {
         }
         let ring = self.server.ring();
         let range = ring.and_then(|ring| input.range_to_read(ring.layout().q_bits()));
-        if range.is_none() && self.is_in_memory(input) {
+        let is_in_memory = match (input, &range) {
+            (_, None) => self.is_in_memory(input),
+            (Input::Find { .. }, Some(range)) => self
+                .store
+                .try_borrow()
+                .is_none_or(|engine| engine.read_memory(&mut |source| drop(range.run(source)))),
+            (_, Some(_)) => false,
+        };
+        if is_in_memory {
             self.queue(queued);
         } else {
             self.read_from_disk(queued, range);

@@ -34,9 +34,12 @@ pub fn check(input: &[u8]) {
     let stranger = server
         .api
         .accept(server.cluster.now(), &Requester::anonymous(), input);
-    assert!(!matches!(stranger, Accepted::Operation { .. }));
+    assert!(!matches!(
+        stranger,
+        Accepted::Operation { .. } | Accepted::Find(_)
+    ));
     match server.accept(input) {
-        Accepted::Operation { .. } => {}
+        Accepted::Operation { .. } | Accepted::Find(_) => {}
         Accepted::Reply(response) => return assert_readable(&response),
         Accepted::Task(task) => return run_task(task).iter().for_each(assert_readable),
     }
@@ -72,6 +75,12 @@ impl Server {
         let strong = BucketProperties::strong(ReplicaCount::DEFAULT);
         let created = state.buckets.create(STRONG, strong, STAMP);
         created.expect("the bucket is valid");
+        let declared = state.buckets.change(
+            Kind::Map.name(),
+            &wire::BucketChange::CreateIndex(index()),
+            STAMP,
+        );
+        declared.expect("the index is valid");
         let mut api = ClientApi::new(HERE);
         api.set_cluster(&state);
         api.set_state(ServingState::Serving);
@@ -95,11 +104,22 @@ impl Server {
             Accepted::Operation { operation, format } => self
                 .api
                 .respond(&format, self.cluster.operate(HERE, operation)),
+            Accepted::Find(find) => Response::Candidates(Box::new(wire::FindResponse {
+                basis: find.basis,
+                page: self.cluster.search(HERE, find.search).ok()?,
+            })),
             Accepted::Reply(response) => response,
             Accepted::Task(task) => run_task(task)?,
         };
         assert_readable(&response);
         Some(response)
+    }
+}
+
+fn index() -> wire::Index {
+    wire::Index {
+        field: "inner.set".parse().expect("the path is valid"),
+        order: wire::IndexOrder::Text,
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::super::cluster_state::access_changes;
 use super::{
-    KEY, STRONG, Server, TIMEOUT_MS, contents, encoded, in_session, keys, page, read, scan, write,
+    KEY, STRONG, Server, TIMEOUT_MS, contents, encoded, in_session, index, keys, page, read, scan,
+    write,
 };
 use wire::{
     AcceptedHarm, AccessAudit, AccessRequest, BackupRead, BackupRequest, BucketChange,
@@ -58,6 +59,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     }
     requests.extend(strong_requests().into_iter().chain(feeds()));
     requests.extend(restore_requests());
+    requests.extend(index_requests());
     let mut server = Server::new();
     let mut responses = responses_of_the_runtime();
     responses.extend(requests.iter().filter_map(|request| server.ask(request)));
@@ -235,6 +237,30 @@ fn feeds() -> Vec<Request> {
     ]
 }
 
+fn index_requests() -> [Request; 4] {
+    let name = || Kind::Map.name().to_owned();
+    let change = |change| Request::ChangeBucket {
+        name: name(),
+        change,
+    };
+    let find = wire::FindRequest {
+        bucket: name(),
+        field: index().field,
+        condition: wire::Condition::equals(b"v".to_vec()),
+        needs_numbers: false,
+        cursor: None,
+        limit: 1,
+        r: None,
+        timeout_ms: TIMEOUT_MS,
+    };
+    [
+        Request::Find(Box::new(find)),
+        Request::Indexes { name: name() },
+        change(BucketChange::CreateIndex(index())),
+        change(BucketChange::DropIndex(index().field)),
+    ]
+}
+
 fn restore_requests() -> [Request; 3] {
     let change = NotesChange {
         add: vec![vec![1; 21].into()],
@@ -312,6 +338,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::ShowBucket { .. }
             | Request::ChangeBucket { .. }
             | Request::Sample(_)
+            | Request::Find(_)
             | Request::Indexes { .. }
             | Request::CreateStrongBucket { .. }
             | Request::Strong(_)
@@ -352,6 +379,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Confirmed(_)
             | Response::BucketDetails(_)
             | Response::Sample(_)
+            | Response::Candidates(_)
             | Response::Indexes(_)
             | Response::Strong(_)
             | Response::Watch(_)

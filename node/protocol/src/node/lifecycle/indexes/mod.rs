@@ -11,13 +11,13 @@ use std::collections::btree_map::Entry;
 use self::index::Index;
 use super::Vnodes;
 use crate::base::bucket_index::entry_key;
-use crate::base::keys::{bucket_of, token_of};
+use crate::base::keys::{bucket_of, vnode_of};
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::partition::vnode::Limits;
 use common::gate::Feature;
-use ring::{ReplicaCount, VnodeId};
+use ring::VnodeId;
 
 /// What is known of the indexes. It is read from the store again after a failed batch.
 #[derive(Debug, Default)]
@@ -53,13 +53,8 @@ impl Vnodes {
     pub(crate) fn update_indexes(&mut self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
         let mut entries = Vec::new();
         for (row, stored) in stage.changed_rows() {
-            let n = row.first().and_then(|&n| ReplicaCount::new(n).ok());
-            let (Some(n), Some(token), Some(bucket)) = (n, token_of(row), bucket_of(row)) else {
+            let Some((id, bucket)) = vnode_of(row, self.topology.bits()).zip(bucket_of(row)) else {
                 continue;
-            };
-            let id = VnodeId {
-                n,
-                partition: self.topology.bits().partition(token),
             };
             if self.indexes.of(id, stage)?.handle_change(bucket) {
                 entries.push((entry_key(id, bucket, row), stored.is_some()));

@@ -2,6 +2,7 @@
 
 mod access;
 mod buckets;
+mod find;
 mod operations;
 mod strong;
 mod watch;
@@ -16,6 +17,7 @@ pub(crate) use access::{
     upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
+pub(crate) use find::{find_refused, unknown_index, wrong_order};
 pub(super) use operations::{Work, in_region, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
@@ -324,7 +326,7 @@ pub(super) fn alarmed(alarm: Alarm) -> Failure {
 }
 
 /// The node does not know which layout to read from.
-pub(super) fn awaiting_layout() -> Failure {
+pub(crate) fn awaiting_layout() -> Failure {
     refused(
         FailureKind::Unavailable,
         "the node started with an empty disk during a ring change, and serves clients again after \

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{BucketError, BucketRecord};
+use crate::base::field_index::FieldIndex;
 use wire::{FieldPath, Index, Kind, MAX_BUCKET_INDEXES, MAX_INDEX_PATH, MAX_INDEXES};
 
 /// Ballots decide one change after the other, so the greater value is the later one.
@@ -17,6 +18,13 @@ impl BucketRecord {
     #[must_use]
     pub fn indexes(&self) -> &[Index] {
         &self.declared.indexes
+    }
+
+    /// Returns the same indexes for the present generation, as vnodes need them.
+    pub fn field_indexes(&self) -> impl Iterator<Item = FieldIndex> {
+        self.indexes()
+            .iter()
+            .map(|index| FieldIndex::new(self.storage_id(), self.n, index))
     }
 
     pub(crate) fn index_of(&self, field: &FieldPath) -> Option<&Index> {

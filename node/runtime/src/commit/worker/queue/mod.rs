@@ -225,6 +225,7 @@ fn is_quick(input: &Input) -> bool {
         // Votes wait for the syncer, not for a barrier.
         Input::Strong { .. }
         | Input::Poll { .. }
+        | Input::Find { .. }
         | Input::Request {
             request: PeerRequest::Strong(..),
             ..

@@ -1,0 +1,219 @@
+//! The stored form of secondary indexes.
+//!
+//! ```text
+//!   "term"  | bucket u64 | hash u64 | term | row key  ->  build number     an entry
+//!   "built" | vnode | bucket u64 | hash u64           ->  the build        a marker
+//! ```
+//!
+//! All vnodes share one range of entries, so a find needs one seek. An entry ends with the whole
+//! row key, because two long elements of a set can have the same term. The indexes are local to a
+//! node, and `node/lifecycle/field_indexes` maintains them.
+
+use std::collections::BTreeSet;
+use std::ops::{ControlFlow, Range};
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::base::keys::{Bounds, KeyPrefix, prefix_of, vnode_end, vnode_prefix};
+use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_row};
+use crate::mutants::mutant;
+use crdt::kinds::Leaf;
+use crdt::kinds::map::Path;
+use ring::{BucketId, ReplicaCount, VnodeId};
+use wire::{Candidate, CandidatePage, Index, IndexOrder, Key, Partitions};
+
+/// Identifies an index in one generation of its bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct IndexId {
+    pub(crate) bucket: BucketId,
+    /// A hash of the generation and the path. The lowest bit is set for an index of numbers, so
+    /// that an entry can be decoded after its index is dropped.
+    pub(crate) hash: u64,
+}
+
+/// The definition of an index, as vnodes need it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldIndex {
+    pub(crate) id: IndexId,
+    pub(crate) n: ReplicaCount,
+    /// The field's path as row keys contain it.
+    path: ByteBuf,
+}
+
+/// One node's part of a find.
+#[derive(Debug, Clone)]
+pub struct IndexSearch {
+    pub(crate) index: IndexId,
+    pub(crate) n: ReplicaCount,
+    pub(crate) positions: Range<Vec<u8>>,
+    /// The most entries to read.
+    pub(crate) limit: usize,
+    /// The partitions that the node owns in the layout that it reads by.
+    pub(crate) partitions: Partitions,
+}
+
+impl IndexId {
+    pub(crate) fn order(self) -> IndexOrder {
+        if self.hash & 1 == 0 {
+            IndexOrder::Text
+        } else {
+            IndexOrder::Numbers
+        }
+    }
+
+    pub(crate) fn marker_key(self, vnode: VnodeId) -> Vec<u8> {
+        [MARKER, &vnode_prefix(vnode), &self.to_bytes()].concat()
+    }
+
+    fn entry_key(self, term: &[u8], row: &[u8]) -> Vec<u8> {
+        [ENTRY, &self.to_bytes(), term, row].concat()
+    }
+
+    fn to_bytes(self) -> [u8; ID_BYTES] {
+        (u128::from(self.bucket.0) << 64 | u128::from(self.hash)).to_be_bytes()
+    }
+}
+
+impl FieldIndex {
+    /// Returns the index for one generation of a bucket.
+    #[must_use]
+    pub fn new(bucket: BucketId, n: ReplicaCount, index: &Index) -> Self {
+        let names = index.field.names().iter().map(|name| name.to_vec().into());
+        // A `FieldPath` is within the limits of a `Path`.
+        let path = Path::new(names.collect()).unwrap_or_default().prefix();
+        let hash =
+            xxh3_64_with_seed(&path, bucket.0) << 1 | u64::from(index.order == IndexOrder::Numbers);
+        Self {
+            id: IndexId { bucket, hash },
+            n,
+            path: path.into(),
+        }
+    }
+
+    /// Returns whether a row of the index's bucket is the indexed register, or an indexed element.
+    pub(crate) fn covers(&self, row: &[u8]) -> bool {
+        self.leaf_of(row).is_some()
+    }
+
+    /// Returns the keys of the entries for a stored row of the index's bucket.
+    pub(crate) fn entries(
+        &self,
+        key: &[u8],
+        stored: Option<&[u8]>,
+    ) -> Result<BTreeSet<Vec<u8>>, SourceError> {
+        let Some(((leaf, element), stored)) = self.leaf_of(key).zip(stored) else {
+            return Ok(BTreeSet::new());
+        };
+        let row = decode_row(key, stored)?;
+        let entry = |version: &crdt::Version| {
+            let term = self.id.order().term(if leaf == Leaf::Register {
+                &version.body
+            } else {
+                element
+            })?;
+            mutant!(EntryWithoutRow => return Some(self.id.entry_key(&term, prefix_of(key)?)));
+            Some(self.id.entry_key(&term, key))
+        };
+        let versions = row.versions().values();
+        mutant!(OnlyWinnersIndexed => {
+            let winner = versions.max_by_key(|version| version.hlc);
+            return Ok(winner.and_then(entry).into_iter().collect());
+        });
+        // A losing version shows again when another replica has removed the winner.
+        Ok(versions.filter_map(entry).collect())
+    }
+
+    /// Returns the type and the part of an indexed row.
+    fn leaf_of<'a>(&self, row: &'a [u8]) -> Option<(Leaf, &'a [u8])> {
+        let suffix = row.get(prefix_of(row)?.len()..)?;
+        let (&code, part) = suffix.strip_prefix(&self.path[..])?.split_first()?;
+        let leaf = Leaf::of(code)?;
+        matches!(
+            leaf,
+            Leaf::Register | Leaf::Element | Leaf::GrowElement | Leaf::RemoveWinsElement
+        )
+        .then_some((leaf, part))
+    }
+}
+
+impl IndexSearch {
+    pub(crate) fn range(&self) -> ReadAhead {
+        let key = |position| self.index.entry_key(position, &[]);
+        ReadAhead {
+            table: Table::Meta,
+            keys: key(&self.positions.start)..key(&self.positions.end),
+            entries: self.limit,
+        }
+    }
+
+    /// Reads the candidates of all vnodes. The page claims no partition yet.
+    pub(crate) fn run(&self, source: &dyn Source) -> Result<CandidatePage, SourceError> {
+        let Range { start, end } = self.range().keys;
+        let mut page = CandidatePage::default();
+        let mut budget = Budget::step(self.limit).within(PAGE_BYTES);
+        let stop = source.pass(Table::Meta, &start, &end, &mut budget, &mut |entry, _| {
+            page.candidates.push(
+                candidate_of(entry)
+                    .ok_or_else(|| SourceError::corrupt(entry, "not an index entry"))?,
+            );
+            Ok(ControlFlow::Continue(()))
+        })?;
+        page.candidates.dedup();
+        page.next = stop
+            .and_then(|_| page.candidates.last())
+            .map(Candidate::end);
+        Ok(page)
+    }
+}
+
+fn candidate_of(entry: &[u8]) -> Option<Candidate> {
+    let (_, row) = decode_entry(entry)?;
+    let prefix = KeyPrefix::at_start_of(row)?;
+    let end = entry.len() - row.len() + prefix.as_bytes().len();
+    let (partition, sort) = prefix.keys();
+    Some(Candidate {
+        position: entry.get(ENTRY.len() + ID_BYTES..end)?.to_vec().into(),
+        key: Key {
+            partition: partition.into(),
+            sort: sort.into(),
+        },
+    })
+}
+
+/// Returns the index and the row key in the key of an entry.
+pub(crate) fn decode_entry(entry: &[u8]) -> Option<(IndexId, &[u8])> {
+    let (bucket, rest) = entry.strip_prefix(ENTRY)?.split_first_chunk()?;
+    let (hash, position) = rest.split_first_chunk()?;
+    let id = IndexId {
+        bucket: BucketId(u64::from_be_bytes(*bucket)),
+        hash: u64::from_be_bytes(*hash),
+    };
+    Some((id, id.order().skip_term(position)?))
+}
+
+/// Returns whether a key of the table `meta` lies within an index.
+#[must_use]
+pub fn is_in_index(key: &[u8]) -> bool {
+    key.starts_with(ENTRY)
+}
+
+/// Returns the range of the entries of all indexes. Its end lies in no index.
+#[must_use]
+pub fn all_entries() -> Bounds {
+    (ENTRY.to_vec(), b"tern".to_vec())
+}
+
+pub(crate) fn markers_of_vnode(vnode: VnodeId) -> Bounds {
+    (
+        [MARKER, &vnode_prefix(vnode)].concat(),
+        [MARKER, &vnode_end(vnode)].concat(),
+    )
+}
+
+const ENTRY: &[u8] = b"term";
+const MARKER: &[u8] = b"built";
+const ID_BYTES: usize = 16;
+/// Limits a page of very long keys.
+const PAGE_BYTES: usize = 64 << 10;

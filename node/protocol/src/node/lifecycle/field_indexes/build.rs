@@ -1,0 +1,158 @@
+//! One vnode's part of a secondary index, and its marker in the store.
+
+use std::ops::ControlFlow;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::base::bucket_index::BucketRows;
+use crate::base::field_index::FieldIndex;
+use crate::base::keys::{bucket_of, data_range, successor, token_of};
+use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Stage, Table};
+use crate::mutants::mutant;
+use ring::{QBits, VnodeId};
+
+/// The entries of a build are exactly those of the vnode's rows before [`Self::next_row`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Build {
+    pub(super) index: FieldIndex,
+    /// The value of all entries. It is random, and tells them from the entries of earlier builds.
+    pub(super) number: u64,
+    /// The XOR of the hashes of all entries.
+    pub(super) digest: u64,
+    /// `None` once the build is complete.
+    next_row: Option<ByteBuf>,
+    /// The digest of the entries that the current sweep has passed. `None` if the sweep began
+    /// before this build was loaded.
+    #[serde(skip)]
+    pub(super) swept_digest: Option<u64>,
+}
+
+impl Build {
+    pub(super) fn new(index: FieldIndex, number: u64) -> Self {
+        Self {
+            index,
+            number,
+            digest: 0,
+            next_row: Some(ByteBuf::new()),
+            swept_digest: None,
+        }
+    }
+
+    /// Decodes a marker. Returns `None` if it is damaged.
+    pub(super) fn decode(key: &[u8], marker: &[u8]) -> Option<Self> {
+        let (bytes, sum) = marker.split_last_chunk()?;
+        (*sum == checksum(key, bytes)).then(|| rmp_serde::from_slice(bytes).ok())?
+    }
+
+    pub(super) fn save(&self, vnode: VnodeId, stage: &mut Stage<'_>) {
+        let key = self.index.id.marker_key(vnode);
+        let mut marker = rmp_serde::to_vec(self).unwrap_or_default();
+        marker.extend(checksum(&key, &marker));
+        stage.put(Table::Meta, key, marker);
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.next_row.is_none()
+    }
+
+    /// Returns whether the entries must follow the changes of a row.
+    pub(super) fn has_indexed(&self, row: &[u8]) -> bool {
+        mutant!(BuildIgnoresWrites => if !self.is_complete() { return false });
+        self.next_row.as_ref().is_none_or(|next| row < &next[..]) && self.index.covers(row)
+    }
+
+    /// Returns the progress by the share of the vnode's tokens. Only a complete build has 100.
+    pub(super) fn percent(&self, vnode: VnodeId, bits: QBits) -> u64 {
+        let (first, last) = vnode.partition.range(bits);
+        self.next_row.as_ref().map_or(100, |next| {
+            token_of(next).map_or(0, |token| {
+                token.0.saturating_sub(first.0) / ((last.0 - first.0) / 100 + 1)
+            })
+        })
+    }
+
+    /// Adds an entry that the build lacks, or deletes an entry that it has. The current sweep has
+    /// passed all entries before `swept_to`.
+    pub(super) fn change_entry(
+        &mut self,
+        entry: Vec<u8>,
+        exists: bool,
+        swept_to: &[u8],
+        stage: &mut Stage<'_>,
+    ) {
+        self.digest ^= xxh3_64(&entry);
+        if &entry[..] < swept_to {
+            self.toggle_swept(&entry);
+        }
+        match exists {
+            true => stage.put(Table::Meta, entry, self.number.to_be_bytes().to_vec()),
+            false => stage.delete(Table::Meta, entry),
+        }
+    }
+
+    pub(super) fn toggle_swept(&mut self, entry: &[u8]) {
+        self.swept_digest = self.swept_digest.map(|digest| digest ^ xxh3_64(entry));
+    }
+
+    /// Returns the next `entries` rows to index.
+    pub(super) fn upcoming(
+        &self,
+        vnode: VnodeId,
+        bits: QBits,
+        entries: usize,
+    ) -> Option<ReadAhead> {
+        let (start, end) = data_range(vnode, bits);
+        Some(ReadAhead {
+            table: Table::Data,
+            keys: self.next_row.as_ref()?.to_vec().max(start)..end,
+            entries,
+        })
+    }
+
+    /// Indexes the next rows. After an error, nothing has changed.
+    pub(super) fn step(
+        &mut self,
+        vnode: VnodeId,
+        bits: QBits,
+        budget: &mut Budget,
+        swept_to: &[u8],
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let Some(ReadAhead { keys, .. }) = self.upcoming(vnode, bits, 0) else {
+            return Ok(());
+        };
+        let bucket = self.index.id.bucket;
+        // The changes of this batch are indexed at its end, so the step reads the rows without
+        // them.
+        let rows = BucketRows {
+            source: stage.source(),
+            vnode,
+            bucket,
+        };
+        let mut entries = Vec::new();
+        let last = rows.pass(
+            Table::Data,
+            &keys.start,
+            &keys.end,
+            budget,
+            &mut |row, stored| {
+                if bucket_of(row) == Some(bucket) {
+                    entries.extend(self.index.entries(row, Some(stored))?);
+                }
+                Ok(ControlFlow::Continue(()))
+            },
+        )?;
+        for entry in entries {
+            self.change_entry(entry, true, swept_to, stage);
+        }
+        self.next_row = last.map(|last| successor(&last).into());
+        self.save(vnode, stage);
+        Ok(())
+    }
+}
+
+fn checksum(key: &[u8], bytes: &[u8]) -> [u8; 8] {
+    xxh3_64_with_seed(bytes, xxh3_64(key)).to_be_bytes()
+}

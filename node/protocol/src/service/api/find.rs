@@ -1,0 +1,126 @@
+//! Checks a find, and reports the builds of indexes.
+
+use std::collections::BTreeMap;
+
+use super::accepted::{Accepted, AcceptedFind};
+use super::client_api::ClientApi;
+use super::failure::{self, Work};
+use super::location::{deadline, quorum};
+use crate::base::field_index::{FieldIndex, IndexId, IndexSearch};
+use crate::coordinator::OperationError;
+use common::time::Moment;
+use ring::ReplicaCount;
+use wire::{
+    Failure, FindBasis, FindRequest, IndexBuild, IndexOrder, MAX_CANDIDATES, MAX_KEY, Partitions,
+};
+
+impl ClientApi {
+    pub(super) fn accept_find(&self, now: Moment, find: &FindRequest) -> Result<Accepted, Failure> {
+        let cluster = self.serving_replicas()?;
+        let bucket = cluster.bucket(&find.bucket)?;
+        let declared = bucket
+            .index_of(&find.field)
+            .ok_or_else(|| failure::unknown_index(find))?;
+        let (index, order) = (
+            FieldIndex::new(bucket.storage_id(), bucket.n, declared).id,
+            declared.order,
+        );
+        let is_suitable = order == IndexOrder::Numbers || !find.needs_numbers;
+        let positions = find.condition.positions(order).filter(|_| is_suitable);
+        let mut positions = positions.ok_or_else(|| failure::wrong_order(declared))?;
+        if let Some(cursor) = &find.cursor {
+            if cursor.index != index.hash || cursor.from.len() > MAX_CURSOR {
+                return Err(failure::bad_request(&FOREIGN_CURSOR));
+            }
+            positions.start = cursor.from.to_vec().max(positions.start);
+        }
+        let r = quorum(cluster, bucket, "r", find.r.or(bucket.life.defaults.r))?;
+        let layout = cluster.ring.layout();
+        let home = layout
+            .region_of(self.node)
+            .unwrap_or_else(|| cluster.region_of(self.node));
+        let serving = layout.serving_region(home);
+        let owners = layout
+            .width_in(serving, bucket.n)
+            .and_then(|owners| u8::try_from(owners).ok());
+        if let Some(owners) = owners.filter(|&owners| owners < r) {
+            return Err(failure::of_operation(
+                OperationError::TooFewOwners {
+                    owners,
+                    required: r,
+                },
+                Work::Read,
+            ));
+        }
+        let mut partitions = Partitions::default();
+        // A region that is joining or leaving has too few owners for a quorum of its own.
+        if serving == home {
+            partitions.extend(
+                layout
+                    .vnodes_of(self.node, &[bucket.n])
+                    .map(|vnode| vnode.partition.0),
+            );
+        }
+        Ok(Accepted::Find(Box::new(AcceptedFind {
+            basis: FindBasis {
+                layout: layout.id(),
+                partitions: layout.q_bits().partition_count(),
+                region: home.to_string(),
+                index: index.hash,
+                order,
+                r,
+            },
+            search: IndexSearch {
+                index,
+                n: bucket.n,
+                positions,
+                limit: find.limit.clamp(1, MAX_CANDIDATES) as usize,
+                partitions,
+            },
+            deadline: deadline(now, find.timeout_ms)?,
+        })))
+    }
+
+    /// Returns the unfinished indexes. `progress` adds up the percentages of the vnodes that serve,
+    /// and `vnodes` counts those vnodes for an n.
+    pub(crate) fn index_builds(
+        &self,
+        progress: &BTreeMap<IndexId, u64>,
+        vnodes: impl Fn(ReplicaCount) -> usize,
+    ) -> Vec<IndexBuild> {
+        let mut builds = Vec::new();
+        let Ok(cluster) = self.cluster() else {
+            return builds;
+        };
+        for bucket in cluster
+            .buckets
+            .iter()
+            .filter(|bucket| !bucket.indexes().is_empty())
+        {
+            // The vnodes of a starting node do not serve yet.
+            let is_owner = cluster
+                .ring
+                .layout()
+                .vnodes_of(self.node, &[bucket.n])
+                .next()
+                .is_some();
+            let vnodes = vnodes(bucket.n).max(is_owner.into()) as u64;
+            for (declared, index) in bucket.indexes().iter().zip(bucket.field_indexes()) {
+                let mean = progress.get(&index.id).unwrap_or(&0).checked_div(vnodes);
+                if let Some(Ok(percent @ ..100)) = mean.map(u8::try_from) {
+                    builds.push(IndexBuild {
+                        bucket: bucket.name.clone(),
+                        field: declared.field.to_string(),
+                        percent,
+                    });
+                }
+            }
+        }
+        builds
+    }
+}
+
+/// More than the longest position, whose sort key may double by escaping.
+const MAX_CURSOR: usize = 3 * MAX_KEY;
+const FOREIGN_CURSOR: &str = "the cursor belongs to another index, or the bucket was emptied; \
+    nothing was read: start the find again";
