@@ -105,6 +105,7 @@
 //! | [`Client::bulk`] | any | a result for each write |
 //! | [`Bucket::multi_get`] | any | a result for each read, as they arrive |
 //! | [`Bucket::scan`] and similar | with one partition key | ordered by sort key, in pages |
+//! | [`Documents::find`] | with a value in an indexed field | as consistent as a read, in pages |
 //! | [`Bucket::keys`] | all | every key that exists the whole time, in pages |
 //!
 //! `stream()` converts a scan, a list of keys or a `multi_get` to a
@@ -245,7 +246,7 @@ pub use answers::{
     Position, Read, Written,
 };
 pub use bucket::documents::{
-    Document, DocumentEdit, DocumentWrite, Documents, Listing, Replace, Save,
+    Document, DocumentEdit, DocumentWrite, Documents, Find, Listing, Replace, Save,
 };
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,

@@ -14,8 +14,8 @@ use super::session::Session;
 use super::set::{GrowSet, Set};
 use super::typed::{MessagePack, Typed};
 use super::watch::watch_methods;
-use crate::answers::Read;
-use crate::bucket::documents::Documents;
+use crate::answers::{Found, Read, ReadAnswer};
+use crate::bucket::documents::{Documents, Find};
 use crate::call::ClientCore;
 use crate::key_target::{IntoBytes, KeyTarget, SessionState};
 use crate::operations::{
@@ -224,6 +224,11 @@ impl Bucket {
     /// Lists the keys of the bucket, in no particular order.
     pub fn keys(&self) -> Keys {
         Keys::new(self.target(Key::new("", "")))
+    }
+
+    /// Finds maps by a field that has an [index](crate::Client::create_index).
+    pub fn find(&self, field: &str) -> Find<Found<State>> {
+        Find::new(self.target(""), field, ReadAnswer::any)
     }
 
     watch_methods!(State, |_, state, _| Ok(state),);

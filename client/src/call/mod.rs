@@ -9,6 +9,7 @@
 mod attempt;
 mod connections;
 mod departure;
+mod find;
 mod hedge;
 mod lifecycle;
 mod map_refresh;

@@ -84,6 +84,9 @@ impl ClientCore {
         attempts: &AtomicU32,
     ) -> Result<CallReply, Error> {
         call.options.timeout = self.wait_until_connected(call.options.timeout).await?;
+        if let Request::Find(_) = call.request {
+            return Box::pin(self.collect_candidates(*call, attempts)).await;
+        }
         let admitted = self.wait_for_permit(&call.options, &call.request).await?;
         // Boxed, so that a waiting call does not take the memory of this much larger future.
         Box::pin(self.try_until_deadline(*call, admitted, attempts)).await
@@ -203,7 +206,7 @@ impl ClientCore {
         }
     }
 
-    fn begin(&self, options: &CallOptions, request: &Request) -> CallProgress {
+    pub(super) fn begin(&self, options: &CallOptions, request: &Request) -> CallProgress {
         let timeout = options.timeout.unwrap_or(self.profile.timeout);
         let retries = self.profile.max_retries;
         let mut retry = RetryState::new(self.clock.now(), timeout, options.access, retries);

@@ -23,8 +23,8 @@ pub struct NewIndex {
 
 impl Client {
     /// Declares an index of a register or a set in a bucket of maps. Dots separate the names of
-    /// nested fields, as in `address.city`. A new index needs the right `manage`. Repeating the call
-    /// is safe, and needs neither that right nor a majority of the nodes.
+    /// nested fields, as in `address.city`. A new index needs the right `manage`. Repeating the
+    /// call is safe, and needs neither that right nor a majority of the nodes.
     ///
     /// The nodes index the existing documents in the background. Until they have finished, a find
     /// waits, and fails with the code `index_building` when its timeout ends.

@@ -76,6 +76,18 @@ pub(crate) struct AttemptTiming {
 }
 
 impl AttemptTiming {
+    /// Returns the timing of a read that may use all of `timeout`.
+    pub(crate) fn of_read(now: Duration, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            connect: timeout,
+            started: now,
+            tried_before: Duration::ZERO,
+            may_be_applied: false,
+            insists: false,
+        }
+    }
+
     /// Subtracts time that has passed from both limits.
     pub(crate) fn subtract(&mut self, time: Duration) {
         self.timeout = self.timeout.saturating_sub(time);

@@ -2,6 +2,7 @@
 
 mod document;
 mod edit;
+mod find;
 mod listing;
 mod mapping;
 mod refusals;
@@ -31,6 +32,7 @@ use wire::{Key, Kind, State, WatchScope};
 
 pub use document::Document;
 pub use edit::DocumentEdit;
+pub use find::Find;
 pub use listing::Listing;
 pub use replace::Replace;
 pub use save::Save;
@@ -140,6 +142,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// Lists all documents with their keys. Like [`Bucket::keys`], it does not work in a session.
     pub fn list(&self) -> Listing<T> {
         Listing::new(self.clone())
+    }
+
+    /// Finds documents by a field that has an [index](crate::Client::create_index).
+    pub fn find(&self, field: &str) -> Find<Document<T>> {
+        Find::new(self.bucket.target(""), field, Document::new)
+            .checked_by(mapping::check_search::<T>)
     }
 
     /// Converts a map to a struct, for instance a map from the [raw](Self::raw) bucket.

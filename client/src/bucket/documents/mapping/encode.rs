@@ -183,7 +183,7 @@ fn of_newtype(name: &str, value: Value<'static>) -> Result<Option<Field>, Mismat
 }
 
 impl Leaf {
-    fn new(mut value: Value<'static>) -> Self {
+    pub(super) fn new(mut value: Value<'static>) -> Self {
         sort(&mut value, Sort::StructFields);
         Self(value)
     }
@@ -220,7 +220,7 @@ impl Leaf {
     }
 
     /// Returns the value inside the program's own newtypes.
-    fn unwrapped(&self) -> &Value<'static> {
+    pub(super) fn unwrapped(&self) -> &Value<'static> {
         let mut value = &self.0;
         while let Value::Struct(outer) = value
             && outer.name != WHOLE

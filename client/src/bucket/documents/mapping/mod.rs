@@ -18,6 +18,7 @@ mod encode;
 mod hash_sets;
 mod mismatch;
 mod replacement;
+mod search;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ pub(super) use difference::Difference;
 pub(super) use encode::{Fields, encode};
 pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use replacement::replacement;
+pub(super) use search::{check_search, search_value};
 pub(super) use size::check_size;
 
 /// The names on the way to a field, outermost first.
