@@ -55,8 +55,7 @@ impl Source for InMemory<'_> {
     ) -> Result<(), SourceError> {
         let family = self.engine.database.family(table)?;
         self.engine
-            .rows
-            .scan_from(table, range, visit, &|range, visit| {
+            .scan_cached(table, range, visit, &|range, visit| {
                 let scanned = self.engine.scan(family, options(), range, visit);
                 scanned.map_err(|error| self.failed(&error))
             })

@@ -29,6 +29,7 @@ use self::database::Database;
 use self::errors::Failure;
 use self::file_sizes::{FileSizes, Measured};
 use self::in_memory::InMemory;
+use self::index_cache::IndexCache;
 use self::options::KEY_PREFIX;
 pub use self::options::{LogRecovery, RocksConfig};
 use self::reclaim::{Garbage, Reclaimer, UnfinishedBlobs};
@@ -47,6 +48,7 @@ mod database;
 mod errors;
 mod file_sizes;
 mod in_memory;
+mod index_cache;
 mod options;
 mod reclaim;
 mod record_headers;
@@ -57,6 +59,9 @@ mod snapshot;
 mod tests;
 mod watermark;
 
+/// Scans the database without its caches.
+type Scan<'a> = dyn Fn(KeyRange<'_>, &mut Visit<'_>) -> Result<(), SourceError> + 'a;
+
 /// A database on disk, open in this process alone.
 ///
 /// [`RocksConfig`] bounds its memory. Dropping it closes the database. Writes that no barrier
@@ -65,6 +70,7 @@ mod watermark;
 pub struct RocksEngine {
     database: Arc<Database>,
     rows: RowCache,
+    indexes: IndexCache,
     garbage: Arc<Garbage>,
     reclaimer: Reclaimer,
     row_counter: RowCounter,
@@ -112,6 +118,7 @@ impl RocksEngine {
             file_sizes: FileSizes::new(&database.path),
             database,
             rows: RowCache::new(config.row_cache_bytes()),
+            indexes: IndexCache::default(),
             garbage,
             reclaimer,
             row_counter,
@@ -129,6 +136,20 @@ impl RocksEngine {
 
     fn unreadable(&self, error: &rocksdb::Error) -> SourceError {
         self.database.failure(error).to("read from").into()
+    }
+
+    fn scan_cached(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        visit: &mut Visit<'_>,
+        scan: &Scan<'_>,
+    ) -> Result<(), SourceError> {
+        if IndexCache::handles(table, range) {
+            self.indexes.scan(range, visit, scan)
+        } else {
+            self.rows.scan_from(table, range, visit, scan)
+        }
     }
 
     fn scan(
@@ -195,11 +216,10 @@ impl Source for RocksEngine {
             visit(key, value)
         };
         let family = self.database.family(table)?;
-        self.rows
-            .scan_from(table, range, &mut visit, &|range, visit| {
-                let scanned = self.scan(family, ReadOptions::default(), range, visit);
-                scanned.map_err(|error| self.unreadable(&error))
-            })
+        self.scan_cached(table, range, &mut visit, &|range, visit| {
+            let scanned = self.scan(family, ReadOptions::default(), range, visit);
+            scanned.map_err(|error| self.unreadable(&error))
+        })
     }
 }
 
@@ -240,6 +260,7 @@ impl Engine for RocksEngine {
             .handle_write(&self.database, batch, &mut writes);
         self.database.write(writes)?;
         self.rows.handle_write(batch);
+        self.indexes.handle_write(batch);
         self.garbage.handle_written(&self.database, batch);
         Ok(())
     }
@@ -290,7 +311,9 @@ impl Engine for RocksEngine {
             disk_bytes,
             log_bytes,
             // All tables share one block cache.
-            cache_bytes: self.database.number(Table::Data, BLOCK_CACHE_USAGE) + self.rows.bytes(),
+            cache_bytes: self.database.number(Table::Data, BLOCK_CACHE_USAGE)
+                + self.rows.bytes()
+                + options::size(self.indexes.bytes()),
             write_buffer_bytes: Table::ALL
                 .iter()
                 .map(|&table| self.database.number(table, SIZE_ALL_MEM_TABLES))

@@ -12,15 +12,13 @@ use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 
 use super::{Cached, Key, Lookup, RowCache};
+use crate::rocks::Scan;
 use crdt::codec::{Decoder, Encoder};
 use protocol::keys::prefix_of;
 use protocol::storage::{KeyRange, SourceError, Table, Visit, WriteBatch};
 
 /// Keys of rows and their stored forms in turn, each with its length.
 type Rows = Box<[u8]>;
-
-/// Scans the database.
-type Scan<'a> = dyn Fn(KeyRange<'_>, &mut Visit<'_>) -> Result<(), SourceError> + 'a;
 
 impl RowCache {
     /// Scans a range of any table. That within a small key comes from the cache.
