@@ -17,6 +17,7 @@
 //! | `drops` | no majority serves the keys of an emptied bucket | every request |
 //! | `durability` | an acknowledged write survives as its level says | every start, the end |
 //! | `expiry` | an expired value is not shown | every answer |
+//! | `finds` | a find returns all matching documents, and no others | every find, the end |
 //! | `formings` | nodes of two formings never work together | every connection |
 //! | `hints` | a stand-in drops only hints that every owner holds | every dropped hint, the end |
 //! | `leases` | no two clients rely on a lease at once | the end of the faults |
@@ -61,6 +62,7 @@ mod disk_space;
 mod drops;
 mod durability;
 mod expiry;
+mod finds;
 mod formings;
 mod hints;
 mod leases;
@@ -94,6 +96,7 @@ use crate::concurrent::History;
 use crate::one_copy::{OneCopy, Turn};
 use crate::sim::backups::Backup;
 use crate::sim::expiring_clients::ExpiringOperation;
+use crate::sim::finds::{DocumentWrite, Find};
 use crate::sim::ledger::{Acked, Ledger, SimOperation, TestKey};
 use crate::sim::probes::Probe;
 use crate::sim::queue::Instant;
@@ -157,6 +160,13 @@ pub(crate) enum Observation<'a> {
     Heard(&'a SimOperation, &'a State),
     /// A read of a key that expires as a whole has shown these additions.
     ExpiringRead(&'a ExpiringOperation, &'a BTreeSet<u32>),
+    /// A find has reached its end.
+    Found {
+        find: &'a Find,
+        writes: &'a [DocumentWrite],
+        /// Lost disks may have taken the writes from before this time.
+        durable_since: Instant,
+    },
     /// A read has seen all writes to a key that several callers share.
     Merged {
         key: &'a Key,
@@ -410,7 +420,8 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     progress,
     status,
     watches,
-    windows
+    windows,
+    finds
 ];
 
 /// Returns the names of all invariants.

@@ -14,7 +14,7 @@ use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
 use super::size_limits::limited_bucket;
 use super::turns::TurnBucket;
-use super::{bits, expiring_clients, leases, probes, strong_clients};
+use super::{bits, expiring_clients, finds, leases, probes, strong_clients};
 use crate::invariants::Observation;
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, RowKey, data_range};
@@ -201,6 +201,12 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     of_ledger
         .chain(turns)
         .chain(plan.has(Feature::KeyExpiry).then_some(expiring))
+        .chain(plan.has(Feature::Finds).then(|| {
+            (
+                finds::BUCKET.to_owned(),
+                BucketProperties::new(Kind::Map, plan.n),
+            )
+        }))
         .chain(copies)
         .chain(limited_bucket(plan))
         .chain(plan.has(Feature::LastingFaults).then_some(probes))

@@ -49,6 +49,8 @@ features! {
     Expiry 20,
     /// Clients add to keys that expire as a whole, extend them, and delete them.
     KeyExpiry 25 "a key that expires was read",
+    /// A client finds documents, while operators create and drop their indexes.
+    Finds 25 "the hit of a find was checked",
     /// Some writes are sloppy.
     SloppyWrites 50 "a stand-in acknowledged a write",
     /// Clients use sessions.
@@ -177,7 +179,7 @@ pub(crate) const EXCLUSIONS: &[(Feature, Feature, &str)] = &[
 
 /// A set of features.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Features(u64);
+pub struct Features(u128);
 
 impl Feature {
     /// Returns all features.
@@ -218,7 +220,7 @@ impl Features {
 
     /// Adds or removes a feature.
     pub fn set(&mut self, feature: Feature, is_on: bool) {
-        self.0 = self.0 & !(1 << feature as u32) | u64::from(is_on) << feature as u32;
+        self.0 = self.0 & !(1 << feature as u32) | u128::from(is_on) << feature as u32;
     }
 
     /// Returns its features.

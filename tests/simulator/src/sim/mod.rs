@@ -30,6 +30,7 @@
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
 //! | `expiring_clients`, `size_limits` | keys that expire as a whole; a bucket with a limit |
+//! | `finds` | documents, their indexes, and finds |
 //! | `turns` | keys that are used in turns, and faults that are aimed at their attempts |
 //! | `rivals` | keys that several callers write at once |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
@@ -63,6 +64,7 @@ pub mod disk;
 pub(crate) mod disk_space;
 pub(crate) mod expiring_clients;
 mod features;
+pub(crate) mod finds;
 mod formings;
 mod generator;
 mod leases;

@@ -51,6 +51,7 @@ impl Simulation {
             Feature::FullDisks => self.fill_disk(node),
             Feature::FlippedBits => self.flip_bit(node),
             Feature::SharedFaults => self.strike_together(node),
+            Feature::Finds => self.change_indexes(node),
             Feature::Upgrade => self.finish_upgrade(node),
             Feature::RingChanges => self.change_role(),
             Feature::Commands => self.operate(node),

@@ -280,6 +280,7 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::FlippedBits, 30..=120),
     (Feature::SharedFaults, 80..=250),
     (Feature::Upgrade, 30..=100),
+    (Feature::Finds, 10..=40),
 ];
 
 /// The kinds of which one key is enough, because maps contain the same rows.

@@ -24,6 +24,12 @@ pub(crate) enum Caller {
     Expiring(usize),
     Turn(usize),
     Rival(usize),
+    /// With the number of the write.
+    DocumentWriter(usize),
+    Finder {
+        step: u64,
+        node: usize,
+    },
     Lease(usize),
     Watcher(usize),
     /// Without a request of its feed, it reads a strong key.
@@ -146,6 +152,8 @@ impl Simulation {
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
             Caller::Backup(_) => self.wake_backup(),
             Caller::Restore => self.wake_restore(),
+            Caller::DocumentWriter(_) => self.write_document(),
+            Caller::Finder { .. } => self.wake_finder(),
             Caller::Filler { .. } => self.wake_filler(),
             Caller::Probe(_) | Caller::Blocking | Caller::Insisting => {}
         }
@@ -353,6 +361,10 @@ impl Simulation {
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
             Caller::Probe(index) => self.end_probe(index, response),
             Caller::Filler { .. } => {}
+            Caller::DocumentWriter(number) => self.end_document_write(number, response),
+            Caller::Finder { step, node } => {
+                self.end_find_request(step, node, reply.map(|reply| reply.response))
+            }
             Caller::Rival(rival) => {
                 self.end_rival_attempt(rival, reply.map(|reply| reply.response))
             }

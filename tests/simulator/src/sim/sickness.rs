@@ -126,6 +126,7 @@ impl Simulation {
                 .count("a request succeeded beside a sick node");
             self.run_until(self.queue.now() + SECOND)?;
         }
+        self.find_without_new_faults()?;
         expired
             .into_iter()
             .try_for_each(|(bucket, key)| self.check_sweep(&visitor, &bucket, key))

@@ -12,6 +12,7 @@ use super::coverage::{Coverage, FullSyncs};
 use super::disk_space::AMPLE;
 use super::expiring_clients::ExpiringClients;
 use super::features::{Feature, random_for};
+use super::finds::Finds;
 use super::leases::Contender;
 use super::ledger::Ledger;
 use super::network::{Call, SimMessage};
@@ -61,6 +62,7 @@ pub(crate) struct Simulation {
     pub(crate) expiring: ExpiringClients,
     pub(crate) turns: Turns,
     pub(crate) rivals: Rivals,
+    pub(crate) finds: Finds,
     pub(crate) contenders: Vec<Contender>,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) backups: Backups,
@@ -207,6 +209,7 @@ impl Simulation {
             expiring: ExpiringClients::default(),
             turns: Turns::default(),
             rivals: Rivals::default(),
+            finds: Finds::default(),
             contenders: Vec::new(),
             watchers: Vec::new(),
             backups: Backups::default(),
@@ -250,6 +253,7 @@ impl Simulation {
         self.start_expiring_clients();
         self.start_turns();
         self.start_rivals();
+        self.start_finds();
         self.start_contenders();
         self.wake_filler();
         self.queue.at(SECOND, SimEvent::ProgramStarts);
@@ -331,6 +335,7 @@ impl Simulation {
         self.phase = RunPhase::Converged;
         self.finish_turns()?;
         self.finish_rivals()?;
+        self.find_without_new_faults()?;
         self.finish_watchers()?;
         self.finish_backups()?;
         if self.plan.has(Feature::SickNode) {
