@@ -54,6 +54,7 @@ pub(super) async fn compare(
     let records = packages.records.iter();
     let records = records.map(|(key, package)| (key, Expected::Document(package.clone())));
     all.extend(compare_bucket(client, PACKAGES, "documents", records, steps).await?);
+    all.extend(find_by_section(client, packages, steps).await?);
     let sections = packages.sections.iter();
     let sections = sections.map(|(key, keys)| (key, Expected::Members(keys.clone())));
     all.extend(compare_bucket(client, SECTIONS, "sets", sections, steps).await?);
@@ -67,6 +68,53 @@ pub(super) async fn compare(
         .map(|(word, count)| (word, Expected::Count(*count)));
     all.extend(compare_bucket(client, WORDS, "word counters", counts, steps).await?);
     Ok(all)
+}
+
+/// Finds the packages of each section, and returns the differences.
+async fn find_by_section(
+    client: &Client,
+    packages: &Packages,
+    steps: &Steps,
+) -> anyhow::Result<Vec<String>> {
+    let watch = Stopwatch::start();
+    let documents = client.documents::<Package>(PACKAGES);
+    let (mut total, mut differences) = (0, Vec::new());
+    // An import stores no empty field.
+    for (section, keys) in packages
+        .sections
+        .iter()
+        .filter(|(name, _)| !name.is_empty())
+    {
+        let mut hits = documents
+            .find("section")
+            .eq(section)
+            .timeout(TIMEOUT)
+            .collect()
+            .await?;
+        hits.sort_by(|one, other| one.key.cmp(&other.key));
+        total += hits.len() as u64;
+        if !hits
+            .iter()
+            .map(|hit| &hit.key.partition[..])
+            .eq(keys.iter().map(String::as_bytes))
+        {
+            differences.push(format!(
+                "the find of section {section} has {} hits for {} packages",
+                hits.len(),
+                keys.len()
+            ));
+        }
+    }
+    if differences.is_empty() {
+        steps.done(
+            format_args!(
+                "finds by section return exactly the {} packages",
+                group_digits(total)
+            ),
+            watch.elapsed(),
+        )?;
+    }
+    Ok(differences)
 }
 
 /// Compares the keys of a bucket, and repeats this until all are equal or [`TIMEOUT`] has passed.

@@ -88,6 +88,9 @@ async fn import_into(
 ) -> anyhow::Result<()> {
     let bucket = plan.bucket.clone();
     client.create_bucket(&bucket).kind(plan.kind).await?;
+    if bucket == PACKAGES {
+        client.create_index(PACKAGES, "section").await?;
+    }
     let import = Import {
         source: SourceFile::new(file.to_owned(), Some(Format::Jsonl))?,
         plan,

@@ -24,6 +24,7 @@ use client_commands::connect::RequestOptions;
 use client_commands::data::{DataCommand, KeyArgs};
 use client_commands::exit::{Exit, UsageError};
 use client_commands::hints::HintsCommand;
+use client_commands::index::IndexCommand;
 use client_commands::node::NodeCommand;
 use client_commands::output::{Output, Style};
 use client_commands::repair::RepairCommand;
@@ -54,6 +55,9 @@ enum ShellCommand {
     /// Create and list buckets.
     #[command(subcommand)]
     Bucket(BucketCommand),
+    /// Create, list and drop indexes.
+    #[command(subcommand)]
+    Index(IndexCommand),
     /// Show every replica of a key.
     Inspect {
         #[command(flatten)]
@@ -257,6 +261,7 @@ async fn execute(
     let exit = match command {
         ShellCommand::Data(command) => command.run(client, &request, output).await,
         ShellCommand::Bucket(command) => command.run(client, output).await,
+        ShellCommand::Index(command) => command.run(client, output).await,
         ShellCommand::Inspect { target } => inspect::run(client, &target, output).await,
         ShellCommand::Ring(command) => command.run(client, output).await,
         ShellCommand::Node(command) => command.run(client, output).await,
@@ -428,6 +433,10 @@ const WITH_DATA: Stages = (
         (
             "smembers sections shells",
             "a set: the packages of a section",
+        ),
+        (
+            "find packages section shells",
+            "documents, by an indexed field",
         ),
         ("get words the", "a counter: how often the word was counted"),
     ],
