@@ -5,11 +5,10 @@ use std::str::FromStr;
 use clap::{Parser, Subcommand};
 use serde_bytes::ByteBuf;
 
-use super::path::FieldPath;
 use super::{kind_parser_of, set};
 use crate::exit::UsageError;
 use crate::text::{read_value, split_line};
-use starling::wire::Mutation;
+use starling::wire::{FieldPath, Mutation};
 use starling::{Kind, MapEdits};
 
 /// A change of one field, as written in one argument of `map update`.
@@ -186,7 +185,7 @@ impl FieldMutation {
     }
 
     /// Descends through `maps`. The parser limits the length of a path.
-    fn add_within(&self, map: &mut MapEdits<'_>, maps: &[Vec<u8>], name: &[u8]) {
+    fn add_within(&self, map: &mut MapEdits<'_>, maps: &[ByteBuf], name: &[u8]) {
         match maps.split_first() {
             Some((first, rest)) => self.add_within(&mut map.map(first), rest, name),
             None => {

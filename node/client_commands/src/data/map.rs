@@ -8,13 +8,13 @@ use serde_json::json;
 use super::count::CountOptions;
 use super::field_change::{FieldChange, FieldMutation, REMOVAL};
 use super::options::{RangeOptions, ReadOptions, WriteOptions};
-use super::path::FieldPath;
 use super::render::{lines, state_json};
 use super::scan::print_scan;
 use super::target::TargetArgs;
 use super::{CommandEnv, read, write};
 use crate::exit::Exit;
 use crate::text::bytes_json;
+use starling::wire::FieldPath;
 use starling::{FieldState, Kind, MapEntry};
 
 /// Commands on maps.

@@ -16,7 +16,7 @@ use starling::wire::{MAX_DEPTH, MAX_FIELD_NAME};
 
 /// The names that lead to a field, outermost first. There is at least one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FieldPath {
+pub(crate) struct FieldPath {
     names: Vec<FieldName>,
 }
 
@@ -27,14 +27,6 @@ impl FieldPath {
     /// Returns the names, outermost first.
     pub(crate) fn names(&self) -> &[FieldName] {
         &self.names
-    }
-
-    /// Returns the names of the enclosing maps, and the name of the field itself.
-    pub(crate) fn split(&self) -> (&[FieldName], &[u8]) {
-        match self.names.split_last() {
-            Some((name, maps)) => (maps, name),
-            None => (&[], &[]),
-        }
     }
 }
 

@@ -4,11 +4,10 @@ use clap::Args;
 use serde_bytes::ByteBuf;
 use serde_json::{Value, json};
 
-use super::path::FieldPath;
 use super::{CommandEnv, kind_of, kind_parser};
 use crate::exit::UsageError;
 use crate::text::bytes_json;
-use starling::wire::{Mutation, State};
+use starling::wire::{FieldPath, Mutation, State};
 use starling::{Bucket, Found, GrowSet, Key, Kind, List, Map, Plain, Query, Set, Write};
 use views::text::path_text;
 
@@ -162,6 +161,22 @@ impl TargetHandle {
         match self {
             Self::Key(bucket, key) => bucket.map(key),
             Self::Field(map, name) => map.map(name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::{any, prop_assert_eq, proptest};
+
+    use super::{FieldPath, path_text};
+
+    proptest! {
+        #[test]
+        fn a_printed_path_can_be_passed_back(names in vec(vec(any::<u8>(), 1..6), 1..5)) {
+            let path: FieldPath = path_text(&names).parse().unwrap();
+            prop_assert_eq!(path.names(), &names[..]);
         }
     }
 }
