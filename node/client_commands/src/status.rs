@@ -11,7 +11,7 @@ use starling::wire::MemberStatus;
 use views::bytes::hex;
 use views::report::{ClusterReport, RegionSummary, full_zone, hint_count, phi};
 use views::ring_view::under_way;
-use views::status::{ClusterStatus, collect_with_seeds, refill_notes};
+use views::status::{ClusterStatus, collect_with_seeds, progress_notes};
 use views::text::{group_digits, quantity};
 
 /// The options of `status`.
@@ -64,7 +64,7 @@ fn print(cluster: &ClusterReport, options: StatusOptions, output: Output) -> any
     if let Some(change) = under_way(cluster) {
         output.paragraph(None, &format!("the ring is changing: {change}"))?;
     }
-    for note in refill_notes(cluster).chain(cluster.notes()) {
+    for note in progress_notes(cluster).chain(cluster.notes()) {
         output.paragraph(None, &note)?;
     }
     for advice in cluster.advice() {

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::index_builds::{IndexBuildStatus, index_builds_of};
 use super::refills::{RefillStatus, refill_of};
 use crate::bytes::hex;
 use crate::report::{ClusterReport, RegionSummary, hint_count, region_of, state_name};
@@ -86,6 +87,8 @@ pub struct Member {
     pub vnodes_quarantined: u32,
     /// The progress of the vnodes that it is copying from other owners.
     pub refill: Option<RefillStatus>,
+    /// The indexes that the node has not finished building, if the node has answered.
+    pub index_builds: Option<Vec<IndexBuildStatus>>,
     /// Its rows, approximately.
     pub rows: u64,
     /// The size of its store.
@@ -244,6 +247,7 @@ impl Member {
             catching_up: member.catching_up,
             vnodes_quarantined: member.vnodes_quarantined,
             refill: refill_of(cluster, member.node),
+            index_builds: index_builds_of(cluster, member.node).map(IndexBuildStatus::all_in),
             rows: member.rows,
             disk_bytes: member.disk_bytes,
             reads: member.reads,

@@ -1,6 +1,7 @@
 //! The status of a cluster: what `starling status` prints, and what the dashboard shows.
 
 mod document;
+mod index_builds;
 mod refills;
 
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use common::health::Assessment;
 pub use document::{
     BucketCoverage, ClusterStatus, Coverage, ForeignNode, Member, Observer, Reason, Region,
 };
-pub use refills::{RefillStatus, refill_notes};
+pub use index_builds::{IndexBuildStatus, index_builds_of};
+pub use refills::RefillStatus;
 use ring::Layout;
 use starling::Client;
 use starling::wire::{MemberStatus, Vitals};
@@ -25,6 +27,11 @@ pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<ClusterReport
     let mut cluster = cluster?;
     cluster.add_foreign_seeds(foreign);
     Ok(cluster)
+}
+
+/// Returns sentences about the refills and index builds that are under way.
+pub fn progress_notes(cluster: &ClusterReport) -> impl Iterator<Item = String> {
+    refills::refill_notes(cluster).chain(index_builds::index_build_notes(cluster))
 }
 
 /// Gives nodes that have just started a moment, so that a script can run `status` right after
@@ -141,7 +148,7 @@ impl Summary {
             destination.is_some() && view.is_some_and(|view| view.staged.iter().next().is_some());
         Self {
             advice: cluster.advice(),
-            notes: refill_notes(&cluster).chain(cluster.notes()).collect(),
+            notes: progress_notes(&cluster).chain(cluster.notes()).collect(),
             with_old_authority: cluster.with_old_authority(),
             regions: cluster.regions(),
             status: ClusterStatus::of(&cluster),

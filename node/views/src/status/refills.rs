@@ -40,7 +40,7 @@ pub(super) fn refill_of(cluster: &ClusterReport, node: u64) -> Option<RefillStat
 }
 
 /// Returns a sentence for each node that copies data.
-pub fn refill_notes(cluster: &ClusterReport) -> impl Iterator<Item = String> {
+pub(super) fn refill_notes(cluster: &ClusterReport) -> impl Iterator<Item = String> {
     let members = cluster.members().iter();
     members.filter_map(|member| Some(refill_of(cluster, member.node)?.sentence(&member.name)))
 }
