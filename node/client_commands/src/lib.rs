@@ -27,6 +27,7 @@ pub mod export;
 mod format;
 pub mod hints;
 pub mod import;
+pub mod index;
 pub mod inspect;
 pub mod lock;
 pub mod node;

@@ -306,6 +306,18 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Indexes (map)",
+        examples: &[
+            "index create customers address.city",
+            "index create customers age --numbers",
+            "index list customers",
+            "index drop customers age",
+            "find customers address.city Paris",
+            "find customers address.city --prefix Par --limit 20",
+            "find customers age --from 18 --to 65 -r 3",
+        ],
+    },
+    Group {
         title: "Tools",
         examples: &[
             "bench --workload put --keys 100000 --value-size 100B --concurrency 64 -r 2 -w 2",

@@ -22,7 +22,7 @@ use client_commands::exit::{self, Exit};
 use client_commands::output::{Color, Output, Style};
 use client_commands::redis::transfer::MoveCommand;
 use client_commands::{
-    access, backup, bench, bucket, export, hints, import, inspect, lock, node, repair, ring,
+    access, backup, bench, bucket, export, hints, import, index, inspect, lock, node, repair, ring,
     status, top, upgrade,
 };
 pub use examples::{GROUPS, Group};
@@ -126,6 +126,9 @@ enum Command {
     /// Create and list buckets.
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Create, list and drop the indexes that `find` uses.
+    #[command(subcommand)]
+    Index(index::IndexCommand),
     #[command(flatten)]
     Data(DataCommand),
     /// Run a command while holding a lease of a strong bucket.
@@ -172,8 +175,9 @@ enum Command {
     /// again, and values get siblings, unless --replace is given. Registers, flags, and values in a
     /// bucket with `--siblings latest` take the imported content, as with any other write.
     ///
-    /// Only an export can be imported into lists and maps. A strong key with another value keeps
-    /// it, and its record fails, unless --replace is given.
+    /// Only an export can be imported into lists. A map stores other records as documents, whose
+    /// counters take the file's numbers. A strong key with another value keeps it, and its record
+    /// fails, unless --replace is given.
     Import(import::ImportOptions),
     /// Export a bucket to a file that `import` can read.
     ///
@@ -313,6 +317,7 @@ async fn run_as_client(
         Command::Access(command) => command.run(client, output).await,
         Command::Upgrade(command) => command.run(client, output).await,
         Command::Bucket(command) => command.run(client, output).await,
+        Command::Index(command) => command.run(client, output).await,
         Command::Data(command) => command.run(client, &global.request, output).await,
         Command::Inspect { target } => inspect::run(client, &target, output).await,
         Command::Ring(command) => command.run(client, output).await,

@@ -47,7 +47,7 @@ pub enum BucketCommand {
     },
     /// List all buckets.
     List,
-    /// Show the defaults of a bucket, and estimate its keys and bytes from a sample.
+    /// Show the defaults and indexes of a bucket, and estimate its keys and bytes from a sample.
     Show {
         /// The bucket's name.
         name: String,

@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use serde_json::json;
 
+use crate::index::indexes_of;
 use crate::output::{Output, TableCell};
-use starling::{BucketSize, Client};
+use starling::{BucketSize, Client, Index};
 use views::bucket::BucketView;
 use views::clock::wall;
 use views::text::{format_age, quantity};
@@ -20,6 +21,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
     });
     let bucket = BucketView::of(&details.properties, client.bucket_ttl(name).await?);
     let bucket = &bucket.with_limit(&details);
+    let indexes = indexes_of(client, name).await?;
     if output.is_json() {
         let size = size.as_ref().ok();
         let mut value = json!(bucket);
@@ -28,6 +30,11 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
         value["keys"] = json!(size.map(|size| size.keys));
         value["bytes"] = json!(size.map(|size| size.bytes));
         value["exact"] = json!(size.is_some_and(|size| size.is_exact));
+        let to_json = |index: Index| {
+            let (field, order) = (index.field.to_string(), index.order.to_string());
+            json!({ "field": field, "order": order })
+        };
+        value["indexes"] = indexes.into_iter().map(to_json).collect();
         output.json(&value)?;
     } else {
         let now_ms = u64::try_from(wall().as_millis()).unwrap_or(u64::MAX);
@@ -49,11 +56,13 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
                 format!("{}{}", ByteSize(bytes), used.unwrap_or_default()),
             )
         });
+        let index_line = |Index { field, order }| ("index", format!("{field} ({order})"));
         for (what, text) in HEADINGS
             .into_iter()
             .zip(cells(bucket))
             .chain(others)
             .chain(limit)
+            .chain(indexes.into_iter().map(index_line))
         {
             output.line(format_args!("{:<12}{text}", what.to_lowercase()))?;
         }

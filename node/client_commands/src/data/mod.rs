@@ -3,14 +3,14 @@
 //! A command works on a key, or with `--field` on a field of a map. The demo's shell accepts the
 //! same commands and options.
 //!
-//! Files: `options` the common options · `target` the key or field of a command · `path` paths to
-//! fields · `read`, `write`, `render` run and print operations · one file for each group of
-//! commands.
+//! Files: `options` the common options · `target` the key or field of a command · `read`, `write`,
+//! `render` run and print operations · one file for each group of commands.
 
 mod count;
 mod counter;
 mod expire;
 mod field_change;
+mod find;
 mod flag;
 mod hll;
 mod list;
@@ -40,6 +40,7 @@ use super::exit::Exit;
 use super::output::Output;
 use counter::CounterCommand;
 use expire::ExpireCommand;
+use find::FindOptions;
 use flag::FlagCommand;
 use hll::SketchCommand;
 use list::ListCommand;
@@ -88,6 +89,16 @@ pub enum DataCommand {
     Map(MapCommand),
     #[command(flatten)]
     Scan(ScanCommand),
+    /// Find the maps whose indexed field has a value, a prefix, or a value in a range.
+    ///
+    /// Prints the maps in the order of their values. Each line has the key, its sort key if there
+    /// is one, and a line of the map, with tabs between them. Without a condition, every indexed
+    /// value matches. Values are compared as text, unless the index was created with --numbers. A
+    /// range can print a map once for each matching element of a set.
+    ///
+    /// Exit code 0 even if nothing matches, and 1 if a map is too large to read. Cannot be used
+    /// with --session or `--scope each`.
+    Find(FindOptions),
 }
 
 /// What a data command runs with.
@@ -151,6 +162,7 @@ impl DataCommand {
             Self::List(command) => command.run(env).await,
             Self::Map(command) => command.run(env).await,
             Self::Scan(command) => command.run(env).await,
+            Self::Find(options) => options.run(env).await,
         }
     }
 }

@@ -137,7 +137,7 @@ async fn print_keys(
     print_cursor(env, keys.cursor())
 }
 
-fn print_cursor(env: &CommandEnv, cursor: Option<String>) -> anyhow::Result<Exit> {
+pub(super) fn print_cursor(env: &CommandEnv, cursor: Option<String>) -> anyhow::Result<Exit> {
     if let Some(cursor) = cursor {
         if env.output.is_json() {
             env.output.json(&json!({ "v": 1, "cursor": cursor }))?;
@@ -149,7 +149,7 @@ fn print_cursor(env: &CommandEnv, cursor: Option<String>) -> anyhow::Result<Exit
 }
 
 /// Formats a key on one line. Bytes that are not text are escaped, and a tab precedes the sort key.
-fn key_text(key: &Key) -> String {
+pub(super) fn key_text(key: &Key) -> String {
     let partition = escape(&key.partition);
     if key.sort.is_empty() {
         partition
@@ -162,7 +162,7 @@ fn key_json(key: &Key) -> Value {
     json!({ "v": 1, "key": bytes_json(&key.partition), "sort": bytes_json(&key.sort) })
 }
 
-fn entry_json(entry: &Entry<Found<State>>) -> Value {
+pub(super) fn entry_json(entry: &Entry<Found<State>>) -> Value {
     let mut all = key_json(&entry.key);
     all["state"] = state_json(&FieldState::from(entry.read.value().clone()));
     all["context"] = json!(entry.read.context().to_token());
@@ -170,11 +170,15 @@ fn entry_json(entry: &Entry<Found<State>>) -> Value {
 }
 
 fn entry_lines(entry: &Entry<Found<State>>) -> Vec<Vec<u8>> {
-    let sort = escape(&entry.key.sort);
+    labelled_lines(&escape(&entry.key.sort), entry)
+}
+
+/// Formats the content of an entry, with a label and a tab before each line.
+pub(super) fn labelled_lines(label: &str, entry: &Entry<Found<State>>) -> Vec<Vec<u8>> {
     let state = FieldState::from(entry.read.value().clone());
     let lines = lines(&state).into_iter();
     lines
-        .map(|line| [sort.as_bytes(), b"\t", &line].concat())
+        .map(|line| [label.as_bytes(), b"\t", &line].concat())
         .collect()
 }
 

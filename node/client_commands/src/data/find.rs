@@ -1,0 +1,98 @@
+//! `find`: reads the maps whose indexed field has a value.
+
+use std::ops::Bound;
+
+use clap::Args;
+use serde_bytes::ByteBuf;
+
+use super::CommandEnv;
+use super::scan::{entry_json, key_text, labelled_lines, print_cursor};
+use crate::exit::Exit;
+use crate::terminal::Content;
+use starling::wire::{Condition, FieldPath, MAX_CANDIDATES};
+use starling::{Find, Found, State};
+
+/// The options of `find`.
+#[derive(Debug, Clone, Args)]
+pub struct FindOptions {
+    /// The bucket, of kind map.
+    bucket: String,
+    /// The path of the indexed field, such as address.city.
+    field: FieldPath,
+    /// The value of the register, or an element of the set.
+    #[arg(allow_negative_numbers = true, conflicts_with_all = ["prefix", "from", "to"])]
+    value: Option<String>,
+    /// Only values that start with this text. Not for an index of numbers.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "to"])]
+    prefix: Option<String>,
+    /// Start at this value.
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    from: Option<String>,
+    /// Stop before this value.
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    to: Option<String>,
+    /// Stop after this many hits, and print a cursor.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Continue where an earlier find with the same condition stopped.
+    #[arg(long, value_name = "CURSOR")]
+    cursor: Option<String>,
+    /// Owners of each partition that must answer.
+    #[arg(short, long, value_name = "COUNT")]
+    r: Option<u8>,
+}
+
+impl FindOptions {
+    pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
+        let output = env.output;
+        let mut find = self.find(env);
+        let mut exit = Exit::Done;
+        for _ in 0..self.limit.unwrap_or(u64::MAX) {
+            match find.try_next().await {
+                Ok(None) => break,
+                Ok(Some(hit)) if output.is_json() => output.json(&entry_json(&hit))?,
+                Ok(Some(hit)) => {
+                    for line in labelled_lines(&key_text(&hit.key), &hit) {
+                        output.bytes(&line, Content::Entry)?;
+                    }
+                }
+                // One unreadable map must not hide the hits behind it.
+                Err(error) if error.key().is_some() => {
+                    output.note(format_args!("warning: a map is left out: {error}"));
+                    exit = Exit::Failed;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        print_cursor(env, find.cursor())?;
+        Ok(exit)
+    }
+
+    fn find(&self, env: &CommandEnv) -> Find<Found<State>> {
+        let find = env.bucket(&self.bucket).find(&self.field.to_string());
+        let mut find = find.matching(self.condition());
+        if let Some(limit) = self.limit {
+            find = find.page_size(u32::try_from(limit).unwrap_or(u32::MAX).min(MAX_CANDIDATES));
+        }
+        if let Some(cursor) = &self.cursor {
+            find = find.resume(cursor);
+        }
+        if let Some(r) = self.r {
+            find = find.r(r);
+        }
+        env.timeout.into_iter().fold(find, Find::timeout)
+    }
+
+    fn condition(&self) -> Condition {
+        let [value, prefix, from, to] = [&self.value, &self.prefix, &self.from, &self.to]
+            .map(|text| text.clone().map(ByteBuf::from));
+        match (value, prefix) {
+            (Some(value), _) => Condition::equals(value.into_vec()),
+            (None, Some(prefix)) => Condition::Prefix(prefix),
+            (None, None) => Condition::Range(
+                from.map_or(Bound::Unbounded, Bound::Included),
+                to.map_or(Bound::Unbounded, Bound::Excluded),
+            ),
+        }
+    }
+}
