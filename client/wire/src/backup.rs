@@ -1,9 +1,10 @@
 //! Backups: a client follows all buckets of a partition like a watch, and loads them back.
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
-use super::{BucketSetting, Content, Edit, Key, KeyExpiry, Kind, WatchStart, WriteRequest};
+use super::{BucketSetting, Content, Edit, Index, Key, KeyExpiry, Kind, WatchStart, WriteRequest};
 
 /// A request of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +46,7 @@ pub enum BackupResponse {
 }
 
 /// Everything that is needed to create a bucket again.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct BackupBucket {
     /// The id in its entries. Emptying the bucket gives it the next one.
     pub id: u64,
@@ -60,8 +61,37 @@ pub struct BackupBucket {
     /// All its defaults.
     pub settings: Vec<BucketSetting>,
     /// How its keys expire as a whole, if they do.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
+    /// The definitions of its secondary indexes.
+    #[serde(default)]
+    pub indexes: Vec<Index>,
+}
+
+/// Leaves out only the empty fields at the end, because a message identifies fields by position.
+/// A manifest identifies them by name.
+impl Serialize for BackupBucket {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.key_expiry {
+            _ if !self.indexes.is_empty() => 8,
+            Some(_) => 7,
+            None => 6,
+        };
+        let mut fields = serializer.serialize_struct("BackupBucket", length)?;
+        fields.serialize_field("id", &self.id)?;
+        fields.serialize_field("name", &self.name)?;
+        fields.serialize_field("kind", &self.kind)?;
+        fields.serialize_field("n", &self.n)?;
+        fields.serialize_field("is_strong", &self.is_strong)?;
+        fields.serialize_field("settings", &self.settings)?;
+        if length > 6 {
+            fields.serialize_field("key_expiry", &self.key_expiry)?;
+        }
+        if length > 7 {
+            fields.serialize_field("indexes", &self.indexes)?;
+        }
+        fields.end()
+    }
 }
 
 /// Some entries, and the cursor after them.
@@ -127,5 +157,42 @@ impl BackupEntry {
     pub fn token(&self) -> u64 {
         let bytes = self.position.get(1..).and_then(<[u8]>::first_chunk);
         bytes.map_or(0, |&bytes| u64::from_be_bytes(bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rmp_serde::{from_slice, to_vec, to_vec_named};
+
+    use super::{BackupBucket, Index, KeyExpiry};
+    use crate::IndexOrder;
+
+    const WITHOUT_INDEXES: &[u8] =
+        b"\x86\xa2id\x01\xa4name\xa1b\xa4kind\xa3Map\xa1n\x03\xa9is_strong\xc2\xa8settings\x90";
+
+    #[test]
+    fn a_bucket_without_indexes_keeps_its_bytes_in_a_manifest() {
+        let bucket: BackupBucket = from_slice(WITHOUT_INDEXES).unwrap();
+        assert_eq!(to_vec_named(&bucket).unwrap(), WITHOUT_INDEXES);
+    }
+
+    #[test]
+    fn the_optional_fields_of_a_bucket_survive_in_messages_and_manifests() {
+        let index = Index {
+            field: "a.b".parse().unwrap(),
+            order: IndexOrder::Numbers,
+        };
+        for key_expiry in [None, Some(KeyExpiry::Fixed)] {
+            for indexes in [Vec::new(), vec![index.clone()]] {
+                let bucket = BackupBucket {
+                    key_expiry,
+                    indexes,
+                    ..from_slice(WITHOUT_INDEXES).unwrap()
+                };
+                for bytes in [to_vec(&bucket), to_vec_named(&bucket)] {
+                    assert_eq!(from_slice::<BackupBucket>(&bytes.unwrap()).unwrap(), bucket);
+                }
+            }
+        }
     }
 }

@@ -100,6 +100,7 @@ fn manifest() -> Vec<u8> {
         is_strong: false,
         settings: Vec::new(),
         key_expiry: None,
+        indexes: Vec::new(),
     };
     let chunk = Chunk {
         name: NAME.to_owned(),

@@ -1,6 +1,7 @@
 //! Sends the requests of a backup to the nodes.
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -71,6 +72,8 @@ impl<'a> Nodes<'a> {
             return Err(error.into());
         }
         let mut all = lists.concat();
+        // A node may not have heard of a new index. The second sort is stable.
+        all.sort_by_key(|bucket| Reverse(bucket.indexes.len()));
         all.sort_by(|a, b| a.name.cmp(&b.name).then(b.id.cmp(&a.id)));
         all.dedup_by(|a, b| a.name == b.name);
         Ok(all)

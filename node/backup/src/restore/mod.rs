@@ -6,6 +6,7 @@
 
 mod claims;
 mod fields;
+mod indexes;
 mod job;
 mod key;
 mod loads;
@@ -103,6 +104,7 @@ pub async fn restore(
         target
             .describe()
             .inspect(|text| observer(Event::Bucket(text)));
+        restore.describe_indexes(target);
     }
     restore.mention_dropped_buckets();
     if !options.is_dry_run {
@@ -123,13 +125,9 @@ pub async fn restore(
         }
         restore.set_due_limit(target, &target.notes).await?;
     }
-    let is_whole = options
-        .selection
-        .as_ref()
-        .is_none_or(|selection| selection.key.is_none());
     let ending = match options.mode {
         Mode::Empty => Ending::Filled,
-        Mode::Replace { .. } if is_whole => Ending::Filled,
+        Mode::Replace { .. } if options.has_whole_buckets() => Ending::Filled,
         _ => Ending::Partial,
     };
     restore.release(ending).await
@@ -140,6 +138,7 @@ impl Restore<'_> {
     async fn begin(&mut self) -> Result<(), Error> {
         for target in self.unfinished() {
             target.prepare(self.client, self.backup.term).await?;
+            self.declare_indexes(target).await?;
         }
         let names: Vec<_> = self
             .targets

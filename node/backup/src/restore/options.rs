@@ -24,6 +24,15 @@ pub struct RestoreOptions {
     pub forgets_parts: bool,
 }
 
+impl RestoreOptions {
+    /// Returns whether all keys of the chosen buckets are selected.
+    pub(super) fn has_whole_buckets(&self) -> bool {
+        self.selection
+            .as_ref()
+            .is_none_or(|selection| selection.key.is_none())
+    }
+}
+
 /// One bucket of a backup, or some of its keys.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
@@ -69,7 +78,7 @@ impl Mode {
 /// What a restore reports while it works.
 #[derive(Debug, Clone, Copy)]
 pub enum Event<'a> {
-    /// It creates a bucket or changes its defaults, or would.
+    /// The restore creates a bucket or an index, or changes a bucket's defaults, or would.
     Bucket(&'a str),
     /// The operator should know this.
     Notice(&'a str),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt};
 
+use super::indexes::MissingIndexes;
 use super::notes::{Note, Notes};
 use super::{Mode, RestoreOptions};
 use crate::error::{Error, persist};
@@ -26,6 +27,7 @@ pub(super) struct Target {
     pub(super) has_front_settings: bool,
     /// What earlier restores have noted.
     pub(super) notes: BTreeSet<Note>,
+    pub(super) indexes: MissingIndexes,
     /// `None` if it has to be created.
     live: Option<BucketDetails>,
     /// The defaults that it gets.
@@ -79,6 +81,7 @@ pub(super) async fn check(
             is_empty: live.is_none(),
             has_front_settings: false,
             notes: BTreeSet::new(),
+            indexes: MissingIndexes::default(),
             live,
         };
         target.check_backups(backup, &options.mode)?;
@@ -87,6 +90,7 @@ pub(super) async fn check(
             let live = persist(|_| client.bucket_ttl(&target.name)).await?;
             target.check_key_expiry(live.key_expiry)?;
         }
+        target.indexes = MissingIndexes::of(client, &target, options).await?;
         targets.push(target);
     }
     Ok(targets)
@@ -158,10 +162,7 @@ impl Target {
             .mode
             .other()
             .and_then(|backup| backup.bucket(&saved.name));
-        let is_whole = options
-            .selection
-            .as_ref()
-            .is_none_or(|selection| selection.key.is_none());
+        let is_whole = options.has_whole_buckets();
         let is_wanted = |at: usize| match &options.mode {
             Mode::Missing => false,
             Mode::Empty | Mode::Replace { .. } => true,

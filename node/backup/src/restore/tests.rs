@@ -33,6 +33,7 @@ fn outcome(
         is_strong: false,
         settings: Vec::new(),
         key_expiry: None,
+        indexes: Vec::new(),
     });
     let mut restore = KeyRestore::new(&bucket, saved, Vec::new(), rules, 0);
     loop {

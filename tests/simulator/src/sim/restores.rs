@@ -323,5 +323,6 @@ pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
             (is_used_in_turns && subject.kind == Kind::Value).then_some(latest),
         ),
         key_expiry: is_used_in_turns.then_some(wire::KeyExpiry::Fixed),
+        indexes: Vec::new(),
     })
 }

@@ -184,6 +184,7 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         n: bucket.n.into(),
         is_strong: bucket.is_strong(),
         key_expiry: defaults.key_expiry,
+        indexes: bucket.indexes().to_vec(),
         settings: settings
             .into_iter()
             .filter(|_| !bucket.is_strong())

@@ -1,0 +1,91 @@
+//! Declares the saved indexes of a bucket before its keys are written, so that no build has to
+//! read those keys again. A restore never drops an index, because programs may depend on it.
+
+use super::targets::Target;
+use super::{Event, Restore, RestoreOptions};
+use crate::error::{Error, is_of_older_node, persist};
+use starling::{Client, ErrorKind, Index};
+
+/// The saved indexes that a live bucket lacks.
+#[derive(Debug, Default)]
+pub(super) struct MissingIndexes {
+    to_declare: Vec<Index>,
+    /// The live bucket indexes these fields in another order.
+    conflicting: Vec<Index>,
+}
+
+impl MissingIndexes {
+    pub(super) async fn of(
+        client: &Client,
+        target: &Target,
+        options: &RestoreOptions,
+    ) -> Result<Self, Error> {
+        let mut wanted = target.saved.indexes.clone();
+        let mut live = Vec::new();
+        if target.exists() && !wanted.is_empty() {
+            live = match persist(|_| client.indexes(&target.name)).await {
+                Err(Error::Cluster(error)) if is_of_older_node(&error) => Vec::new(),
+                live => live?,
+            };
+            let other = options
+                .mode
+                .other()
+                .and_then(|backup| backup.bucket(&target.saved.name));
+            let has_changed =
+                |index: &Index| other.is_none_or(|other| !other.indexes.contains(index));
+            wanted.retain(|index| {
+                options.has_whole_buckets() && has_changed(index) && !live.contains(index)
+            });
+        }
+        let is_taken = |index: &Index| live.iter().any(|live| live.field == index.field);
+        let (conflicting, to_declare) = wanted.into_iter().partition(is_taken);
+        Ok(Self {
+            to_declare,
+            conflicting,
+        })
+    }
+}
+
+impl Restore<'_> {
+    pub(super) fn describe_indexes(&self, target: &Target) {
+        let name = &target.name;
+        for Index { field, order } in &target.indexes.to_declare {
+            (self.observer)(Event::Bucket(&format!(
+                "create an index of {order} for field {field} of bucket {name}"
+            )));
+        }
+        for index in &target.indexes.conflicting {
+            self.mention_omitted_index(
+                name,
+                index,
+                "the field has an index with another order; drop that index first",
+            );
+        }
+    }
+
+    /// The keys matter more than an index, which can be built later. So the restore continues if
+    /// the cluster has an earlier format, or has reached a limit on indexes.
+    pub(super) async fn declare_indexes(&self, target: &Target) -> Result<(), Error> {
+        let name = &target.name;
+        for index in &target.indexes.to_declare {
+            let field = index.field.to_string();
+            match persist(|_| self.client.create_index(name, &field).order(index.order)).await {
+                Err(Error::Cluster(error)) if is_of_older_node(&error) => {
+                    self.mention_omitted_index(name, index, "a node runs an earlier release");
+                }
+                Err(Error::Cluster(error)) if error.kind() == ErrorKind::BadRequest => {
+                    self.mention_omitted_index(name, index, &error.to_string());
+                }
+                declared => _ = declared?,
+            }
+        }
+        Ok(())
+    }
+
+    fn mention_omitted_index(&self, bucket: &str, Index { field, order }: &Index, reason: &str) {
+        (self.observer)(Event::Notice(&format!(
+            "the index of {order} for field {field} of bucket {bucket} is not restored ({reason}); \
+             the keys do not depend on it: add it later with `starling index create`"
+        )));
+    }
+}
