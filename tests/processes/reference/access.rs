@@ -8,13 +8,14 @@ use tokio::runtime::Builder;
 
 use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
-    AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, ContentsRequest,
-    CreateBucket, Edit, FailureKind, InspectRequest, KeysRequest, LeaseAction, LoadRequest,
-    Mutation, NotesChange, Page, Part, Precondition, ReadRequest, Request, Response, RestoreAction,
-    RestoreRequest, RingRequest, SampleRequest, ScanRequest, SessionRequest, SessionWork,
-    StrongAction, StrongRequest, WatchRequest, WatchScope, WatchStart, WriteItem, WriteRequest,
+    AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, Condition,
+    ContentsRequest, CreateBucket, Edit, FailureKind, FindRequest, Index, IndexOrder,
+    InspectRequest, KeysRequest, LeaseAction, LoadRequest, Mutation, NotesChange, Page, Part,
+    Precondition, ReadRequest, Request, Response, RestoreAction, RestoreRequest, RingRequest,
+    SampleRequest, ScanRequest, SessionRequest, SessionWork, StrongAction, StrongRequest,
+    WatchRequest, WatchScope, WatchStart, WriteItem, WriteRequest,
 };
-use starling::{Client, Grant, Key, Kind, Right, Siblings};
+use starling::{Client, FailureCode, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
 use starling_tests::access::everywhere;
 use starling_tests::cluster::{Cluster, Options, until};
@@ -143,13 +144,15 @@ async fn is_allowed(raw: &Raw, request: &Request) -> anyhow::Result<bool> {
     let is_expected = matches!(
         failure.kind,
         FailureKind::Denied | FailureKind::NotCurrent | FailureKind::WrongKind
-    ) || [
-        "nothing is staged",
-        "bucket carts exists",
-        "the cluster has no strong bucket",
-    ]
-    .iter()
-    .any(|start| failure.message.starts_with(start));
+    ) || failure.code == Some(FailureCode::UNKNOWN_INDEX)
+        || [
+            "nothing is staged",
+            "bucket carts exists",
+            "bucket carts has kind value",
+            "the cluster has no strong bucket",
+        ]
+        .iter()
+        .any(|start| failure.message.starts_with(start));
     ensure!(is_expected, "{}: {failure:?}", name(request));
     Ok(failure.kind != FailureKind::Denied)
 }
@@ -169,6 +172,8 @@ fn name(request: &Request) -> &'static str {
         Request::Read(_) => "read",
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
+        Request::Find(_) => "find",
+        Request::Indexes { .. } => "`index list`: the definitions",
         Request::Watch(_) => "watch",
         Request::Backup(_) => "`backup create`",
         Request::Load(_) => "`restore`: many keys at once",
@@ -222,6 +227,8 @@ fn name(request: &Request) -> &'static str {
 fn title_of_bucket_change(change: &BucketChange) -> &'static str {
     match change {
         BucketChange::Set(_) => "`bucket set`",
+        BucketChange::CreateIndex(_) => "`index create`",
+        BucketChange::DropIndex(_) => "`index drop`",
         BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
         BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",
         BucketChange::Drop(_) | BucketChange::DropAcceptingMissingOwners(_) => "`bucket drop`",
@@ -265,6 +272,7 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     let is_paused = None;
     let bytes_per_second = None;
     all.extend(strong_requests(admin));
+    all.extend(index_requests()?);
     all.extend(bucket_requests(admin));
     all.extend([
         Request::Status,
@@ -387,6 +395,34 @@ fn bucket_requests(admin: &Client) -> [Request; 7] {
         change(BucketChange::Empty(id)),
         change(BucketChange::Drop(id)),
     ]
+}
+
+/// The bucket holds no maps, so a node that allows a find or a new index still refuses it.
+fn index_requests() -> anyhow::Result<[Request; 4]> {
+    let name = || "carts".to_owned();
+    let change = |change| Request::ChangeBucket {
+        name: name(),
+        change,
+    };
+    let index = Index {
+        field: "city".parse()?,
+        order: IndexOrder::Text,
+    };
+    Ok([
+        Request::Find(Box::new(FindRequest {
+            bucket: name(),
+            field: index.field.clone(),
+            condition: Condition::ANY,
+            needs_numbers: false,
+            cursor: None,
+            limit: 1,
+            r: None,
+            timeout_ms: TIMEOUT_MS,
+        })),
+        Request::Indexes { name: name() },
+        change(BucketChange::CreateIndex(index.clone())),
+        change(BucketChange::DropIndex(index.field)),
+    ])
 }
 
 fn access_requests(spare: &CertificateFiles) -> anyhow::Result<[AccessRequest; 8]> {

@@ -24,6 +24,7 @@ pub fn page() -> anyhow::Result<String> {
     for (heading, rows) in [
         ("Requests", requests()),
         ("Keys and buckets", keys()),
+        ("Indexes", indexes()),
         ("Strong keys", strong_keys()),
         ("Watches", watches()),
         ("Clusters and nodes", [nodes(), disks()].concat()),
@@ -141,6 +142,34 @@ fn keys() -> Vec<Row> {
              for over half an hour",
             format!("{} per second", count(sustained / 100 * 100)),
             "`Overloaded`. Put several changes into one write",
+        ),
+    ]
+}
+
+fn indexes() -> Vec<Row> {
+    let refused = "`BadRequest`";
+    vec![
+        (
+            "indexes of a bucket",
+            count(wire::MAX_BUCKET_INDEXES),
+            refused,
+        ),
+        ("indexes of a cluster", count(wire::MAX_INDEXES), refused),
+        (
+            "all names in the path of an indexed field",
+            bytes(wire::MAX_INDEX_PATH),
+            refused,
+        ),
+        (
+            "start of a text that an index stores",
+            "128 bytes".to_owned(),
+            "A find stays exact, but reads all documents whose texts share that start, and does \
+             not sort them",
+        ),
+        (
+            "finds that wait at a shard",
+            "1,024".to_owned(),
+            "`Overloaded`",
         ),
     ]
 }
