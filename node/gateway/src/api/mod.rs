@@ -9,6 +9,8 @@ mod batch;
 mod buckets;
 mod changes;
 mod conditions;
+mod find;
+mod indexes;
 mod leases;
 mod pages;
 mod priority;
@@ -38,6 +40,7 @@ use utoipa_axum::routes;
 use crate::forms::{Encoding, Field, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
+pub(crate) use find::FindOptions;
 pub(crate) use pages::list_keys;
 use views::bucket::BucketKind;
 
@@ -101,6 +104,9 @@ fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
         .routes(routes!(leases::release_lease))
         .routes(routes!(pages::scan))
         .routes(routes!(pages::get_entries))
+        .routes(routes!(indexes::list_indexes))
+        .routes(routes!(indexes::create_index, indexes::drop_index))
+        .routes(routes!(find::find))
         .routes(routes!(watch::watch))
         .routes(routes!(watch::save_checkpoint))
         .split_for_parts();

@@ -281,13 +281,13 @@ impl ScanOptions {
     }
 }
 
-fn limit(asked: Option<u16>) -> Result<usize, Problem> {
+pub(super) fn limit(asked: Option<u16>) -> Result<usize, Problem> {
     let limit = Some(asked.unwrap_or(100)).filter(|limit| (1..=1_000).contains(limit));
     limit
         .map(usize::from)
         .ok_or_else(|| Problem::bad_request("limit is 1 to 1000"))
 }
 
-const PAGE_BYTES: usize = 4 << 20;
+pub(super) const PAGE_BYTES: usize = 4 << 20;
 /// Longer than a request may take by default, so that an outage is an error and no empty page.
-const LISTING_TIME: Duration = Duration::from_secs(10);
+pub(super) const LISTING_TIME: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::Json;
-use axum::body::Bytes;
+use axum::body::{Bytes, HttpBody};
 use axum::extract::{FromRequest, MatchedPath, Request};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -47,6 +47,23 @@ impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> FromRequest<S> for V
             return Err(mismatch(&error).into_response());
         }
         Ok(Self(parsed))
+    }
+}
+
+/// An empty body needs no content type.
+impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> axum::extract::OptionalFromRequest<S>
+    for Valid<T>
+{
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &S) -> Result<Option<Self>, Response> {
+        // The guard has read the body, so its size is known.
+        if request.body().size_hint().exact() == Some(0) {
+            return Ok(None);
+        }
+        <Self as FromRequest<S>>::from_request(request, state)
+            .await
+            .map(Some)
     }
 }
 

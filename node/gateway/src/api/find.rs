@@ -1,0 +1,208 @@
+//! Finds documents by an indexed field, in pages that take bounded memory and time.
+
+use std::ops::Bound;
+
+use axum::Json;
+use axum::extract::{Extension, Path, Query, State};
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use utoipa::{IntoParams, ToSchema};
+
+use super::BucketPath;
+use super::pages::{LISTING_TIME, PAGE_BYTES, limit};
+use super::priority::client_of;
+use super::read::{Entry, READS_AT_ONCE};
+use crate::forms::Encoding;
+use crate::problem::Problem;
+use crate::state::Shared;
+use listener::Account;
+use starling::wire::Condition;
+use starling::{Bucket, Found, Key};
+use views::bytes::JsonBytes;
+
+#[derive(Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FindOptions {
+    /// The indexed field. Dots separate the names of nested fields.
+    #[param(example = "address.city")]
+    pub(crate) field: String,
+    /// The value of the register, or an element of the set.
+    pub(crate) value: Option<String>,
+    /// The beginning of the value, for an index of text.
+    pub(crate) prefix: Option<String>,
+    /// The first value to include.
+    pub(crate) from: Option<String>,
+    /// The first value to exclude.
+    pub(crate) to: Option<String>,
+    /// The encoding of `value`, `prefix`, `from` and `to`.
+    pub(crate) encoding: Option<Encoding>,
+    /// `next` of the page before, which had the same field and condition.
+    pub(crate) cursor: Option<String>,
+    /// The most documents that the page may have; 100 by default.
+    #[param(minimum = 1, maximum = 1_000)]
+    pub(crate) limit: Option<u16>,
+    /// How many owners of each partition must answer.
+    #[param(minimum = 1, maximum = 7)]
+    pub(crate) r: Option<u8>,
+}
+
+/// Some documents, in the order of their values. A page may be empty without being the last.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(super) struct FindPage {
+    entries: Vec<Entry>,
+    unreadable: Vec<UnreadableDocument>,
+    /// The cursor of the next page; null at the end.
+    next: Option<String>,
+}
+
+/// A document that may match, but cannot be returned.
+#[derive(Debug, Serialize, ToSchema)]
+struct UnreadableDocument {
+    key: JsonBytes,
+    sort: JsonBytes,
+    problem: Problem,
+}
+
+/// A document, or the reason why it is unreadable.
+type Hit = Result<Found<starling::State>, Problem>;
+
+/// Finds documents by an indexed field.
+///
+/// Give `value`, or `prefix`, or one or both of `from` and `to`. Without a condition, every indexed
+/// value matches.
+#[utoipa::path(
+    get,
+    path = "/v1/buckets/{bucket}/find",
+    params(BucketPath, FindOptions),
+    responses((status = 200, description = "A page.", body = FindPage)),
+)]
+pub(super) async fn find(
+    State(gateway): Shared,
+    Path(path): Path<BucketPath>,
+    Query(options): Query<FindOptions>,
+    account: Option<Extension<Account>>,
+) -> Result<Json<FindPage>, Problem> {
+    let bucket = client_of(&gateway).bucket(path.bucket);
+    let mut page = FindPage::default();
+    let mut bytes = 0;
+    let mut held = account.map(|account| account.hold(0));
+    let add = |key, hit| {
+        bytes += page.add(&key, hit);
+        held.iter_mut().for_each(|held| held.resize(bytes));
+        bytes < PAGE_BYTES
+    };
+    page.next = options.read_page(&bucket, add).await?;
+    Ok(Json(page))
+}
+
+impl FindOptions {
+    /// Passes the hits of one page to `add`, which returns whether the page has room for more.
+    /// Returns the cursor of the next page.
+    pub(crate) async fn read_page(
+        &self,
+        bucket: &Bucket,
+        mut add: impl FnMut(Key, Hit) -> bool,
+    ) -> Result<Option<String>, Problem> {
+        let limit = limit(self.limit)?;
+        // The client keeps this many documents in memory, whatever their size.
+        let at_once = u32::try_from(limit.min(READS_AT_ONCE)).unwrap_or(1);
+        let mut hits = bucket
+            .find(&self.field)
+            .matching(self.condition()?)
+            .page_size(at_once)
+            .resume(self.cursor.as_deref().unwrap_or_default());
+        if let Some(r) = self.r {
+            hits = hits.r(r);
+        }
+        let start = hits.cursor();
+        let fill = async {
+            for _ in 0..limit {
+                let has_room = match hits.try_next().await {
+                    Ok(Some(hit)) => add(hit.key, Ok(hit.read)),
+                    Ok(None) => break,
+                    Err(error) => match error.key().cloned() {
+                        Some(key) => add(key, Err(error.into())),
+                        None => return Err(error),
+                    },
+                };
+                if !has_room {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        // A long run of candidates that do not match, such as expired documents, ends a page early.
+        match tokio::time::timeout(LISTING_TIME, fill).await {
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) if hits.cursor() == start => Err(Problem::new(
+                StatusCode::GATEWAY_TIMEOUT,
+                "timeout",
+                NO_PROGRESS,
+            )),
+            Ok(Ok(())) | Err(_) => Ok(hits.cursor()),
+        }
+    }
+
+    fn condition(&self) -> Result<Condition, Problem> {
+        let encoding = self.encoding.unwrap_or_default();
+        let decode = |text: &str| encoding.decode(text).map(ByteBuf::from);
+        let [value, prefix, from, to] = [&self.value, &self.prefix, &self.from, &self.to]
+            .map(|text| text.as_deref().map(decode).transpose());
+        match (value?, prefix?, from?, to?) {
+            (Some(value), None, None, None) => Ok(Condition::equals(value.into_vec())),
+            (None, Some(prefix), None, None) => Ok(Condition::Prefix(prefix)),
+            (None, None, from, to) => Ok(Condition::Range(
+                from.map_or(Bound::Unbounded, Bound::Included),
+                to.map_or(Bound::Unbounded, Bound::Excluded),
+            )),
+            _ => Err(Problem::bad_request(
+                "a find takes one condition: give value, or prefix, or from and to",
+            )),
+        }
+    }
+}
+
+impl FindPage {
+    /// Adds a hit, and returns the size of its JSON.
+    fn add(&mut self, key: &Key, hit: Hit) -> usize {
+        match hit.and_then(|found| entry_of(key, found)) {
+            Ok(entry) => push_measured(&mut self.entries, entry),
+            Err(mut problem) => {
+                problem.applied = None;
+                let document = UnreadableDocument {
+                    key: JsonBytes::of(&key.partition),
+                    sort: JsonBytes::of(&key.sort),
+                    problem,
+                };
+                push_measured(&mut self.unreadable, document)
+            }
+        }
+    }
+}
+
+fn entry_of(key: &Key, found: Found<starling::State>) -> Result<Entry, Problem> {
+    let context = found.context().to_token();
+    let ttl = found.ttl();
+    let state = found.into_value();
+    // The client reads much larger documents in slices, but a response must stay small.
+    if state.size() > PAGE_BYTES {
+        return Err(Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too_large",
+            TOO_LARGE,
+        ));
+    }
+    Ok(Entry::new(key, state, Some(context), ttl))
+}
+
+fn push_measured<T: Serialize>(items: &mut Vec<T>, item: T) -> usize {
+    let bytes = serde_json::to_vec(&item).map_or(0, |json| json.len());
+    items.push(item);
+    bytes
+}
+
+const TOO_LARGE: &str = "the document matches, but has more than 4 MiB: read its /entries in pages";
+const NO_PROGRESS: &str = "the find made no progress for 10 seconds; this page was not read: see \
+                           `starling status` for index builds and slow nodes, and try again";
