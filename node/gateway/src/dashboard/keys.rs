@@ -5,6 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
+use super::find::{self, Search};
 use super::key;
 use super::layout::{self, prose};
 use crate::api::list_keys;
@@ -73,6 +74,7 @@ pub(super) async fn page(
     State(gateway): Shared,
     user: Asker,
     Query(choice): Query<Choice>,
+    Query(search): Query<Search>,
 ) -> Response {
     if choice.bucket.is_none() {
         // Without an answer, the buckets that are known will do.
@@ -88,11 +90,20 @@ pub(super) async fn page(
         (Some(_), Ok(None)) if choice.sort.as_ref().is_some_and(|sort| !sort.is_empty()) => {
             layout::failure(NEEDS_KEY)
         }
-        (Some(bucket), Ok(None)) => listing(&gateway, bucket, choice.cursor.as_deref())
-            .await
-            .unwrap_or_else(|error| failure(&error)),
+        (Some(bucket), Ok(None)) => {
+            let cursor = choice.cursor.as_deref();
+            let keys = async {
+                if search.field.is_empty() {
+                    listing(&gateway, bucket, cursor).await
+                } else {
+                    find::hits(&gateway, bucket, &search, cursor).await
+                }
+            };
+            let (form, keys) = tokio::join!(find::form(&gateway, bucket, &search), keys);
+            html! { (form.unwrap_or_default()) (keys.unwrap_or_else(|error| failure(&error))) }
+        }
         (Some(bucket), Ok(Some(key))) if choice.find == Some(true) => {
-            find(&gateway, bucket, &key, choice.cursor.as_deref())
+            sort_keys(&gateway, bucket, &key, choice.cursor.as_deref())
                 .await
                 .unwrap_or_else(|error| failure(&error))
         }
@@ -160,11 +171,12 @@ async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Resul
         cursor,
         ..Choice::of(bucket, None)
     });
+    let more = more.map(|more| more.link("keys"));
     Ok(html! { section.card { h2 { "Some keys of " (bucket) } (names(bucket, &keys, more)) } })
 }
 
 /// Lists the keys with one partition key whose sort keys begin with a prefix.
-async fn find(
+async fn sort_keys(
     gateway: &Gateway,
     bucket: &str,
     prefix: &Key,
@@ -195,6 +207,7 @@ async fn find(
         find: Some(true),
         ..Choice::of(bucket, Some(prefix))
     });
+    let more = more.map(|more| more.link("keys"));
     Ok(html! {
         section.card {
             h2 { "Sort keys of " bdi { (excerpt(&prefix.partition, 80)) } }
@@ -204,7 +217,8 @@ async fn find(
     })
 }
 
-fn names(bucket: &str, keys: &[Key], more: Option<Choice>) -> Markup {
+/// Lists keys, with the link to the next page if there are `more`.
+pub(super) fn names(bucket: &str, keys: &[Key], more: Option<String>) -> Markup {
     html! {
         @if keys.is_empty() { p.muted { "No keys were found." } }
         ul.names {
@@ -219,7 +233,7 @@ fn names(bucket: &str, keys: &[Key], more: Option<Choice>) -> Markup {
                 }
             }
         }
-        @if let Some(more) = more { a.button href=(more.link("keys")) { "More keys" } }
+        @if let Some(more) = more { a.button href=(more) { "More keys" } }
     }
 }
 
@@ -227,6 +241,6 @@ fn failure(problem: &Problem) -> Markup {
     layout::failure(&problem.detail)
 }
 
-const PAGE: u16 = 60;
+pub(super) const PAGE: u16 = 60;
 const NEEDS_KEY: &str = "Only sort keys can be found by a prefix, because keys are placed by their \
                          hash: give the whole key, and the beginning of the sort key.";

@@ -3,6 +3,7 @@
 
 mod buckets;
 mod demo;
+mod find;
 mod json;
 mod key;
 mod keys;
