@@ -159,6 +159,7 @@ async fn serves_the_manual(cluster: &Cluster, user: &CertificateFiles) -> anyhow
         "not_current",
         r#""siblings":1"#,
         r#""number":"6""#,
+        r#""entries":[{"key":"grace""#,
         "lease_held",
         "urn:starling:denied",
     ] {

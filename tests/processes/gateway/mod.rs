@@ -3,6 +3,7 @@
 mod browser;
 mod dashboard;
 mod expiry;
+mod finds;
 mod guard;
 mod keys;
 mod leases;
