@@ -17,7 +17,6 @@ mod list;
 mod map;
 mod number;
 mod options;
-pub(crate) mod path;
 mod read;
 mod register;
 mod render;

@@ -12,10 +12,9 @@ use serde_json::value::RawValue;
 use super::names;
 use super::number::{whole_number, whole_number_of_table};
 use super::record::{Record, compact, to_text};
-use crate::data::path::FieldPath;
 use crate::exit::UsageError;
 use starling::Kind;
-use starling::wire::{Edit, MAX_ELEMENTS, Mutation, check_path};
+use starling::wire::{Edit, FieldPath, MAX_ELEMENTS, Mutation, check_path};
 
 /// The options that say how the fields of documents are stored.
 #[derive(Debug, Clone, Default, Args)]
@@ -217,7 +216,7 @@ fn path_of(text: &str) -> Vec<String> {
     let path = text.parse::<FieldPath>().ok().and_then(|path| {
         path.names()
             .iter()
-            .map(|name| String::from_utf8(name.clone()).ok())
+            .map(|name| String::from_utf8(name.to_vec()).ok())
             .collect()
     });
     path.unwrap_or_else(|| vec![text.to_owned()])
