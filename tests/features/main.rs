@@ -7,6 +7,7 @@ mod bulk_jobs;
 mod documents;
 mod fronts;
 mod import;
+mod indexes;
 mod key_expiry;
 mod merges;
 mod regions;
