@@ -18,8 +18,8 @@ use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, cursor};
 use crate::operations::{Entry, MultiGetItem, Query, read_options};
 use wire::{
-    Candidate, Condition, FindBasis, FindCursor, FindRequest, IndexOrder, Key, MAX_CANDIDATES,
-    MAX_PAGE, Outcome, Request, Response,
+    Candidate, Condition, FindBasis, FindCursor, FindRequest, IndexOrder, Key, Kind,
+    MAX_CANDIDATES, MAX_PAGE, Outcome, Request, Response,
 };
 
 /// The documents whose [indexed](crate::Client::create_index) field meets a condition, in the order
@@ -51,7 +51,7 @@ pub struct Find<T> {
     target: KeyTarget,
     /// The request for the next candidates, or the first invalid argument.
     request: Result<FindRequest, Error>,
-    /// Refuses a request that cannot match the field in the program's struct.
+    /// Refuses a request that cannot match the field in the program's struct. `None` for raw maps.
     check: Option<Check>,
     decode: fn(ReadAnswer) -> Result<T, Error>,
     r: Option<u8>,
@@ -328,11 +328,12 @@ impl<T: 'static> Find<T> {
                 key: key.clone(),
                 ..self.target.clone()
             };
-            reads.push(
-                Query::of_document(&target, Ok)
-                    .with_options(self.r, self.timeout)
-                    .into_future(),
-            );
+            // As with gets, only typed documents are read in slices when they exceed one message.
+            let read = match self.check {
+                Some(_) => Query::of_document(&target, Ok),
+                None => Query::whole(&target, Kind::Map, Ok),
+            };
+            reads.push(read.with_options(self.r, self.timeout).into_future());
         }
         let mut rejected = 0;
         for read in join_all(reads).await {

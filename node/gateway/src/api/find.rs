@@ -167,7 +167,7 @@ impl FindOptions {
 impl FindPage {
     /// Adds a hit, and returns the size of its JSON.
     fn add(&mut self, key: &Key, hit: Hit) -> usize {
-        match hit.and_then(|found| entry_of(key, found)) {
+        match hit.map(|found| entry_of(key, found)) {
             Ok(entry) => push_measured(&mut self.entries, entry),
             Err(mut problem) => {
                 problem.applied = None;
@@ -182,19 +182,10 @@ impl FindPage {
     }
 }
 
-fn entry_of(key: &Key, found: Found<starling::State>) -> Result<Entry, Problem> {
+fn entry_of(key: &Key, found: Found<starling::State>) -> Entry {
     let context = found.context().to_token();
     let ttl = found.ttl();
-    let state = found.into_value();
-    // The client reads much larger documents in slices, but a response must stay small.
-    if state.size() > PAGE_BYTES {
-        return Err(Problem::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too_large",
-            TOO_LARGE,
-        ));
-    }
-    Ok(Entry::new(key, state, Some(context), ttl))
+    Entry::new(key, found.into_value(), Some(context), ttl)
 }
 
 fn push_measured<T: Serialize>(items: &mut Vec<T>, item: T) -> usize {
@@ -203,6 +194,5 @@ fn push_measured<T: Serialize>(items: &mut Vec<T>, item: T) -> usize {
     bytes
 }
 
-const TOO_LARGE: &str = "the document matches, but has more than 4 MiB: read its /entries in pages";
 const NO_PROGRESS: &str = "the find made no progress for 10 seconds; this page was not read: see \
                            `starling status` for index builds and slow nodes, and try again";
