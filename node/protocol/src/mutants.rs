@@ -19,19 +19,19 @@ pub enum Mutant {
     DefaultReplacesWinner,
     /// Extending a key writes its versions again.
     ExtensionRewrites,
-    /// A version is shown while any window of its key is open.
+    /// A version is shown while any lifetime of its key is open.
     VersionOutlivesWindow,
-    /// A window is named by its first end.
+    /// A lifetime is named by its first end.
     WindowNamedByEnd,
-    /// Opening a window removes the versions of those that have ended.
+    /// Opening a lifetime removes the versions of lifetimes that have ended.
     OpeningRemoves,
-    /// A delete leaves the versions of windows that have ended.
+    /// A delete leaves the versions of lifetimes that have ended.
     DeleteSparesHidden,
-    /// A delete removes the rows of the key's windows.
+    /// A delete removes the key's lifetime rows.
     DeleteRemovesWindows,
     /// A write after a delete inherits the end of the deleted key.
     DeletedEndInherited,
-    /// A window is swept without a word from the other owners.
+    /// A lifetime is swept without waiting for the other owners to reply.
     SweptUnheard,
     /// Shares are folded although other owners may not have them as they are here.
     FoldedWithoutBarrier,
@@ -39,11 +39,11 @@ pub enum Mutant {
     MovedUnannounced,
     /// Shares are folded and removed while a stand-in keeps a hint.
     FoldedDespiteHints,
-    /// A window that an absent owner may know is swept without it.
+    /// A lifetime that an absent owner may know of is swept without that owner.
     KnownWindowSwept,
-    /// The row of a deleted key's window is removed although the key was written again.
+    /// A deleted key's lifetime row is removed although the key was written again.
     RowRemovedBeforeVersions,
-    /// A write to a key with windows hears no other owner.
+    /// A write to a key with lifetimes skips the clock query.
     WindowsUnheard,
     /// Acknowledgements leave before the batch is as durable as was asked.
     AckBeforeWrite,
@@ -65,7 +65,7 @@ pub enum Mutant {
     CancelledTwice,
     /// An increment counts although a reset has removed its duplicate with a greater dot.
     ResetSparesDuplicate,
-    /// A maximum, a minimum, a sketch or the end of a window stays when its duplicate is removed.
+    /// A maximum, a minimum, a sketch or the end of a lifetime stays when its duplicate is removed.
     OffersHaveNoAliases,
     /// A retry that finds nothing to change leaves no record.
     RetryLeavesNoRecord,
@@ -77,7 +77,7 @@ pub enum Mutant {
     TwinsCancel,
     /// Writes do not keep the index of small buckets.
     RowNotIndexed,
-    /// A read shows what only one owner has, without a doubt.
+    /// A read returns a version that only one owner has, without treating it as unconfirmed.
     DoubtfulVersionShown,
     /// A context that covers one alias of a version leaves the others.
     AliasForgotten,
@@ -303,7 +303,7 @@ pub enum Mutant {
     MarkKept,
     /// A write that fewer than w owners have is reported as not applied.
     BelowQuorumCalledNotApplied,
-    /// A node reads a dropped bucket until its replica has heard of the drop.
+    /// A node reads a dropped bucket until its vnode manager learns of the drop.
     DropAwaitsReplica,
     /// A request does not count against the quota of its client.
     QuotaNotCharged,

@@ -1,21 +1,21 @@
 //! Archives of old actors, which keep contexts and messages short however often nodes restart.
 //!
-//! Each start of a vnode adds an actor to its clock for ever. When some have gathered, an owner
-//! writes the bases of its clock into a reserved row, as an [`Archive`]. The row replicates like
-//! any other, and is never changed or deleted.
+//! Every start of a vnode permanently adds an actor to the clock. Once enough actors have
+//! accumulated, an owner writes the bases of its clock to a reserved row, as an [`Archive`]. The
+//! row is replicated like any other, and is never changed or deleted.
 //!
 //! ```text
 //!   key    the first token of the partition | bucket 0 | name: a hash of all its bases
 //!   body   u8 format = 1 | u64 name of its parent, or 0 | varint events | the bases that differ
 //! ```
 //!
-//! Once every owner has the row, tokens and messages carry the name and what differs from the
-//! archive. Nothing is forgotten by that, and no stored row or clock holds a name. A node that
-//! lacks an archive refuses what names it: with the rest alone, a delete would remove less there
-//! than at the other owners.
+//! Once every owner has the row, tokens and messages carry only the archive's name and the
+//! difference from the archive. No information is lost, and stored rows and clocks never refer to a
+//! name. A node refuses a request that names an unknown archive: with only the difference as its
+//! context, a delete would remove less on that node than on the other owners.
 //!
-//! The shares of counters are not folded in this way: a late increment of an ended actor carries
-//! that actor's running total, which would count the folded ones again.
+//! Counter shares cannot be compacted in this way. A late increment from an ended actor carries the
+//! actor's running total, so the compacted increments would be counted twice.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -36,19 +36,20 @@ use ring::{QBits, VnodeId};
 /// The archives of one vnode.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Archives {
-    /// By name. Each lists only what it adds, because all of them whole would take quadratic space.
+    /// The archives by name. Each holds only the difference from its parent, because full copies
+    /// would take quadratic space.
     stored: BTreeMap<u64, Stored>,
-    /// The one that the vnode's clock shares.
+    /// The archive that the vnode's clock shares.
     used: Option<Arc<Archive>>,
 }
 
-/// What the row of an archive says.
+/// The decoded row of an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Stored {
-    /// The event that wrote it.
+    /// The event that wrote the row.
     dot: Dot,
     parent: u64,
-    /// The number of its dots, with those of its ancestors.
+    /// The number of dots in the archive, including its ancestors.
     events: u64,
     added: DotSet,
 }
@@ -70,12 +71,12 @@ impl Archives {
         Ok(archives)
     }
 
-    /// Does a row hold an archive?
+    /// Returns true if `key` is the row key of an archive.
     pub(crate) fn is_row(key: &RowKey) -> bool {
         key.bucket() == Some(RESERVED_BUCKET) && key.part().is_empty()
     }
 
-    /// Takes in the row of an archive. One that this version cannot decode stays unknown.
+    /// Records the archive in `row`. An archive that this release cannot decode stays unknown.
     pub(crate) fn observe(&mut self, key: &RowKey, row: &Row) {
         // Two owners may have written the same archive.
         let version = row.versions().iter().next();
@@ -91,8 +92,8 @@ impl Archives {
         self.used.as_ref()
     }
 
-    /// Returns the largest archive within `clock` whose event `accepts` accepts, if it is larger
-    /// than the one in use.
+    /// Returns the largest archive that `clock` covers and whose own dot passes `accepts`. `None`
+    /// unless that archive is larger than the archive in use.
     pub(crate) fn successor(
         &self,
         clock: &Clock,
@@ -111,18 +112,20 @@ impl Archives {
             .into_iter()
             .rev()
             .filter_map(|(_, name)| self.assemble(name));
+        // The filter above checked only each archive's own dots. Now check the ancestors too.
         archives.find(|archive| is_within(&dots_of(archive), clock))
     }
 
-    /// Puts an archive to use.
+    /// Switches to an archive returned by [`Self::successor`].
     pub(crate) fn set_used(&mut self, archive: Arc<Archive>) {
         self.used = Some(archive);
     }
 
-    /// Puts an archive together from its row and those of its ancestors.
+    /// Rebuilds a complete archive by following the chain of parents.
     fn assemble(&self, name: u64) -> Option<Arc<Archive>> {
         let parent_of = |stored: &&Stored| self.stored.get(&stored.parent);
         let ancestry = std::iter::successors(self.stored.get(&name), parent_of);
+        // The limit ends the walk even if the parent links form a cycle.
         let ancestry = ancestry.take(self.stored.len());
         let mut ranges: Vec<_> = ancestry.flat_map(|stored| stored.added.ranges()).collect();
         ranges.sort_unstable();
@@ -160,8 +163,8 @@ impl Stored {
     }
 }
 
-/// Returns the key and the body of the row that archives these bases. The archive that they share
-/// becomes its parent.
+/// Returns the key and body of a row that archives `bases`. If `bases` already shares an archive,
+/// that archive becomes the parent.
 pub(crate) fn new_row(id: VnodeId, bits: QBits, bases: &DotSet) -> (RowKey, Bytes) {
     let mut encoder = Encoder::with_capacity(256);
     encoder.u8(FORMAT);
@@ -174,7 +177,6 @@ pub(crate) fn new_row(id: VnodeId, bits: QBits, bases: &DotSet) -> (RowKey, Byte
     )
 }
 
-/// Returns the dots of an archive.
 pub(crate) fn dots_of(archive: &Arc<Archive>) -> DotSet {
     let mut dots = DotSet::default();
     dots.join_archive(archive);
@@ -194,7 +196,7 @@ fn is_within(dots: &DotSet, clock: &Clock) -> bool {
 
 const FORMAT: u8 = 1;
 
-/// Adds the next dot of each actor, which may be on its way.
+/// Adds each actor's next dot, whose event may still be in flight.
 #[cfg(feature = "mutants")]
 fn with_next_dots(mut dots: DotSet) -> DotSet {
     for (actor, _, last) in dots.clone().ranges() {

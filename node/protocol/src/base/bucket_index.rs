@@ -1,4 +1,4 @@
-//! An index of the rows of small buckets, so that a scan need not pass the rows of large ones.
+//! An index of the rows of small buckets, which lets a scan skip the rows of large buckets.
 //!
 //! ```text
 //!   "bucket"  | vnode | bucket u64 | row key     an entry, written in the batch of its row
@@ -14,7 +14,7 @@ use crate::base::keys::{Bounds, RESERVED_BUCKET, token_of, vnode_end, vnode_pref
 use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit};
 use ring::{BucketId, VnodeId};
 
-/// A store whose scans of rows may leave out those of other buckets.
+/// A view of the store whose scans use the index, where possible, to skip other buckets.
 pub(crate) struct BucketRows<'a> {
     pub(crate) source: &'a dyn Source,
     pub(crate) vnode: VnodeId,
@@ -37,7 +37,7 @@ impl Source for BucketRows<'_> {
             vnode,
             bucket,
         } = *self;
-        // Rows with one token lie side by side anyway.
+        // Within a single token, a bucket's rows are already contiguous.
         let spans_tokens = table == Table::Data && token_of(range.from) != token_of(range.to);
         if !spans_tokens
             || range.reverse
@@ -54,7 +54,7 @@ impl Source for BucketRows<'_> {
     }
 }
 
-/// Returns the buckets that the index of a vnode leaves out; `None` if it has no complete index.
+/// Returns the buckets that a vnode's index omits; `None` if the vnode has no complete index.
 ///
 /// # Errors
 /// When the store cannot be read.
@@ -100,7 +100,7 @@ pub fn entries_of_vnode(vnode: VnodeId) -> Bounds {
     )
 }
 
-/// A row key begins with its n, which is never 255.
+/// Returns the range of a bucket's entries. A row key begins with n, which is never 255.
 pub(crate) fn entries_of_bucket(vnode: VnodeId, bucket: BucketId) -> Bounds {
     (
         entry_key(vnode, bucket, &[]),

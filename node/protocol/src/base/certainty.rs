@@ -5,17 +5,18 @@ use crdt::Row;
 /// How far a node can rely on its corrected wall clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Certainty {
-    /// It has the time that other nodes agree on, or there are no others.
+    /// The node has agreed on the time with its peers, or has no peers.
     #[default]
     Agreed,
-    /// It has reached no other node since its start.
+    /// The node has not reached any peer since starting.
     Alone,
-    /// It has not compared its clock yet, or nothing decides which one is right.
+    /// The node has not compared clocks yet, or cannot tell whose clock is right.
     Unknown,
 }
 
 impl Certainty {
-    /// Is it enough for an operation? One that other nodes take part in can wait for their clocks.
+    /// Returns true if an operation may rely on the clock. An operation that involves other nodes
+    /// anyway can afford to wait for a comparison with their clocks.
     #[must_use]
     pub fn suffices(self, involves_others: bool) -> bool {
         match self {
@@ -26,7 +27,7 @@ impl Certainty {
     }
 }
 
-/// Does it depend on the time which versions of a row readers see?
+/// Returns true if the current time affects which versions of `row` are visible.
 pub(crate) fn depends_on_time(row: &Row) -> bool {
     row.expiries_ms()
         .any(|at_ms| at_ms != 0 && at_ms != u64::MAX)

@@ -1,4 +1,4 @@
-//! The cost of a request, by which admission, the committer and memory are shared.
+//! The cost of a request, used to share admission, committer time and memory between requests.
 
 use crate::base::command::{Action, Command, Target};
 use crate::base::messages::{Poll, Selection};
@@ -53,13 +53,13 @@ impl Cost {
         }
     }
 
-    /// Returns the processing time, as a multiple of that of one small row.
+    /// Returns the estimated processing time, in units of one small row.
     #[must_use]
     pub fn work(self) -> usize {
         (self.rows + self.bytes / BYTES_PER_ROW).max(1)
     }
 
-    /// Returns the bytes of the decoded request.
+    /// Returns the estimated size of the decoded request in bytes.
     #[must_use]
     pub fn memory(self) -> usize {
         self.bytes + self.rows * MEMORY_PER_ROW

@@ -23,8 +23,8 @@ pub enum Room {
     Ample,
     /// Writes that grow the store are refused. Reads, deletes and pulls by other owners continue.
     Scarce,
-    /// Every write is refused, also the retry of one that is stored: the node can promise nothing.
-    /// Reads and pulls by other owners continue.
+    /// Every write is refused, even a retry of a stored write, because the node can promise
+    /// nothing. Reads and pulls by other owners continue.
     Spent,
 }
 
@@ -35,7 +35,7 @@ pub struct RoomGauge {
     room: Room,
 }
 
-/// What housekeeping may write until the disk is measured again.
+/// The number of bytes that housekeeping may write before the disk is measured again.
 ///
 /// To remove a small row, the store first writes about as much as the row takes. So the purge of a
 /// large collection could fill the disk before any of its space returns.
@@ -46,13 +46,13 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    /// The allowance of one of this many shards, if `free` bytes are free.
+    /// Returns each shard's allowance: an equal part of a sixteenth of the `free` bytes.
     pub(crate) fn of(free: u64, shards: usize) -> Self {
         let bytes = usize::try_from(free / 16).unwrap_or(usize::MAX) / shards.max(1);
         Self { bytes: Some(bytes) }
     }
 
-    /// How many of these rows a step may read; 0 if it has to wait.
+    /// Caps the number of rows that a step may read. 0 means that the step must wait.
     pub(crate) fn rows(self, rows: usize) -> usize {
         self.bytes
             .map_or(rows, |bytes| rows.min(Budget::entries_in(bytes)))
@@ -76,7 +76,7 @@ impl Room {
         self != Self::Spent
     }
 
-    /// Whether a write is accepted that does, or does not, grow the store.
+    /// Whether a write is accepted. `grows` is true if the write adds data.
     #[must_use]
     pub fn takes(self, grows: bool) -> bool {
         mutant!(ReserveIgnored => return self.takes_writes());
@@ -102,7 +102,7 @@ impl RoomGauge {
         }
     }
 
-    /// Takes a measurement: `free` bytes are free.
+    /// Records that `free` bytes are free, and returns the new level.
     pub fn handle_free(&mut self, free: u64) -> Room {
         let reserve = self.reserve;
         let (ample, spent) = match self.room {
@@ -120,16 +120,16 @@ impl RoomGauge {
         self.room
     }
 
-    /// Whether a store that has met a full disk may be opened again with `free` bytes, for which it
-    /// copies its logs to files. It must not wait for ample space: that may take the deletes and
-    /// compactions that it does only once it is open.
+    /// Whether a store that ran out of space may be reopened, which copies its logs to files.
+    /// Reopening must not wait for ample space, because only an open store can run the deletes and
+    /// compactions that free space.
     #[must_use]
     pub fn allows_reopening(&self, free: u64, log_bytes: u64) -> bool {
         self.room.takes_writes() && free >= log_bytes.saturating_add(Self::LEAST / 4)
     }
 
-    /// Whether reads may fetch rows while `free` bytes are free. They get the upper half of the
-    /// space between the reserve and the end of all writes. The lower half is for deletes.
+    /// Whether reads may still pull rows from peers. Of the space between the reserve and the point
+    /// where all writes stop, reads may use the upper half. The lower half is kept for deletes.
     #[must_use]
     pub fn has_room_for_reads(&self, free: u64) -> bool {
         free >= self.reserve / 8 * 5
@@ -148,7 +148,7 @@ mod tests {
 
     const RESERVE: u64 = 100 << 20;
 
-    /// What a gauge says of each of these, in hundredths of the reserve.
+    /// Returns the gauge's level after each measurement, given in percent of the reserve.
     fn said(free: &[u64]) -> Vec<Room> {
         let mut gauge = RoomGauge::new(RESERVE);
         let percent = |&free: &u64| gauge.handle_free(free << 20);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_grow_is_taken_until_nothing_is() {
+    fn deletes_are_accepted_until_all_writes_stop() {
         let taken = |room: Room| (room.takes(true), room.takes(false));
         assert_eq!(taken(Room::Ample), (true, true));
         assert_eq!(taken(Room::Scarce), (false, true));

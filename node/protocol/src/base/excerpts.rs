@@ -1,9 +1,9 @@
 //! Excerpts of a map: the rows that a client names, and whether some fields hold anything else.
 //!
-//! For the latter, each owner sends a **sample**: the first rows of the field. The join of samples
-//! is known only as far as the shortest one goes. If a row up to there shows something, it is the
-//! **witness** that the field has more. If none does and a sample was cut, the excerpt cannot tell,
-//! and the client reads the whole key.
+//! For the latter, each owner sends a **sample**: the first rows of the field. The join of the
+//! samples is only reliable up to the end of the shortest sample. A visible row up to that point is
+//! a **witness** that the field has more content. If there is no witness and a sample was
+//! truncated, the excerpt is inconclusive, and the client reads the whole key.
 //!
 //! ```text
 //!   owner A   a b | ...         a is removed at B
@@ -11,7 +11,7 @@
 //!   join        b |             b is the witness
 //! ```
 //!
-//! The fingerprint covers the named rows, which samples have a witness, and the end of the key.
+//! The fingerprint covers the named rows, which samples have a witness, and the key's expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +23,8 @@ use crate::base::messages::{Excerpt, KeyedRow, RowsRead};
 use crdt::Row;
 use crdt::kinds::{Leaf, extremum};
 
-/// Counts the rows of a sample. Its owner stops by this count, and a reader finds by it whether the
-/// owner has.
+/// Counts the rows of a sample. An owner uses the count to truncate the sample, and the reader
+/// repeats the count to detect the truncation.
 #[derive(Debug, Default)]
 pub(crate) struct Sample {
     rows: usize,
@@ -32,9 +32,9 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Counts the next row. Returns whether the sample ends with it.
+    /// Counts the next row. Returns true if that row completes the sample.
     pub(crate) fn ends_with(&mut self, KeyedRow { key, row }: &KeyedRow) -> bool {
-        // Rows of clears are added to an answer wherever they lie.
+        // A reply includes the rows of clears regardless of position, so clears do not count.
         if key.leaf() != Leaf::Cleared {
             self.rows += 1;
             self.showing += usize::from(shows_something(key, row));
@@ -43,17 +43,18 @@ impl Sample {
     }
 }
 
-/// What the replies to an excerpt leave open.
+/// The parts of an excerpt that remain unknown because owners truncated their samples.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Unread {
-    /// The samples that an owner has cut, by their numbers, each with the last row that is known.
+    /// For each truncated sample, by index, the earliest row at which an owner stopped.
     cuts: BTreeMap<usize, RowKey>,
-    /// A row beyond a cut may then outlive all that are known.
+    /// The key's open lifetimes end at different times, so an unread row may outlive all known
+    /// rows.
     has_several_ends: bool,
 }
 
 impl Unread {
-    /// Notes where an owner has cut its samples.
+    /// Records where an owner truncated its samples.
     pub(crate) fn add_reply(&mut self, excerpt: &Excerpt, reply: &RowsRead) {
         let mut samples = BTreeMap::<usize, Sample>::new();
         for keyed in &reply.rows {
@@ -66,7 +67,7 @@ impl Unread {
         }
     }
 
-    /// Notes the windows among the joined rows.
+    /// Records whether the open lifetimes among the joined rows end at different times.
     pub(crate) fn add_windows<'a>(&mut self, rows: impl Iterator<Item = (&'a RowKey, &'a Row)>) {
         let ends = rows.filter_map(|(key, row)| key.window().and_then(|_| extremum::end(row)));
         let open = ends.filter(|end| !end.is_closed());
@@ -74,18 +75,18 @@ impl Unread {
         self.has_several_ends = times.len() > 1;
     }
 
-    /// Does a row lie beyond a cut? Then it says nothing that an owner has not sent it.
+    /// Returns true if `row` lies beyond a truncation, where absence from a reply proves nothing.
     pub(crate) fn contains(&self, excerpt: &Excerpt, row: &RowKey) -> bool {
         let cut = excerpt.sample_of(row).and_then(|at| self.cuts.get(&at));
         cut.is_some_and(|cut| row > cut)
     }
 }
 
-/// Chooses what an excerpt shows among the visible rows of its key, and makes its fingerprint.
+/// Selects the visible rows that an excerpt returns, and computes the excerpt's fingerprint.
 #[derive(Debug)]
 pub(crate) struct Shown<'a> {
     excerpt: &'a Excerpt,
-    /// The numbers of the samples that have a witness.
+    /// The indexes of the samples that have a witness.
     witnessed: BTreeSet<usize>,
     hash: u64,
     end_ms: Option<u64>,
@@ -101,12 +102,14 @@ impl<'a> Shown<'a> {
         }
     }
 
-    /// Takes a row without its expired versions. Returns whether the excerpt shows it.
+    /// Adds a row whose expired versions were dropped. Returns true if the excerpt includes the
+    /// row.
     pub(crate) fn add(&mut self, key: &RowKey, row: &Row) -> bool {
         let shows = shows_something(key, row);
         if self.excerpt.names(key) {
             self.hash = with_row(self.hash, key, row);
         } else {
+            // Only the first visible row of each sample is returned, as the witness.
             let sample = self.excerpt.sample_of(key).filter(|_| shows);
             if !sample.is_some_and(|number| self.witnessed.insert(number)) {
                 return false;
@@ -118,7 +121,7 @@ impl<'a> Shown<'a> {
         true
     }
 
-    /// Would the rows that were not read change nothing?
+    /// Returns true if the unread rows cannot change the result.
     pub(crate) fn is_certain(&self, unread: &Unread) -> bool {
         let is_needless = |number| self.witnessed.contains(number) && !unread.has_several_ends;
         unread.cuts.keys().all(is_needless)
@@ -132,7 +135,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// With two, the removal of one that is still on its way leaves a witness.
+/// Visible rows per sample. With two, a witness remains even if a removal is still in flight.
 const WITNESSES: usize = 2;
-/// Counters that were removed leave rows for a while.
+/// Total rows per sample. Removed counters leave invisible rows behind for a while.
 const MOST_ROWS: usize = 64;

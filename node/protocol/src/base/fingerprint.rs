@@ -1,7 +1,7 @@
-//! The fingerprint of a key: a hash of the versions that it shows.
+//! The fingerprint of a key: a hash of the key's visible versions.
 //!
-//! A context tells which versions are new, but not which ones are gone. A fingerprint changes with
-//! every write, removal and expiry. A change of the key's time to live leaves it alone.
+//! A context reveals new versions, but not removed versions. A fingerprint changes with every
+//! write, removal and expiry. Changing the key's time to live does not affect the fingerprint.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -10,8 +10,8 @@ use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 use crdt::{Dot, Row};
 
-/// Returns whether a row without its expired versions shows something. The share of a counter that
-/// was deleted does not, nor does an element that was removed.
+/// Returns true if `row` is visible to readers, unlike a deleted counter's share or a removed
+/// element. The caller must have dropped the expired versions.
 pub(crate) fn shows_something(key: &RowKey, row: &Row) -> bool {
     match key.leaf().rules().rows.presence() {
         Some(is_present) => is_present(row),
@@ -20,7 +20,7 @@ pub(crate) fn shows_something(key: &RowKey, row: &Row) -> bool {
     }
 }
 
-/// Adds a row without its expired versions to a fingerprint. The order of the rows does not matter.
+/// Adds `row` to a fingerprint, in any order. The caller must have dropped the expired versions.
 pub(crate) fn with_row(fingerprint: u64, key: &RowKey, row: &Row) -> u64 {
     if key.leaf() == Leaf::Share && Share::of(row).is_ok_and(|share| share.is_reset()) {
         return fingerprint;

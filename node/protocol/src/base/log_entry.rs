@@ -4,34 +4,32 @@ use crate::base::event::Event;
 use crate::base::keys::dot_of_event_key;
 use crate::base::storage::SourceError;
 
-/// An entry of the event log.
 #[derive(Debug)]
 pub(crate) struct LogEntry {
     pub(crate) event: Event,
     pub(crate) flags: EntryFlags,
 }
 
-/// What an entry says beside its event.
+/// Local bookkeeping that is stored with an event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct EntryFlags {
-    /// The row had a context when the event was logged: the clock did not explain all removals yet.
-    /// The row has to be settled before the entry may go.
+    /// The row still had a context when the event was logged, because the clock did not yet cover
+    /// all of the row's removals. The row must be settled before the entry is trimmed.
     pub(crate) is_unsettled: bool,
     /// This vnode made the event for a retry, so another owner may have applied the first try.
     pub(crate) is_retry: bool,
-    /// The record of its operation was not stored with it, and may have to be made from the log.
+    /// The operation's record was not stored with the event, and may have to be rebuilt from the
+    /// log.
     pub(crate) is_record_deferred: bool,
 }
 
 impl LogEntry {
-    /// Encodes the entry of an event.
     pub(crate) fn encode(event: &Event, flags: EntryFlags) -> Vec<u8> {
         let mut entry = event.encode_value();
         entry.insert(0, flags.to_byte());
         entry
     }
 
-    /// Decodes the entry that is stored under a key.
     pub(crate) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, SourceError> {
         let corrupt = |error| SourceError::corrupt(key, error);
         let dot = dot_of_event_key(key).map_err(corrupt)?;
@@ -63,7 +61,7 @@ impl EntryFlags {
     }
 }
 
-// Earlier releases take any flag for the first, which costs them a read.
+// Earlier releases treat any flag as `UNSETTLED`, which only costs an extra read.
 const UNSETTLED: u8 = 1;
 const RETRY: u8 = 2;
 const RECORD_DEFERRED: u8 = 4;

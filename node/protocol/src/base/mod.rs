@@ -1,17 +1,17 @@
-//! Layer 1: what all other layers build on.
+//! Layer 1: the types and formats that all other layers build on.
 //!
 //! | module | job |
 //! |---|---|
 //! | [`keys`], [`marks`] | keys in the store; entries that index some rows |
 //! | [`bucket_index`] | the tokens of each bucket that is a small part of its vnode |
 //! | [`field_index`] | the entries of secondary indexes |
-//! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
-//! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
+//! | [`storage`], [`disk_space`] | the store as an argument; write limits on a nearly full disk |
+//! | [`event`], [`command`] | a change to a row; a coordinator's write request to a vnode |
 //! | [`cost`] | the work and memory that a request takes |
-//! | [`log_entry`] | an event as the event log stores it |
+//! | [`log_entry`] | the stored form of an event |
 //! | [`messages`] | messages between replicas |
 //! | [`archives`] | the old part of a clock under a name |
-//! | [`proposals`] | what the rows of strong keys hold: claims, proposals, queues of leases |
+//! | [`proposals`] | the rows of strong keys: claims, proposals and lease queues |
 
 pub mod archives;
 pub mod bucket_index;

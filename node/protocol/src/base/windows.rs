@@ -1,12 +1,13 @@
-//! The rows of windows ([`crdt::window`]), and how readers apply them to the other rows of a key.
+//! The rows that store a key's lifetimes ([`crdt::window`]), and how readers apply the lifetimes to
+//! the key's other rows.
 //!
 //! ```text
-//!   window row    key | max | window u64               its end
-//!   share         key | path | share | actor | window   each window counts from zero
+//!   lifetime row  key | max | lifetime u64                when the lifetime ends
+//!   share         key | path | share | actor | lifetime   each lifetime counts from zero
 //! ```
 //!
-//! An owner that lacks a version may have its extension. So every owner sends the window rows with
-//! what it reads, and they are applied after the join.
+//! An owner that lacks a version may still know that the version's lifetime was extended. So every
+//! owner includes the lifetime rows in its reply to a read, and expiry is decided after the join.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -19,17 +20,16 @@ use crdt::Row;
 use crdt::kinds::{Leaf, extremum};
 use crdt::window::{End, Window, WindowId};
 
-/// The ends of the windows of one key.
+/// The end of each lifetime of a key.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Windows(BTreeMap<WindowId, End>);
 
 impl Windows {
-    /// Reads the windows of a key.
     pub(crate) fn read(source: &dyn Source, key: &KeyPrefix) -> Result<Self, SourceError> {
         Ok(Self::of(&window_rows(source, key)?))
     }
 
-    /// Returns the windows with these rows.
+    /// Collects the lifetimes stored in `rows`, ignoring all other rows.
     pub(crate) fn of(rows: &[KeyedRow]) -> Self {
         let mut windows = Self::default();
         for KeyedRow { key, row } in rows {
@@ -42,7 +42,8 @@ impl Windows {
         self.0.extend(key.window().zip(extremum::end(row)));
     }
 
-    /// Returns the end that the window of a version has now.
+    /// Returns the current end of a version's lifetime. Without a lifetime row, the end noted in
+    /// the version applies.
     pub(crate) fn end_of(&self, window: Window) -> End {
         self.0.get(&window.id).copied().unwrap_or(window.end)
     }
@@ -55,14 +56,14 @@ impl Windows {
         self.0.iter().map(|(&id, &end)| Window { id, end })
     }
 
-    /// Gives the versions of a row the ends that their windows have now.
+    /// Updates each version of `row` with the current end of its lifetime.
     pub(crate) fn apply(&self, row: &mut Row) {
         mutant!(VersionOutlivesWindow => return row.set_ends(|_| self.0.values().max().copied()));
         row.set_ends(|id| self.0.get(&id).copied());
     }
 }
 
-/// Reads the rows of a key's windows.
+/// Reads a key's lifetime rows.
 pub(crate) fn window_rows(
     source: &dyn Source,
     key: &KeyPrefix,
@@ -76,8 +77,8 @@ pub(crate) fn window_rows(
     Ok(rows)
 }
 
-/// Applies the window rows among joined rows to the others. They stay without their versions,
-/// which readers must not see.
+/// Applies each key's lifetime rows to the key's other joined rows. The lifetime rows stay in the
+/// map but are emptied, because readers must not see their versions.
 pub fn apply_windows(rows: &mut BTreeMap<RowKey, Row>) {
     let mut by_key: BTreeMap<KeyPrefix, Windows> = BTreeMap::new();
     for (key, row) in rows.iter_mut().filter(|(key, _)| key.window().is_some()) {
@@ -92,12 +93,13 @@ pub fn apply_windows(rows: &mut BTreeMap<RowKey, Row>) {
     }
 }
 
-/// Returns whether a version of a row names a window.
+/// Returns true if any version of `row` belongs to a lifetime.
 pub(crate) fn is_in_window(row: &Row) -> bool {
     row.versions().windows().next().is_some()
 }
 
-/// Returns whether a share counts in a window that has ended at `now_ms`, or is gone.
+/// Returns true if a counter share belongs to a lifetime that has ended by `now_ms`, or whose row
+/// is gone.
 pub(crate) fn is_hidden(
     share: &RowKey,
     now_ms: u64,
@@ -110,7 +112,6 @@ pub(crate) fn is_hidden(
     Ok(end.is_none_or(|end| end.has_passed(now_ms)))
 }
 
-/// Returns the end that comes last, if there are any.
 pub(crate) fn last_end(ends: impl Iterator<Item = End>) -> Option<End> {
     ends.max_by_key(|end| end.hidden_from_ms())
 }

@@ -1,4 +1,4 @@
-//! What a vnode is asked to write, and what it answers.
+//! Write commands for a vnode, and their results.
 
 mod rejected;
 
@@ -18,99 +18,100 @@ use wire::{Expiry, Finished, Siblings};
 
 pub use rejected::Rejected;
 
-/// A client's write. The server has checked it and decoded its contexts. All of it is applied in
-/// one atomic batch.
+/// A client's write, validated by the server and with its contexts decoded. The whole command is
+/// applied in one atomic batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
-    /// The keys to change. Each key is there once, and all belong to this vnode.
+    /// The keys to change. The keys are distinct, and all belong to this vnode.
     pub targets: Vec<Target>,
     /// The id of the operation, the same in every retry.
     pub operation: OpId,
     /// Another id that an earlier attempt may be recorded under, around the end of an upgrade.
     pub other_id: Option<OpId>,
-    /// A hash of everything that was asked for.
+    /// A hash of the whole request, which detects a reused id.
     pub digest: u32,
     /// Milliseconds since the first try.
     pub age_ms: u64,
     /// The milliseconds that this try has waited in the server's scheduler.
     pub queued_ms: u64,
-    /// The time to live of the versions that are written, in milliseconds, from the first try on;
-    /// `None` for ever.
+    /// The time to live of the new versions, counted from the first try. `None` never expires.
     pub ttl_ms: Option<u64>,
     /// With `ttl_ms`, a load may give each target its own time to live. Otherwise empty.
     pub target_ttls_ms: Vec<u64>,
     /// The rows to answer with, as this vnode shows them right after the write.
     pub read_back: Option<Box<Selection>>,
-    /// The events of its increments say what the counters were right after them.
+    /// Whether each increment's event records the resulting value of the counter.
     pub keeps_results: bool,
-    /// Its quorum has other owners, which the coordinator hears if the vnode asks for that.
+    /// Whether the quorum includes other owners, so that the vnode can ask for a clock query.
     pub can_hear: bool,
-    /// What the owners had that the coordinator has heard. `None` if it asked none.
+    /// The result of the coordinator's clock query. `None` if there was no query.
     pub heard: Option<Box<Heard>>,
-    /// The client's finished operations. `None` unless it will report on this one too.
+    /// The client's finished operations. `None` unless the client will also report on this write.
     pub finished: Option<Finished>,
 }
 
-/// The clocks of the owners that a coordinator has heard before a write, its own included.
+/// The result of a clock query: a summary of the owners' clocks that a coordinator collected before
+/// a write, including its own clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// The events that any of them has.
+    /// The union of the clocks: the events that at least one replying owner has.
     pub by_any: DotSet,
-    /// The events that all of them have.
+    /// The intersection of the clocks of the owners that count towards the quorum.
     pub by_all: DotSet,
-    /// Events of other keys that a full disk has not pulled. They are not part of `by_any`.
+    /// Events of other keys that were not pulled because the disk is full. Not part of `by_any`.
     pub unrelated: DotSet,
-    /// Every owner was heard, so an event that none of them has is lost.
+    /// Every owner has replied or was removed, so an event missing from all the clocks is lost.
     pub is_everyone: bool,
-    /// The events that cannot have followed this write, unless `by_any` has an attempt of it.
+    /// The events that cannot be causally later than this write, unless `by_any` includes another
+    /// attempt of the write.
     pub earlier: DotSet,
-    /// This was the second hearing, so others are writing to the key at the same time.
+    /// Whether the clock query was repeated, as happens when other clients are writing to the key.
     pub is_second: bool,
-    /// When the first hearing began.
+    /// When the first clock query began.
     pub begun: Time,
-    /// The milliseconds from then until the replica took the command.
+    /// The time from `begun` until the vnode manager started the command.
     pub waited_ms: u64,
-    /// Those of them that had passed when the last hearing began.
+    /// The time from `begun` until the latest clock query began.
     pub waited_before_ms: u64,
 }
 
 /// A key to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// The key.
     pub prefix: KeyPrefix,
-    /// What the client has seen of it.
+    /// The events of this key that the client has seen.
     pub context: Context,
-    /// The client sent a context, perhaps an empty one: it has seen that there is nothing. A
-    /// removal without any context is *blind*, and removes what this vnode and the owners in
-    /// [`Command::heard`] have seen.
+    /// Whether the client sent a context. An empty context means that the client saw no value. A
+    /// removal with no context at all is *blind*: it removes everything seen by this vnode and by
+    /// the owners in [`Command::heard`].
     pub has_context: bool,
-    /// The client's own increments that `context` leaves out, because the dot of an increment also
-    /// stands for the earlier increments of other clients. Only the last one of each actor counts.
+    /// The client's own increments that `context` omits, because an increment's dot also covers
+    /// earlier increments by other clients. Only each actor's last dot matters.
     pub omitted: DotSet,
-    /// The maxima, minima and sketches that the context covers have been removed, whether this
-    /// vnode has heard of that or not. So an offer is not compared with them.
+    /// The maxima, minima and sketches that the context covers have been removed, even if the
+    /// removal has not reached this vnode yet. An offered value is not compared with the removed
+    /// values.
     pub follows_removal: bool,
-    /// Write only if the context covers everything that the key shows here.
+    /// Write only if the context covers all of the key's visible versions on this vnode.
     pub only_if_current: bool,
-    /// With `only_if_current`: the key must instead show exactly what a read has shown.
+    /// With `only_if_current`, the key is checked against this fingerprint instead of the context.
     pub fingerprint: Option<Fingerprint>,
     /// Further conditions, with or without `only_if_current`.
     pub requirements: Vec<Requirement>,
-    /// What becomes of the key's time to live. `None` unless keys of its bucket expire as a whole.
+    /// The change to the key's time to live. `None` unless the bucket's keys expire as a whole.
     pub expiry: Option<TargetExpiry>,
-    /// What becomes of values that were written concurrently.
+    /// How concurrently written values are resolved.
     pub siblings: Siblings,
     /// The changes, in order.
     pub edits: Vec<FieldEdit>,
 }
 
-/// What a read has shown of a key.
+/// Identifies the state of a key that a read returned, for a conditional write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The hash of the versions.
     pub hash: u64,
-    /// The leaf of their rows. `None` for a map.
+    /// The leaf of the rows that were read. `None` for a map.
     pub leaf: Option<Leaf>,
     /// `None` if the whole key was read.
     pub excerpt: Option<Box<Excerpt>>,
@@ -119,33 +120,28 @@ pub struct Fingerprint {
 /// A [`wire::Requirement`] whose path is checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Requirement {
-    /// The field shows nothing.
+    /// The field does not exist.
     Missing(Path),
-    /// The field shows nothing, or the key shows something else too.
+    /// The field does not exist, or is not the key's only content.
     NotAlone(Path),
-    /// The field shows nothing but numbers that are far from overflowing.
+    /// The field holds only numbers that are far from overflowing.
     SmallNumber(Path),
-    /// The key shows something.
+    /// The key has visible content.
     Exists,
     /// The register shows a value with this hash, or no value.
     Register(Path, Option<u64>),
-    /// The key has no more than this in the store.
-    AtMost {
-        /// Its rows.
-        rows: usize,
-        /// Their bytes.
-        bytes: usize,
-    },
+    /// The key's stored rows do not exceed this count and total size.
+    AtMost { rows: usize, bytes: usize },
 }
 
 /// The time to live that a write gives a key. [`Expiry::Default`] stands for no change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TargetExpiry {
-    /// If the write creates the key.
+    /// Applies if the write creates the key.
     pub if_new: Expiry,
-    /// If the key shows something.
+    /// Applies if the key already exists.
     pub if_present: Expiry,
-    /// The client has asked for it. Otherwise it is the default of the bucket.
+    /// Whether the client set the expiry explicitly, instead of using the bucket's default.
     pub is_asked: bool,
     /// The client wants to know the result.
     pub is_reported: bool,
@@ -154,9 +150,7 @@ pub struct TargetExpiry {
 /// A change of one field of a map, or of the key itself if the path is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldEdit {
-    /// The field.
     pub path: Path,
-    /// The change.
     pub action: Action,
 }
 
@@ -173,8 +167,9 @@ pub enum Action {
     Bounded(i64),
     /// Updates rows of one leaf of the field.
     Update(Leaf, Vec<PartUpdate>),
-    /// Removes one leaf of the field, or with `None` the field and all below it: the versions that
-    /// the context covers, or without a context those that were seen. Counters are reset.
+    /// Removes one leaf of the field, or with `None` the field and everything nested in it. Removes
+    /// the versions that the context covers or, without a context, all versions seen so far.
+    /// Counters are reset.
     Clear(Option<Leaf>),
 }
 
@@ -219,14 +214,14 @@ impl Command {
         }
     }
 
-    /// Does it write versions, so that the store grows? Removals do not, except those from a
-    /// remove-wins set and turning off a flag that prefers off.
+    /// Returns true if the command writes versions, and so grows the store. Removals do not, except
+    /// for removing from a remove-wins set and turning off a flag that prefers off.
     #[must_use]
     pub fn grows(&self) -> bool {
         self.targets.iter().any(Target::grows)
     }
 
-    /// Returns the tokens of its keys, without consecutive duplicates.
+    /// Returns the tokens of the target keys, without consecutive duplicates.
     #[must_use]
     pub fn tokens(&self) -> Vec<Token> {
         let prefixes = self.targets.iter().map(|target| target.prefix.as_bytes());
@@ -235,7 +230,8 @@ impl Command {
         tokens
     }
 
-    /// Returns the rows that a full disk may fetch for it. `None` unless it only removes.
+    /// Returns the rows that an owner with a full disk may pull for this command. `None` if the
+    /// command grows the store.
     pub(crate) fn need(&self) -> Option<Box<Need>> {
         let keys = self.targets.iter().map(|target| &target.prefix);
         match self.grows() {
@@ -244,19 +240,20 @@ impl Command {
         }
     }
 
-    /// Do its keys expire as a whole?
+    /// Returns true if the target keys have lifetimes, that is, expire as a whole.
     pub(crate) fn has_windows(&self) -> bool {
         self.targets.iter().any(|target| target.expiry.is_some())
     }
 
-    /// Must its vnode have all that was acknowledged before? Otherwise it could join a window that
-    /// has ended, overlook one, check a condition against an old state, or return one.
+    /// Returns true if the vnode must first have all previously acknowledged writes. A stale vnode
+    /// could write into a lifetime that has ended, overlook a lifetime, check a condition against
+    /// old state, or return old state.
     pub(crate) fn needs_recent_state(&self) -> bool {
         let of_target = |target: &Target| {
             let of_action = |action: &Action| match action {
-                // The new block of a sketch contains the old one, which may have been deleted.
+                // A sketch's new block includes the old block, which may have been deleted.
                 Action::Update(Leaf::Sketch, _) => true,
-                // A version that is not overwritten would show again when this one expires.
+                // A version that is not overwritten would reappear when the new version expires.
                 Action::Update(leaf, _) => *leaf != Leaf::Item && self.ttl_ms.is_some(),
                 Action::Put(_) => target.siblings == Siblings::Latest && self.ttl_ms.is_some(),
                 Action::PutDefault(_)
@@ -271,7 +268,7 @@ impl Command {
         self.read_back.is_some() || self.targets.iter().any(of_target)
     }
 
-    /// Does it remove what the owners have, and not what a context names?
+    /// Returns true if any edit removes the owners' current versions, regardless of a context.
     pub(crate) fn removes_blindly(&self) -> bool {
         self.targets.iter().any(|target| {
             let mut edits = target.edits.iter();
@@ -279,14 +276,14 @@ impl Command {
         })
     }
 
-    /// Returns the keys from which it removes rows that it does not name.
+    /// Returns the targets that remove a whole range of rows.
     pub(crate) fn targets_of_ranges(&self) -> impl Iterator<Item = &Target> {
         let has_range =
             |target: &&Target| target.edits.iter().any(|edit| edit.action.is_of_range());
         self.targets.iter().filter(has_range)
     }
 
-    /// Is it the removal of one key or field, without a context or a condition?
+    /// Returns true if the command only clears one range of rows, with no context or condition.
     pub(crate) fn is_one_delete(&self) -> bool {
         let [target] = &self.targets[..] else {
             return false;
@@ -295,7 +292,7 @@ impl Command {
         is_delete && target.is_blind() && !target.has_condition()
     }
 
-    /// Does it increment a field of a map that expires as a whole?
+    /// Returns true if the command increments a field of a map that expires as a whole.
     pub(crate) fn counts_in_expiring_map(&self) -> bool {
         let mut edits = self.targets.iter().flat_map(|target| &target.edits);
         self.has_windows()
@@ -304,14 +301,15 @@ impl Command {
             })
     }
 
-    /// Notes when the replica takes it. The node may have been paused since the hearing.
+    /// Records when the vnode manager starts the command. The node may have been paused since the
+    /// clock query.
     pub(crate) fn note_start(&mut self, now: Time) {
         if let Some(heard) = &mut self.heard {
             heard.waited_ms = u64::try_from(now.since(heard.begun).as_millis()).unwrap_or(u64::MAX);
         }
     }
 
-    /// Returns the milliseconds since the first try, with those that this try has waited.
+    /// Returns the time since the first try, including this try's queueing and clock queries.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         let waited_ms = self.heard.as_ref().map_or(0, |heard| heard.waited_ms);
         self.age_ms
@@ -325,7 +323,7 @@ impl Command {
         ttl_ms.map(|ttl| ttl.saturating_sub(self.elapsed_ms()))
     }
 
-    /// Returns the rows in which it writes versions that carry the operation's id.
+    /// Returns the rows whose new versions will carry the operation's id.
     pub(crate) fn rows_with_id(&self) -> Vec<RowKey> {
         let has_id = |leaf: Leaf, update: &Update| {
             leaf.rules().duplicates == Duplicates::Aliases && leaf.rules().writes(update)
@@ -335,8 +333,7 @@ impl Command {
         rows
     }
 
-    /// Visits the rows to which it writes values, and those that it updates in a way that
-    /// `includes` accepts.
+    /// Visits the row of every put, and of every update that `includes` accepts.
     pub(crate) fn visit_rows(
         &self,
         includes: impl Fn(Leaf, &Update) -> bool,
@@ -364,43 +361,42 @@ impl Command {
 }
 
 impl Target {
-    /// About how many bytes it holds.
+    /// Returns the approximate size of the key and the payloads in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let payloads = self.edits.iter().map(|edit| edit.action.size());
         self.prefix.as_bytes().len() + payloads.sum::<usize>()
     }
 
-    /// Is it written only if its key shows something particular?
     pub(crate) fn has_condition(&self) -> bool {
         self.only_if_current || !self.requirements.is_empty()
     }
 
-    /// Does it write versions?
+    /// Returns true if any edit writes a version.
     pub(crate) fn grows(&self) -> bool {
         self.edits.iter().any(|edit| edit.action.grows())
     }
 
-    /// Is it certain that a put overwrites the version with this dot?
+    /// Returns true if a put is certain to overwrite the version `dot`.
     pub(crate) fn put_overwrites(&self, dot: Dot, is_retry: bool) -> bool {
-        // What a retry leaves standing depends on the size of the bodies.
+        // Which siblings a retry keeps depends on the size of their bodies.
         !is_retry && (self.siblings == Siblings::Latest || self.context.contains(dot))
     }
 
-    /// Did the client send no context at all?
+    /// Returns true if the client sent no context, not even an empty context.
     pub(crate) fn is_blind(&self) -> bool {
         self.context.is_empty() && !self.has_context
     }
 
-    /// Does an action remove what the owners have of this key? A conditional write removes only
-    /// what its condition has seen.
+    /// Returns true if `action` removes the owners' current versions, regardless of a context. A
+    /// conditional write never does: it removes only the versions that the condition checked.
     pub(crate) fn removes_blindly(&self, action: &Action) -> bool {
         let removes = match action {
             Action::Clear(_) => self.is_blind(),
-            // All updates of an action are of one sort.
+            // An action's updates are all the same variant, so checking the first is enough.
             Action::Update(leaf, updates) => updates.first().is_some_and(|(_, update)| {
                 match update {
-                    // Where a removal wins, it is a version that the opposite update removes.
+                    // In remove-wins kinds a removal is stored as a version, which an add removes.
                     Update::Add | Update::Switch(true) => leaf.rules().vetoes,
                     Update::Remove => leaf.rules().vetoes || self.is_blind(),
                     Update::Switch(false) => true,
@@ -419,20 +415,20 @@ impl Target {
 }
 
 impl Action {
-    /// Returns the update of the only row of a leaf.
+    /// Creates an action that updates the only row of a leaf.
     #[must_use]
     pub fn one(leaf: Leaf, update: Update) -> Self {
         Self::Update(leaf, vec![(Bytes::new(), update)])
     }
 
-    /// Returns the same update of several rows of a leaf.
+    /// Creates an action that applies `update` to the row of each of `parts`.
     #[must_use]
     pub fn each(leaf: Leaf, parts: Vec<Bytes>, update: &Update) -> Self {
         let updates = parts.into_iter().map(|part| (part, update.clone()));
         Self::Update(leaf, updates.collect())
     }
 
-    /// Does the kind of the leaf have such an update? All updates of an action are of one sort.
+    /// Returns true if the leaf's kind supports the updates, which are all the same variant.
     #[must_use]
     pub fn is_of_kind(&self) -> bool {
         match self {
@@ -448,7 +444,7 @@ impl Action {
         }
     }
 
-    /// Does it remove a range of rows, of which it cannot name any?
+    /// Returns true if the action clears a range of rows, whose keys are not known in advance.
     pub(crate) fn is_of_range(&self) -> bool {
         let has_one_row = |leaf: Leaf| matches!(leaf.rules().rows, RowLayout::One);
         matches!(self, Self::Clear(leaf) if !leaf.is_some_and(has_one_row))
@@ -482,40 +478,42 @@ impl Action {
 /// A write that this vnode has applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
-    /// What the other owners must store.
+    /// The data to replicate to the other owners.
     pub sending: Sending,
     /// For each key the client's context and the exact dots of the write.
     pub contexts: Vec<Context>,
-    /// The increments that those contexts leave out: see [`Target::omitted`].
+    /// The increments that `contexts` omits: see [`Target::omitted`].
     pub omitted: DotSet,
-    /// The operation had been applied before: this is a retry, and it counts once.
+    /// Whether this was a retry of an operation that had already been applied.
     pub repeated: bool,
     /// This was one step of a delete, which has to be sent again.
     pub is_unfinished: bool,
-    /// The rows of [`Command::read_back`]. `None` too if they cannot be read.
+    /// The rows for [`Command::read_back`]. Also `None` if reading failed.
     pub rows: Option<Box<RowsRead>>,
-    /// The end of the first key, if that is [reported](TargetExpiry::is_reported) and exists.
+    /// When the first key expires, if the key exists and the client
+    /// [asked](TargetExpiry::is_reported).
     pub end: Option<End>,
     /// The time at which the rows and the end were read.
     pub at_ms: u64,
 }
 
-/// What a coordinator sends to the other owners.
+/// How the coordinator replicates a write to the other owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sending {
-    /// New deltas.
+    /// Send these new deltas.
     Changes(Vec<Change>),
-    /// The question whether they hold these events of a repeated operation.
+    /// The operation was already applied. Ask the owners to confirm or pull these events.
     Again(DotSet),
-    /// Nothing: every owner held the repeated operation durably, so it is trimmed. These owners are
-    /// known to hold it still. Another one may have lost its disk and has to catch up first.
+    /// Send nothing: the retried operation was durable on every owner, and its events are trimmed.
+    /// The listed owners are known to still hold the events. Any other owner may have lost its
+    /// disk, and has to catch up first.
     Held(Vec<NodeId>),
-    /// Nothing: there was nothing to change, and every owner holds durably what is there.
+    /// Send nothing: the write changed nothing, and the current state is durable on every owner.
     Nothing,
 }
 
-/// Stands for the dot that a planned version does not have yet. No actor has this name: the numbers
-/// of nodes and the nonces are random.
+/// A placeholder for the dot of a planned version. Node ids and nonces are random, so no real actor
+/// collides with the placeholder.
 pub(crate) const PENDING: Dot = Dot {
     actor: Actor {
         node: u64::MAX,

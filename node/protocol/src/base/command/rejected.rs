@@ -5,17 +5,11 @@ use ring::NodeId;
 /// Why a vnode refused a write. Nothing was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejected {
-    /// The row has as many siblings as it may: the client has to read them and write over them.
-    TooManySiblings {
-        /// The limit.
-        limit: usize,
-    },
+    /// The row has reached the sibling limit. The client must read and overwrite the siblings.
+    TooManySiblings { limit: usize },
     /// The operation changes more rows than one batch may.
-    TooManyRows {
-        /// The limit.
-        limit: usize,
-    },
-    /// The operation would write more bytes of other values again than one batch may.
+    TooManyRows { limit: usize },
+    /// The operation would rewrite more bytes of other values than a batch allows.
     RewritesTooMuch {
         /// The limit in bytes.
         limit: usize,
@@ -27,9 +21,10 @@ pub enum Rejected {
     },
     /// The key has expired since the first try, which may have extended it.
     ExpiredSinceFirstTry,
-    /// It sets or depends on a time to live, and this node does not know the time.
+    /// The write sets or depends on a time to live, and this node does not know the time.
     TimeUnknown,
-    /// The coordinator has to hear other owners first. No client is told so.
+    /// The coordinator must query the other owners' clocks first. Never reported to a client as
+    /// such.
     Unheard,
     /// A full sync has brought a row of an earlier attempt, and may not have brought the others.
     StillCopying,
@@ -39,11 +34,8 @@ pub enum Rejected {
     CounterOverflow,
     /// The vnode keeps too many operation records: the client may retry when the oldest have
     /// expired.
-    TooManyRecords {
-        /// The limit.
-        limit: u64,
-    },
-    /// The key shows something here that the context does not cover.
+    TooManyRecords { limit: u64 },
+    /// The key has a visible version on this vnode that the context does not cover.
     NotCurrent,
     /// The write requires that its key exists.
     KeyMissing,
@@ -53,7 +45,7 @@ pub enum Rejected {
     KeyTooLarge,
     /// This vnode lacks events of other owners that the write depends on.
     OwnersDiffer,
-    /// The kind has no such change.
+    /// The data type does not support the change.
     NotOfKind,
     /// There is too little free disk space: see [`Room`](crate::base::disk_space::Room).
     DiskFull,
@@ -66,22 +58,19 @@ pub enum Rejected {
         /// The value of the counter as this node knows it.
         value: u64,
     },
-    /// This node holds too few rights, and the owners with the missing rights are unreachable. So
-    /// may be owners that must first confirm what was added.
+    /// This node holds too few rights, and the owners with the missing rights are unreachable.
+    /// Owners that must first confirm an addition may be unreachable too.
     OutOfReach {
         /// The amount to spend.
         asked: u64,
         /// The value of the counter as this node knows it.
         value: u64,
-        /// The part of it that unreachable owners hold.
+        /// The part of `value` that unreachable owners hold.
         away: u64,
         /// One of these owners.
         waits_for: NodeId,
     },
-    /// This node may have lost what it did with a bounded counter. It first has to hear from this
-    /// owner, and take over what that owner has seen.
-    NotWhole {
-        /// An owner that it waits for.
-        waits_for: NodeId,
-    },
+    /// This node may have lost its own changes to a bounded counter, and must first catch up with
+    /// the owner `waits_for`.
+    NotWhole { waits_for: NodeId },
 }

@@ -1,4 +1,4 @@
-//! An event: everything that one dot stands for, as the event log stores it and peers get it.
+//! Events, as stored in the event log and sent to peers.
 
 #[cfg(test)]
 mod tests;
@@ -10,54 +10,51 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Dot, Hlc, OpId};
 
-/// An event. Its dot names one row and one operation, and is never reused.
+/// A change to a single row by a single operation, identified by a dot that is never reused.
 ///
 /// The events of one atomic batch have consecutive dots of one actor, and each names the whole
 /// span. Pulls, repairs and transfers send a whole span in one message, and the receiver applies it
 /// in one batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// The dot.
     pub dot: Dot,
-    /// The row it changed.
     pub row: RowKey,
-    /// The counter of the first dot of its batch.
+    /// The counter of the batch's first dot.
     pub first: u64,
-    /// The counter of the last dot of its batch.
+    /// The counter of the batch's last dot.
     pub last: u64,
-    /// The coordinator's stamp.
+    /// The coordinator's timestamp.
     pub hlc: Hlc,
     /// The client's operation; `None` for housekeeping.
     pub operation: Option<Operation>,
-    /// The versions of other operations that this event replaced only because its coordinator had
-    /// them. Another attempt of the same operation may have replaced others. In a sketch it
-    /// also has the event's own dot, which tells it from an event of an earlier release.
+    /// The versions of other operations that this event replaced only because the coordinator had
+    /// them. Another attempt of the same operation may have replaced different versions. For a
+    /// sketch the set also includes the event's own dot, which events from earlier releases lack.
     pub covers: DotSet,
 }
 
 /// The parts of a client's operation by which a retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Operation {
-    /// Its id, the same in every retry.
+    /// The same in every retry.
     pub id: OpId,
-    /// A hash of the whole request. It reveals an id that is reused for another request.
+    /// A hash of the whole request, which detects an id reused for a different request.
     pub digest: u32,
-    /// Its effect on the row.
     pub effect: Effect,
-    /// The value of the counter right after an increment, if its client has asked for it.
+    /// The counter's value right after an increment, if the client asked for the value.
     pub result: Option<i64>,
 }
 
-/// The effect of an operation on a row. It decides how a retry is recognised.
+/// The effect of an operation on a row, which determines how a retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
     /// Writes a version, which contains the id of the operation.
     Carried,
     /// Adds this amount to a counter.
     Increment(i64),
-    /// Removes or resets what was seen.
+    /// Removes the observed versions, or resets the observed increments.
     Removal,
-    /// Reverts an earlier application of the same operation, because another one counts.
+    /// Reverts a duplicate application of the operation, because another application counts.
     TakenBack(Application),
     /// Proposes this outcome for a write of a strong key.
     Proposed(Decision),
@@ -66,17 +63,16 @@ pub enum Effect {
 /// One application of an increment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Application {
-    /// Its dot.
     pub dot: Dot,
-    /// The counter of the first dot of its batch.
+    /// The counter of the batch's first dot.
     pub first: u64,
-    /// The counter of the last dot of its batch.
+    /// The counter of the batch's last dot.
     pub last: u64,
 }
 
 impl Event {
-    /// Whether it wrote a version. Removals do not, except for those of counters, which write
-    /// shares.
+    /// Returns true if the event wrote a version. Removals do not, except that removing a counter
+    /// writes shares.
     #[must_use]
     pub fn has_version(&self) -> bool {
         let is_put = |operation: Operation| operation.effect == Effect::Carried;
@@ -90,7 +86,7 @@ impl Event {
             || self.row.window().is_some()
     }
 
-    /// Whether it grows the store. Removals and housekeeping do not.
+    /// Returns true if the event grows the store. Removals and housekeeping do not.
     #[must_use]
     pub fn grows(&self) -> bool {
         let writes = |operation: Operation| match operation.effect {
@@ -276,7 +272,7 @@ pub(crate) fn decode_number(
     i64::try_from(decoder.signed(field)?).map_err(|_wide| DecodeError::Invalid { field })
 }
 
-/// Decodes the versions that an event replaced. They were siblings in one row, so they are few.
+/// Decodes the versions that an event replaced. The set is small: all were siblings in one row.
 ///
 /// # Errors
 /// When the bytes are not a set of dots, or the set is empty or larger than any row.
@@ -289,8 +285,8 @@ pub fn decode_covers(decoder: &mut Decoder<'_>) -> Result<DotSet, DecodeError> {
     Ok(covers)
 }
 
-/// The most events in one batch. A longer span is refused: the sender of a batch has to find all of
-/// its events.
+/// The maximum number of events in a batch. A longer span is refused, because a sender has to look
+/// up every event of a batch.
 pub const MAX_SPAN: u64 = 1 << 17;
 
 const FORMAT: u8 = 2;

@@ -1,4 +1,4 @@
-//! The bytes of events.
+//! The encoding of events.
 
 use proptest::prelude::{any, prop_assert_eq, proptest};
 
@@ -31,7 +31,7 @@ fn event() -> Event {
 }
 
 #[test]
-fn the_bytes_of_format_2_stay() {
+fn the_encoding_of_format_2_is_stable() {
     let bytes = event().encode_value();
     let mut expected = vec![2, 0, 0, 0, 0, 0, 0, 0, 5, 1, 1, 2];
     expected.extend_from_slice(&[0; 15]);
@@ -56,7 +56,7 @@ fn the_result_of_an_increment_follows_its_amount() {
 }
 
 #[test]
-fn the_bytes_of_what_is_taken_back_stay() {
+fn the_encoding_of_a_reverted_increment_is_stable() {
     let mut event = event();
     let dot = Dot::new(Actor { node: 1, nonce: 9 }, 5);
     let first = 4;
@@ -76,7 +76,7 @@ fn the_bytes_of_what_is_taken_back_stay() {
 }
 
 #[test]
-fn what_an_event_was_written_over_comes_back_from_its_bytes() {
+fn replaced_versions_survive_a_round_trip() {
     let mut event = event();
     let plain = event.encode_value().len();
     if let Some(operation) = &mut event.operation {
@@ -91,7 +91,7 @@ fn what_an_event_was_written_over_comes_back_from_its_bytes() {
 }
 
 #[test]
-fn what_no_row_can_show_is_nothing_that_an_event_was_written_over() {
+fn an_oversized_set_of_replaced_versions_is_rejected() {
     let mut event = event();
     if let Some(operation) = &mut event.operation {
         operation.effect = Effect::Carried;
@@ -102,7 +102,7 @@ fn what_no_row_can_show_is_nothing_that_an_event_was_written_over() {
 }
 
 #[test]
-fn a_span_that_no_batch_can_have_is_no_event() {
+fn an_oversized_span_is_rejected() {
     let span = |last| Event { last, ..event() };
     let longest = span(5 + MAX_SPAN);
     assert_eq!(Event::decode(&longest.encode()), Ok(longest));

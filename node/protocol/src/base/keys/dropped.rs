@@ -1,4 +1,4 @@
-//! Which rows belong to a bucket that was dropped, or to one before it was emptied.
+//! Identifies the rows left behind by dropping or emptying a bucket.
 
 use std::sync::Arc;
 
@@ -12,7 +12,6 @@ use ring::BucketId;
 pub struct DroppedBuckets(Arc<[(BucketId, u64)]>);
 
 impl DroppedBuckets {
-    /// Returns whether nothing is dropped.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -22,19 +21,19 @@ impl DroppedBuckets {
     #[must_use]
     pub fn contains(&self, id: BucketId) -> bool {
         let after = self.0.partition_point(|(first, _)| *first <= id);
-        // The ids of the last bucket may continue at 0.
+        // The last bucket's ids may wrap around to 0.
         let before = after.checked_sub(1).and_then(|at| self.0.get(at));
         let before = before.or_else(|| self.0.last());
         before.is_some_and(|(first, count)| id.0.wrapping_sub(first.0) < *count)
     }
 
-    /// Returns whether a row key, or the beginning of one, is dropped.
+    /// Returns true if a row key, or a prefix of a row key, belongs to a dropped generation.
     #[must_use]
     pub fn has_key(&self, key: &[u8]) -> bool {
         !self.is_empty() && super::bucket_of(key).is_some_and(|id| self.contains(id))
     }
 
-    /// Returns a hash of the set. It is 0 for the empty one, which earlier releases have.
+    /// Returns a hash of the set. The empty set hashes to 0, which matches earlier releases.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let hash = |(id, count): &(BucketId, u64)| xxh3_64_with_seed(&count.to_be_bytes(), id.0);

@@ -6,12 +6,12 @@ use crdt::codec::Encoder;
 use crdt::kinds::Leaf;
 use ring::{BucketId, QBits, VnodeId};
 
-/// The key of what a journal knows.
+/// The key of a journal's state.
 pub(crate) fn journal_key(vnode: VnodeId, bucket: BucketId) -> Vec<u8> {
     [JOURNAL, &vnode_prefix(vnode), &bucket.0.to_be_bytes()].concat()
 }
 
-/// The range of all such keys of a vnode.
+/// The range of a vnode's [`journal_key`]s.
 pub(crate) fn journal_range(vnode: VnodeId) -> Bounds {
     let from = [JOURNAL, &vnode_prefix(vnode)].concat();
     (from, [JOURNAL, &vnode_end(vnode)].concat())
@@ -40,7 +40,7 @@ pub(crate) fn last_number(key: &[u8]) -> u64 {
         .map_or(0, |&bytes| u64::from_be_bytes(bytes))
 }
 
-/// The key of the row with the subscriptions to a bucket. It lies at the end of the vnode.
+/// The key of the row that holds a bucket's subscriptions, at the vnode's last token.
 pub(crate) fn subscription_key(vnode: VnodeId, bits: QBits, bucket: BucketId) -> RowKey {
     let (_, last) = vnode.partition.range(bits);
     let prefix = KeyPrefix::new(vnode.n.into(), last, RESERVED_BUCKET, b"watch", &[]);
@@ -48,7 +48,7 @@ pub(crate) fn subscription_key(vnode: VnodeId, bits: QBits, bucket: BucketId) ->
 }
 
 impl RowKey {
-    /// The bucket whose subscriptions the row holds, if it holds any.
+    /// The subscribed bucket; `None` unless this is a subscription row.
     #[must_use]
     pub fn subscribed_bucket(&self) -> Option<BucketId> {
         let part = self.part().try_into().ok();

@@ -1,4 +1,4 @@
-//! The keys of what a vnode stores.
+//! The layout of a vnode's keys in the store.
 //!
 //! ```text
 //!   data     n u8 | token u64 | bucket u64 | varint | partition key | sort key, escaped | 0 1
@@ -9,7 +9,7 @@
 //!            "cleared" | n u8 | partition u32 | row key of a clear
 //!            "sampled" | row key but its part | hash u64 | part     (`marks`)
 //!            "names" | row key up to a map | hash u64 | the rest of it   (`marks`)
-//!            "shares" | row key of a share               (`shares`)
+//!            "shares" | row key of a share               (`marks`)
 //!            "damaged" | n u8 | partition u32        "borrowed" | n u8 | partition u32
 //!            "syncing" | n u8 | partition u32        "settling" | n u8 | partition u32
 //!            "summary" | n u8 | partition u32        "twice" | key of a record
@@ -53,7 +53,7 @@ pub use tables::{
     vnode_of_checkpoint, vnode_prefix, voter_key, voter_range,
 };
 
-/// The common beginning of the keys of all rows of one key.
+/// The prefix shared by all row keys of a client's key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyPrefix(Vec<u8>);
 
@@ -77,7 +77,7 @@ impl KeyPrefix {
         Self(encoder.finish())
     }
 
-    /// The prefix in bytes received from a peer.
+    /// Validates a prefix received from a peer.
     ///
     /// # Errors
     /// When the bytes are not exactly one prefix.
@@ -94,13 +94,14 @@ impl KeyPrefix {
         prefix_of(bytes).map(|prefix| Self(prefix.to_vec()))
     }
 
-    /// The key of the row of a window ([`crate::windows`]).
+    /// The key of a lifetime's row ([`crate::windows`]).
     #[must_use]
     pub fn window(&self, id: WindowId) -> RowKey {
         self.row(Leaf::Max, &id.get().to_be_bytes())
     }
 
-    /// The range of the rows of all windows. A maximum has no part, and so lies before it.
+    /// The range of the key's lifetime rows. The row of an ordinary maximum has the same leaf but
+    /// an empty part, and so sorts just before the range.
     pub(crate) fn window_range(&self) -> Bounds {
         let (maximum, to) = self.leaf_range(&Path::root(), Leaf::Max);
         (successor(&maximum), to)
@@ -148,7 +149,7 @@ impl KeyPrefix {
         ([&self.0[..], from].concat(), [&self.0[..], to].concat())
     }
 
-    /// The key of the row that records what was cleared in a scope of a field.
+    /// The key of the row that records the clears of `scope` in a field.
     #[must_use]
     pub fn cleared(&self, path: &Path, scope: ClearScope) -> RowKey {
         self.row_at(path, Leaf::Cleared, &scope.part())
@@ -161,7 +162,7 @@ impl KeyPrefix {
         [&self.0[..], &map::fields_from(path, name)].concat()
     }
 
-    /// The range of all rows of a field and of the fields in it.
+    /// The range of all rows of a field, including nested fields.
     #[must_use]
     pub fn field_range(&self, path: &Path) -> (Vec<u8>, Vec<u8>) {
         if path.names().is_empty() {
@@ -171,7 +172,6 @@ impl KeyPrefix {
         self.bounds(&from, &to)
     }
 
-    /// The bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -191,6 +191,7 @@ impl KeyPrefix {
         while let Some(&byte) = bytes.next() {
             sort.push(byte);
             if byte == 0 {
+                // Skip the `ESCAPED_ZERO` that follows every zero byte.
                 bytes.next();
             }
         }
@@ -226,8 +227,8 @@ impl KeyPrefix {
     }
 }
 
-/// The rows of strong keys ([`crate::proposals`]). They are values with a part, which those of
-/// other buckets lack.
+/// The rows of strong keys ([`crate::proposals`]). Each is a value row with this byte as its part.
+/// Value rows in other buckets have no part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum StrongRow {
@@ -243,12 +244,14 @@ pub enum StrongRow {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowKey {
     bytes: Vec<u8>,
+    /// The length of the [`KeyPrefix`] at the start of `bytes`.
     prefix: usize,
+    /// The offset of the leaf byte in `bytes`.
     leaf: usize,
 }
 
 impl RowKey {
-    /// The row key in bytes from the store or a peer.
+    /// Decodes a row key from the store or from a peer.
     ///
     /// # Errors
     /// When the bytes are not a row key.
@@ -264,13 +267,11 @@ impl RowKey {
         })
     }
 
-    /// The bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The bucket that the row belongs to.
     #[must_use]
     pub fn bucket(&self) -> Option<BucketId> {
         bucket_of(&self.bytes)
@@ -288,7 +289,7 @@ impl RowKey {
         self.prefix == prefix.0.len() && self.bytes.starts_with(&prefix.0)
     }
 
-    /// The leaf, which tells what the row holds.
+    /// The leaf, which gives the type of the row's content.
     #[must_use]
     pub fn leaf(&self) -> Leaf {
         let code = self.bytes.get(self.leaf).copied();
@@ -323,13 +324,13 @@ impl RowKey {
         self.leaf > self.prefix
     }
 
-    /// What distinguishes the rows of one leaf: an element, an actor, or nothing.
+    /// The suffix that distinguishes the rows of a leaf: an element, an actor, or nothing.
     #[must_use]
     pub fn part(&self) -> &[u8] {
         self.bytes.get(self.leaf + 1..).unwrap_or_default()
     }
 
-    /// Which row of strong keys this is, if it is one.
+    /// The type of strong row; `None` for any other row.
     #[must_use]
     pub fn strong(&self) -> Option<StrongRow> {
         let &[part] = self.part() else { return None };
@@ -337,7 +338,7 @@ impl RowKey {
         all.find(|&row| row as u8 == part && self.leaf() == Leaf::Value)
     }
 
-    /// The actor whose share of a counter the row holds, if it holds one.
+    /// The actor of a counter share; `None` for any other row.
     #[must_use]
     pub fn actor(&self) -> Option<Actor> {
         if self.leaf() != Leaf::Share {
@@ -348,21 +349,21 @@ impl RowKey {
         (decoder.rest().is_empty() || self.window_of_share().is_some()).then_some(actor)
     }
 
-    /// The window whose end the row holds, if it holds one.
+    /// The id of the lifetime whose end this row stores; `None` for any other row.
     #[must_use]
     pub fn window(&self) -> Option<WindowId> {
         let id = window_in(self.part())?;
         (self.leaf() == Leaf::Max && !self.is_in_field()).then_some(id)
     }
 
-    /// The window in which a share counts, if the row holds such a share.
+    /// The lifetime that a counter share belongs to; `None` unless this is a share with a lifetime.
     #[must_use]
     pub fn window_of_share(&self) -> Option<WindowId> {
         let id = window_in(self.part().get(Actor::LENGTH..)?)?;
         (self.leaf() == Leaf::Share).then_some(id)
     }
 
-    /// The key of the same share within a window, if there is one.
+    /// Appends the lifetime `id`, if any, to the key of a counter share.
     #[must_use]
     pub fn in_window(mut self, id: Option<WindowId>) -> Self {
         self.bytes
@@ -384,7 +385,7 @@ impl RowKey {
         }
     }
 
-    /// The key of another actor's share of the same counter, without a window.
+    /// The key of another actor's share of the same counter, without a lifetime.
     #[must_use]
     pub fn share_of(&self, actor: Actor) -> Self {
         let mut encoder = Encoder::with_capacity(self.leaf + 1 + Actor::LENGTH);
@@ -435,14 +436,14 @@ pub(crate) fn archive_key(vnode: VnodeId, bits: QBits, name: u64) -> RowKey {
     prefix.row(Leaf::Value, &[])
 }
 
-/// The range of all such rows of a vnode. They are its first ones.
+/// The range of a vnode's archive rows, which sort before all its other rows.
 pub(crate) fn archive_range(vnode: VnodeId, bits: QBits) -> Bounds {
     let (from, _) = data_range(vnode, bits);
     let to = [&from[..], &(RESERVED_BUCKET.0 + 1).to_be_bytes()].concat();
     (from, to)
 }
 
-/// The key of a vnode's term row. It lies at the end of the vnode, apart from the archives.
+/// The key of a vnode's term row, at the vnode's last token and so apart from the archives.
 pub(crate) fn term_prefix(vnode: VnodeId, bits: QBits) -> KeyPrefix {
     let (_, last) = vnode.partition.range(bits);
     KeyPrefix::new(vnode.n.into(), last, RESERVED_BUCKET, b"term", &[])
@@ -456,12 +457,12 @@ pub fn prefix_of(key: &[u8]) -> Option<&[u8]> {
     key.get(..key.len() - decoder.rest().len())
 }
 
-/// Returns the token of a row key, or of the beginning of one.
+/// Returns the token of a complete or partial row key.
 pub(crate) fn token_of(key: &[u8]) -> Option<Token> {
     Some(Token(u64::from_be_bytes(*key.get(1..)?.first_chunk()?)))
 }
 
-/// Returns the vnode of a row key, or of the beginning of one.
+/// Returns the vnode of a complete or partial row key.
 pub(crate) fn vnode_of(key: &[u8], bits: QBits) -> Option<VnodeId> {
     Some(VnodeId {
         n: ReplicaCount::new(*key.first()?).ok()?,
@@ -469,12 +470,13 @@ pub(crate) fn vnode_of(key: &[u8], bits: QBits) -> Option<VnodeId> {
     })
 }
 
-/// Returns the bucket of a row key, or of the beginning of one.
+/// Returns the bucket of a complete or partial row key.
 pub(crate) fn bucket_of(key: &[u8]) -> Option<BucketId> {
     Some(BucketId(u64::from_be_bytes(*key.get(9..)?.first_chunk()?)))
 }
 
-/// Returns whether a row key may be that of a window, without decoding it.
+/// Returns true if `key` may be a lifetime row. Checks only the suffix, so false positives are
+/// possible.
 pub(crate) fn ends_like_window(key: &[u8]) -> bool {
     let end = key.last_chunk::<{ 2 + size_of::<WindowId>() }>();
     end.is_some_and(|end| end.starts_with(&[END_OF_SORT, Leaf::Max.code()]))
@@ -502,7 +504,7 @@ fn skip_prefix(decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {
 
 /// The id in the keys of rows that belong to no bucket.
 pub const RESERVED_BUCKET: BucketId = BucketId(0);
-/// Stands for all buckets in polls and journals. No bucket has an id so near the reserved one.
+/// Stands for all buckets in polls and journals. No real id is this close to the reserved id.
 pub const ALL_BUCKETS: BucketId = BucketId(u64::MAX);
 /// The length of n, token and bucket in a key.
 const FIXED: usize = 17;

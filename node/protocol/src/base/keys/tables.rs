@@ -6,10 +6,10 @@ use crdt::dots::DotSet;
 use crdt::{Actor, Dot, OpId};
 use ring::{PartitionId, ReplicaCount, VnodeId};
 
-/// A range of keys: the first key in it, and the first key after it.
+/// A range of keys: the inclusive start and the exclusive end.
 pub type Bounds = (Vec<u8>, Vec<u8>);
 
-/// The smallest key that is greater than this one.
+/// The smallest key that is greater than `key`.
 #[must_use]
 pub fn successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
@@ -56,8 +56,8 @@ pub fn dot_of_event_key(key: &[u8]) -> Result<Dot, DecodeError> {
     Ok(Dot::new(actor, counter))
 }
 
-/// The dots of a range of the dotlog that is trimmed: it reaches from the key of one event to the
-/// successor of another. None if the range is that of a whole vnode.
+/// The dots in a trimmed range of the dotlog, from the key of the first event to the successor of
+/// the last. Empty if the range covers a whole vnode.
 #[must_use]
 pub fn dots_of_event_keys(from: &[u8], to: &[u8]) -> DotSet {
     let mut dots = DotSet::default();
@@ -95,7 +95,7 @@ pub fn missing_causes_key(vnode: VnodeId) -> Vec<u8> {
     [&b"borrowed"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// The key of how far the full sync of a vnode is.
+/// The key that stores the progress of a vnode's full sync.
 #[must_use]
 pub fn full_sync_key(vnode: VnodeId) -> Vec<u8> {
     [&b"syncing"[..], &vnode_prefix(vnode)].concat()
@@ -119,7 +119,7 @@ pub fn voter_key(vnode: VnodeId) -> Vec<u8> {
     [&b"voter"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// The range of these markers of all vnodes.
+/// The range of the [`voter_key`]s of all vnodes.
 #[must_use]
 pub fn voter_range() -> Bounds {
     (b"voter".to_vec(), b"votes".to_vec())
@@ -131,41 +131,39 @@ pub fn duplicate_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
     [DUPLICATE, &record_key(vnode, op)].concat()
 }
 
-/// The range of all such markers of a vnode.
+/// The range of a vnode's [`duplicate_key`]s.
 #[must_use]
 pub fn duplicate_range(vnode: VnodeId) -> Bounds {
     let from = [DUPLICATE, &vnode_prefix(vnode)].concat();
     (from, [DUPLICATE, &vnode_end(vnode)].concat())
 }
 
-/// The key of the operation's record in the key of such a marker.
+/// Extracts the [`record_key`] from a [`duplicate_key`].
 #[must_use]
 pub fn record_of_duplicate_key(key: &[u8]) -> &[u8] {
     key.strip_prefix(DUPLICATE).unwrap_or_default()
 }
 
-/// The key of the marker that a vnode is damaged and kept from use.
+/// The key of the marker that a vnode is damaged and quarantined.
 #[must_use]
 pub fn damaged_key(vnode: VnodeId) -> Vec<u8> {
     [&b"damaged"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// Where the checkpoints of all vnodes lie among the `meta` keys: from the first key up to the
-/// second, which is no longer one.
+/// The range of the [`checkpoint_key`]s of all vnodes.
 #[must_use]
 pub fn checkpoint_range() -> (Vec<u8>, Vec<u8>) {
     (b"vnode".to_vec(), b"vnodf".to_vec())
 }
 
-/// The key of the marker that a vnode is catching up, from the key of its checkpoint. `None` if
-/// that is no such key.
+/// Converts a [`checkpoint_key`] to the same vnode's [`catch_up_key`]; `None` for any other key.
 #[must_use]
 pub fn catch_up_key_beside(checkpoint: &[u8]) -> Option<Vec<u8>> {
     let vnode = checkpoint.strip_prefix(b"vnode")?;
     Some([&b"behind"[..], vnode].concat())
 }
 
-/// The vnode of a checkpoint's key; `None` if that is no such key.
+/// Extracts the vnode from a [`checkpoint_key`]; `None` for any other key.
 #[must_use]
 pub fn vnode_of_checkpoint(key: &[u8]) -> Option<VnodeId> {
     let (&n, partition) = key.strip_prefix(b"vnode")?.split_first()?;
@@ -175,13 +173,13 @@ pub fn vnode_of_checkpoint(key: &[u8]) -> Option<VnodeId> {
     })
 }
 
-/// The key of the marker that a range of a vnode was cleared and is not gone through yet.
+/// The key of the marker that a range of a vnode was cleared, but is not purged yet.
 #[must_use]
 pub fn cleared_key(vnode: VnodeId, row: &RowKey) -> Vec<u8> {
     [CLEARED, &vnode_prefix(vnode), row.as_bytes()].concat()
 }
 
-/// The range of all such markers of a vnode: from, and up to but without.
+/// The range of a vnode's [`cleared_key`]s.
 #[must_use]
 pub fn cleared_range(vnode: VnodeId) -> Bounds {
     let from = [CLEARED, &vnode_prefix(vnode)].concat();
@@ -189,10 +187,10 @@ pub fn cleared_range(vnode: VnodeId) -> Bounds {
     (from, to)
 }
 
-/// The key of the clear's row in the key of such a marker.
+/// Extracts the clear's row key from a [`cleared_key`].
 ///
 /// # Errors
-/// When the bytes are no such key.
+/// When the bytes do not contain a valid row key.
 pub fn row_of_cleared_key(key: &[u8]) -> Result<RowKey, DecodeError> {
     let truncated = DecodeError::Truncated {
         field: "cleared key",

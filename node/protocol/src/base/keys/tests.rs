@@ -1,4 +1,4 @@
-//! Keys are ordered as they should be, come back from their bytes, and cut the table.
+//! The order and encoding of keys, and how vnodes divide the table.
 
 use proptest::collection::vec;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
@@ -27,7 +27,7 @@ proptest! {
     }
 
     #[test]
-    fn a_row_key_comes_back(sort in any::<Vec<u8>>(), part in any::<Vec<u8>>()) {
+    fn a_row_key_survives_a_round_trip(sort in any::<Vec<u8>>(), part in any::<Vec<u8>>()) {
         let row = prefix(&sort).row(Leaf::Element, &part);
         let back = RowKey::decode(row.as_bytes()).unwrap();
         prop_assert_eq!(&back, &row);

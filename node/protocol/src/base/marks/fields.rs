@@ -1,20 +1,20 @@
-//! A sample of the names in every map, from which a replica estimates their number.
+//! A sample of each map's field names, from which a replica estimates the number of fields.
 //!
-//! A name may have many rows: elements, shares, and everything in a map below it. It exists as long
-//! as any of them shows something, so one index entry for the name could be removed only after a
-//! look at all of them. Instead every row has an index entry of its own in each map above it that
-//! samples the row's name there. The index entry is removed with the row:
+//! A field may have many rows: elements, counter shares and nested maps. The field exists while any
+//! of these rows is visible, so a single index entry per field could only be removed after reading
+//! every row. Instead, each row has its own index entry in every enclosing map that samples the
+//! row's field name. The entry is removed with the row:
 //!
 //! ```text
 //!   "names" | row key up to the map | hash u64, below 2^60 | the rest: the name, what is below it
 //! ```
 //!
-//! The index entries of one name are neighbours, so a reader that counts names jumps from one name
-//! to the next. The hash covers the name and the place of the map: the maps of a thousand users
-//! have the same names, which would otherwise all be sampled or none of them. Samples of several
-//! replicas join, and an estimate is made as for elements ([`super`]). The first byte of a hash is
-//! smaller than the first byte of a step, so no index entry of a map lies among those of the map
-//! above it.
+//! The entries of a field are adjacent, so a reader that counts fields can seek from name to name.
+//! The hash covers the map's location as well as the name. Otherwise the maps of a thousand users,
+//! which have the same field names, would all sample exactly the same fields. Samples from several
+//! replicas can be joined, and the estimator is the same as for elements ([`super`]). The first
+//! byte of a hash is smaller than the first byte of a path step, so the entries of a nested map
+//! never fall within the range of the parent's entries.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -25,7 +25,7 @@ use crdt::Row;
 use crdt::kinds::Leaf;
 use ring::{QBits, VnodeId};
 
-/// Returns the `meta` keys of a row's index entries, one for each map above it that samples it.
+/// Returns the `meta` keys of a row's index entries: one per enclosing map that samples the row.
 #[must_use]
 pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
     if !key.is_in_field() || !is_shown(key) {
@@ -41,7 +41,7 @@ pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
     entries.collect()
 }
 
-/// Does a row show something, so that it has its index entries? A counter that was reset does not.
+/// Returns true if the row is visible, and so needs index entries. A reset counter is not visible.
 #[must_use]
 pub fn is_marked(key: &RowKey, row: &Row) -> bool {
     if key.leaf() == Leaf::Share {
@@ -73,8 +73,8 @@ pub fn row_of_mark(map: &[u8], entry: &[u8]) -> Vec<u8> {
     [map, rest.unwrap_or_default()].concat()
 }
 
-/// Returns the name that a row has in the map so many steps down the path: the bytes with which the
-/// keys of all rows of this name begin. `None` if the row is not in that map, or shows no field.
+/// Returns the key prefix common to all rows of the field that contains `key` in the map at
+/// `depth`. `None` if the row is not nested that deeply, or is hidden from readers.
 #[must_use]
 pub fn name_of(key: &RowKey, depth: usize) -> Option<&[u8]> {
     if !is_shown(key) {
@@ -84,8 +84,7 @@ pub fn name_of(key: &RowKey, depth: usize) -> Option<&[u8]> {
     key.as_bytes().get(..end)
 }
 
-/// Returns the hash that decides whether a row has an index entry in the map so many steps down the
-/// path.
+/// Returns the hash that decides whether the map at `depth` samples the row.
 #[must_use]
 pub fn hash_of(key: &RowKey, depth: usize) -> Option<u64> {
     let step = key.steps().get(depth)?.clone();
@@ -93,7 +92,7 @@ pub fn hash_of(key: &RowKey, depth: usize) -> Option<u64> {
     Some(hash(bytes.get(..step.start)?, bytes.get(step)?))
 }
 
-/// Does a reader see the row as a part of a field? It does not see clears and rights.
+/// Returns false for the bookkeeping rows that readers never see: clears and rights.
 fn is_shown(key: &RowKey) -> bool {
     !matches!(key.leaf(), Leaf::Cleared | Leaf::Rights)
 }

@@ -1,16 +1,16 @@
 //! Finds the counters in the fields of a map, which a clear of the map has to reset.
 //!
-//! A clear removes everything by one event except counters, whose shares are reset one by one
-//! ([`crdt::kinds::cleared`]). To find them in a map of a million fields, the vnode would have to
-//! read all of these. So every share in a field has an index entry unless all of it was reset. The
-//! index entry is written and removed in the batch that changes the row:
+//! A clear removes everything with a single event, except for counters, whose shares are reset
+//! individually ([`crdt::kinds::cleared`]). Without an index, finding the counters in a map of a
+//! million fields would mean reading every field. So each share in a field has an index entry until
+//! the share is fully reset. The entry changes in the same batch as the row:
 //!
 //! ```text
 //!   "shares" | row key of the share
 //! ```
 //!
-//! So a clear costs as much as there are counters, and nothing for the other fields. A counter that
-//! is a key of its own is in no map and has no index entry, so increments of it cost nothing more.
+//! The cost of a clear therefore depends only on the number of counters. A counter outside a map
+//! has no index entry, so incrementing it costs nothing extra.
 
 use crate::base::keys::{Bounds, RowKey, data_range};
 use crdt::Row;
@@ -18,15 +18,15 @@ use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 use ring::{QBits, VnodeId};
 
-/// Returns the `meta` key of a row's index entry; `None` if such a row never has one.
+/// Returns the `meta` key of a row's index entry; `None` unless the row is a share in a map.
 #[must_use]
 pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
     let is_marked = key.leaf() == Leaf::Share && key.is_in_field();
     is_marked.then(|| [SHARES, key.as_bytes()].concat())
 }
 
-/// Has a share more than was reset of it, so that it has an index entry? A share that cannot be
-/// read has one: the clear that resets it reports the damage.
+/// Returns true if the share is not fully reset, and so needs an index entry. An undecodable share
+/// is indexed too, so that the next clear reports the damage.
 #[must_use]
 pub fn is_marked(row: &Row) -> bool {
     let share = Share::of(row);

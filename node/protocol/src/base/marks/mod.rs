@@ -1,6 +1,6 @@
-//! Secondary indexes: small entries beside some rows, by which these are found or counted without a
-//! pass over all rows. Public names call such an entry a mark.
-//! [`Stage`](crate::base::storage::Stage) writes them in the batch that changes the row.
+//! Internal indexes, which find or count certain rows without a full scan. Public names call an
+//! index entry a mark. [`Stage`](crate::base::storage::Stage) writes the entries in the same batch
+//! as the row.
 
 pub mod fields;
 pub mod in_maps;

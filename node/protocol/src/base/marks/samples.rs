@@ -22,10 +22,10 @@ use crate::base::keys::{Bounds, RowKey, data_range};
 use crate::base::marks::fields;
 use ring::{QBits, VnodeId};
 
-/// Marks that an estimate reads. Its standard error is about 3 %.
+/// The number of index entries that an estimate reads, for a standard error of about 3 %.
 pub const MARKS: usize = 1_024;
 
-/// Up to so many rows are counted, and not estimated.
+/// Collections of up to this many rows are counted exactly.
 pub const COUNTED: u32 = 4_096;
 
 /// A row has an index entry if its hash is below this: one in sixteen.
@@ -37,9 +37,8 @@ pub fn hash(key: &RowKey) -> u64 {
     xxh3_64(key.part())
 }
 
-/// Returns the same for a row of the map so many steps down the path: the hash of its name there.
-/// Without a map it is [`hash`]. A row that no sample contains gets the greatest hash, which is
-/// below no bound.
+/// Returns the sampling hash of a row: the hash of its field name in the map at depth `map`, or
+/// [`hash`] if `map` is `None`. A row outside the map gets `u64::MAX`, so no sample includes it.
 #[must_use]
 pub fn hash_in(key: &RowKey, map: Option<usize>) -> u64 {
     map.map_or_else(
@@ -73,8 +72,7 @@ pub fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     ([SAMPLED, &from].concat(), [SAMPLED, &to].concat())
 }
 
-/// Reads the key of an index entry: the hash in it, and the key of its row. `None` if the bytes are
-/// no such key.
+/// Decodes the key of an index entry into the hash and the row key. `None` if `entry` is too short.
 #[must_use]
 pub fn row_of_mark(head: &[u8], entry: &[u8]) -> Option<(u64, Vec<u8>)> {
     let rest = entry.get(SAMPLED.len() + head.len()..)?;
@@ -82,7 +80,7 @@ pub fn row_of_mark(head: &[u8], entry: &[u8]) -> Option<(u64, Vec<u8>)> {
     Some((u64::from_be_bytes(*hash), [head, part].concat()))
 }
 
-/// Estimates how many rows there are, when so many of those with a hash below `bound` are visible.
+/// Estimates the total number of rows from the number of `visible` rows that hash below `bound`.
 #[must_use]
 pub fn estimate(visible: u64, bound: u64) -> u64 {
     let all = (u128::from(visible) << u64::BITS) / u128::from(bound.max(1));

@@ -1,5 +1,4 @@
-//! Finds the tombstones, leases and values that expire among the rows of strong keys, which a purge
-//! has to look at.
+//! An index of the strong-key rows that a purge must visit: tombstones, leases and expiring values.
 //!
 //! ```text
 //!   "vacant" | row key
@@ -13,8 +12,8 @@ use crate::base::proposals::has_value;
 use crdt::Row;
 use ring::{QBits, VnodeId};
 
-/// Returns the `meta` key of a row's index entry, and whether it is to be set or removed. `None` if
-/// the index entry stays as it is.
+/// Returns the `meta` key of a row's index entry, with true to set the entry or false to remove it.
+/// `None` if the index needs no change.
 pub(crate) fn change_of(key: &RowKey, row: &Row) -> Option<(Vec<u8>, bool)> {
     key.strong().filter(|&row| row != StrongRow::Term)?;
     let is_set = !row

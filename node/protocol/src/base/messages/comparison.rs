@@ -12,9 +12,8 @@ use ring::{NodeId, VnodeId};
 /// The fingerprint of a vnode, which one owner sends to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fingerprint {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// The nonce of the sender's actor. Messages of an earlier one are ignored from now on.
+    /// The nonce of the sender's actor. Messages from earlier incarnations are ignored from now on.
     pub incarnation: u64,
     /// A hash of the sender's clock.
     pub clock: u64,
@@ -35,15 +34,15 @@ pub struct Differences {
     pub unknown: Vec<VnodeId>,
     /// The receiver's own wall clock, uncorrected, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
-    /// Pulls from other regions have brought the receiver something in the last seconds.
+    /// Whether the receiver has pulled data from other regions in the last few seconds.
     #[serde(default)]
     pub pulls_from_afar: bool,
-    /// What the receiver knows of other nodes. Only sent behind the gate.
+    /// The receiver's view of the other nodes. Only sent behind the gate.
     #[serde(default)]
     pub outlook: Option<Outlook>,
 }
 
-/// Leaves out the last fields while they are empty, because the first release does not accept them.
+/// Omits empty trailing fields, which the first release does not accept.
 impl Serialize for Differences {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.outlook {
@@ -65,14 +64,14 @@ impl Serialize for Differences {
     }
 }
 
-/// What a node knows of other nodes.
+/// A node's view of the other nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outlook {
-    /// The peers that do not answer it, each with the milliseconds since it was last heard.
+    /// The unresponsive peers, each with the milliseconds since the last contact.
     pub silent: Vec<(NodeId, u64)>,
-    /// It keeps hints, and so may pass on writes of vnodes that it does not own.
+    /// Whether the node keeps hints, and so may forward writes for vnodes that it does not own.
     pub keeps_hints: bool,
-    /// The time that it has agreed on with other nodes, in milliseconds since the Unix epoch.
+    /// The time agreed with other nodes, in milliseconds since the Unix epoch.
     pub agreed_ms: Option<u64>,
     /// Only sent from format 6 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,9 +95,9 @@ pub struct Fitness {
 /// How well the answering node of a comparison keeps up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OwnFitness {
-    /// The node knows from its peers that it lags.
+    /// Whether peers have reported that the node lags.
     pub lags: bool,
-    /// The level of its compaction lag, which its server fills in.
+    /// The node's level of compaction lag, filled in by the server.
     pub compaction_lag: u8,
 }
 
@@ -137,9 +136,9 @@ impl Differences {
 /// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Difference {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// The nonce of the answering actor. A new one replaces all that was known of the previous one.
+    /// The nonce of the answering actor. A new nonce invalidates everything known about the
+    /// previous incarnation.
     pub incarnation: u64,
     /// The clock of the answering vnode.
     #[serde(with = "encoded")]
@@ -147,8 +146,8 @@ pub struct Difference {
     /// The part of the clock that survives a power loss.
     #[serde(with = "encoded")]
     pub durable: Clock,
-    /// It is fully synced: it has everything that each other owner had seen when it was first
-    /// heard.
+    /// Whether the vnode is fully synced: it has every event that each other owner had at first
+    /// contact.
     pub whole: bool,
     /// The name of the archive that was left out of both clocks.
     #[serde(default)]
@@ -158,7 +157,7 @@ pub struct Difference {
     pub is_catching_up: bool,
 }
 
-/// Leaves out the last fields while they are empty, because earlier releases do not accept them.
+/// Omits empty trailing fields, which earlier releases do not accept.
 impl Serialize for Difference {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.is_catching_up {
@@ -181,18 +180,18 @@ impl Serialize for Difference {
     }
 }
 
-/// What an owner has of a vnode.
+/// The state of an owner's vnode, as reported in a survey.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holdings {
-    /// The nonce of its actor.
+    /// The nonce of the vnode's actor.
     pub incarnation: u64,
-    /// Its clock.
     #[serde(with = "encoded")]
     pub clock: Clock,
     /// The part of the clock that survives a power loss.
     #[serde(with = "encoded")]
     pub durable: Clock,
-    /// The events of operations that its records know to be applied more than once.
+    /// The events of operations that, according to the vnode's records, were applied more than
+    /// once.
     #[serde(with = "encoded")]
     pub duplicates: DotSet,
 }

@@ -1,4 +1,4 @@
-//! Serde for values with a canonical encoding: they are sent as those bytes.
+//! Serde adapters that send a value as a byte string in its canonical encoding.
 
 use std::fmt;
 
@@ -134,7 +134,7 @@ impl<T: Encoded> Visitor<'_> for OneVisitor<T> {
     }
 }
 
-/// The same for lists.
+/// Serde adapters for lists of [`Encoded`] values.
 pub(super) mod list {
     use super::{
         ByteBuf, Bytes, Deserializer, Encoded, SeqAccess, SerializeSeq, Serializer, Visitor, de,

@@ -11,18 +11,17 @@ use crate::base::messages::encoded;
 pub struct Excerpt {
     #[serde(with = "encoded")]
     pub(crate) key: KeyPrefix,
-    /// All of their rows are read.
+    /// The ranges that are read in full.
     named: Vec<Span>,
-    /// Only their first rows are read, beside those that are named.
+    /// The ranges of which only the first rows are read, in addition to any named rows.
     sampled: Vec<Span>,
 }
 
-/// The first row of a range and the first one after it, without the prefix of their key. The spans
-/// of a list are in order, and do not overlap.
+/// A half-open range of row keys, without the key prefix. Lists of spans are sorted and disjoint.
 type Span = (ByteBuf, ByteBuf);
 
 impl Excerpt {
-    /// Creates an excerpt of ranges within a key. `None` if two of one sort overlap.
+    /// Creates an excerpt. `None` if a range lies outside `key`, or two ranges in a list overlap.
     #[must_use]
     pub fn new(key: KeyPrefix, named: Vec<Bounds>, sampled: Vec<Bounds>) -> Option<Self> {
         let spans = |mut ranges: Vec<Bounds>| {
@@ -53,7 +52,7 @@ impl Excerpt {
         self.find(&self.named, row).is_some()
     }
 
-    /// Returns the number of the sample to which a row belongs.
+    /// Returns the index of the sample that contains `row`. Named rows belong to no sample.
     pub(crate) fn sample_of(&self, row: &RowKey) -> Option<usize> {
         self.find(&self.sampled, row).filter(|_| !self.names(row))
     }

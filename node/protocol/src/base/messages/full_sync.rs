@@ -11,7 +11,6 @@ use ring::VnodeId;
 /// Asks for a page of a vnode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sync {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The nonce of the sender's actor.
     pub incarnation: u64,
@@ -38,30 +37,29 @@ pub enum Cursor {
 /// A page of a vnode in key order: rows or records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The incarnation in the request.
     pub incarnation: u64,
     /// The nonce of the answering actor. A sync accepts pages of one incarnation only.
     pub sender: u64,
-    /// The rows of the page, and their events that the receiver lacks. It may contain rows outside
-    /// of the page that share a batch with those events.
+    /// The page's rows, with the events that the receiver lacks. May include rows outside the page
+    /// that were written in the same batch as those events.
     pub bundle: Bundle,
     /// The records of the page.
     pub records: Vec<KeyedRecord>,
     /// Where the page begins, as requested.
     pub from: Cursor,
-    /// Where the next page begins; `None` for the last one.
+    /// Where the next page begins; `None` on the last page.
     pub next: Option<Cursor>,
-    /// The dots whose events the answering vnode has trimmed. The receiver enters those of the
-    /// first page after the last page. It pulls all other events. Later pages may leave out dots
-    /// that the receiver has.
+    /// The dots whose events the answering vnode has trimmed. After the last page, the receiver
+    /// adds the first page's set to its clock, and pulls all other events. Later pages may omit
+    /// dots that the receiver has.
     #[serde(with = "encoded")]
     pub unlogged: Clock,
 }
 
 impl Page {
-    /// Returns about how many bytes its rows and records have.
+    /// Returns the approximate size of the rows and records in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.bundle.size() + self.records.iter().map(KeyedRecord::size).sum::<usize>()
@@ -73,7 +71,7 @@ impl Page {
 pub struct Run {
     /// Where the first page begins, as requested.
     pub from: Cursor,
-    /// Where the page after the last one begins; `None` at the end of the sync.
+    /// Where the next run begins; `None` at the end of the sync.
     pub next: Option<Cursor>,
     /// The rows in all pages.
     pub rows: u64,

@@ -3,7 +3,7 @@
 //! | request | reply | purpose |
 //! |---|---|---|
 //! | [`Replicate`] | [`PeerReply::Acked`] | write: new deltas with their dots |
-//! | [`Relay`] | [`PeerReply::Relayed`] | the same for all owners in another region |
+//! | [`Relay`] | [`PeerReply::Relayed`] | write: new deltas for all owners in another region |
 //! | [`Again`] | [`PeerReply::Acked`] | a repeated operation: pull its events if they are missing |
 //! | [`Absorb`] | [`PeerReply::Acked`] | hinted handoff: rows with their dots |
 //! | [`Kept`] | [`PeerReply::Acked`] | deltas, or a repeated operation, for a stand-in |
@@ -12,13 +12,13 @@
 //! | [`Grant`] | [`PeerReply::Acked`] | bounded counter: asks for rights to spend |
 //! | [`PeerRequest::Compare`] | [`PeerReply::Differences`] | dot pull, step 1: compares clocks |
 //! | [`Pull`] | [`PeerReply::Pulled`] | dot pull, step 2: the rows of missing dots |
-//! | [`PullKey`] | [`PeerReply::Pulled`] | the same for all missing dots of one key |
+//! | [`PullKey`] | [`PeerReply::Pulled`] | the rows of all missing dots of one key |
 //! | [`Sync`] | [`PeerReply::Page`] | full sync, when events are trimmed: a page of the vnode |
-//! | [`PeerRequest::SyncRun`] | [`PeerReply::Run`] | the same for several pages |
+//! | [`PeerRequest::SyncRun`] | [`PeerReply::Run`] | full sync: several pages at once |
 //! | [`Examine`] | [`PeerReply::Examined`] | scrub: digests of ranges of rows |
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
 //! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
-//! | [`PeerRequest::Survey`] | [`PeerReply::Surveyed`] | folds: what a node has of a vnode |
+//! | [`PeerRequest::Survey`] | [`PeerReply::Surveyed`] | folds: the state of a node's vnode |
 
 pub mod codec;
 mod comparison;
@@ -64,19 +64,18 @@ pub use watch::{
 pub enum PeerRequest {
     /// Stores new deltas.
     Replicate(Replicate),
-    /// Confirms the events of a repeated operation, or pulls them.
+    /// Asks the receiver to confirm the events of a retried operation, pulling any that are
+    /// missing.
     Again(Again),
     /// Stores rows with their dots.
     Absorb(Box<Absorb>),
     /// Keeps hints for the owners; the receiver is a stand-in.
     Keep(Kept),
-    /// Reads rows with the clock that belongs to them.
+    /// Reads rows atomically with the vnode's clock.
     Read(ReadRows),
-    /// Asks the receiver to pull what it lacks of this key from the sender.
+    /// Read repair: asks the receiver to pull a key's missing events from the sender.
     Repair {
-        /// The vnode.
         vnode: VnodeId,
-        /// The key.
         #[serde(with = "encoded")]
         prefix: KeyPrefix,
     },
@@ -86,7 +85,7 @@ pub enum PeerRequest {
     Compare(Vec<Fingerprint>),
     /// Asks for the rows of missing dots.
     Pull(Pull),
-    /// Asks for all that the sender lacks of one key.
+    /// Asks for all events of a key that the sender lacks.
     PullKey(PullKey),
     /// Asks for a page of the whole vnode.
     Sync(Sync),
@@ -98,8 +97,7 @@ pub enum PeerRequest {
     Journal(CopyJournal),
     /// Stores new deltas, and forwards them. Only sent behind the gate.
     Relay(Box<Relay>),
-    /// Asks what the receiver has of a vnode whose first owner the sender is. Only sent behind the
-    /// gate.
+    /// Asks for the receiver's [`Holdings`]. Sent by the vnode's first owner, only behind the gate.
     Survey(VnodeId),
     /// Asks for consecutive pages of about this many bytes, and at least one. Only sent behind the
     /// gate.
@@ -147,7 +145,7 @@ pub enum PeerReply {
     Refused(Refusal),
     /// Answers [`PeerRequest::Strong`].
     Strong(StrongReply),
-    /// Answers [`PeerRequest::Journal`]. Without events, the journal knows no more of them.
+    /// Answers [`PeerRequest::Journal`]. Empty if the journal knows no more of the wanted events.
     Journal(ChangedRows),
     /// Answers [`PeerRequest::Relay`] with the owners that have acknowledged.
     Relayed(Vec<NodeId>),
@@ -155,7 +153,7 @@ pub enum PeerReply {
     Surveyed(Option<Box<Holdings>>),
     /// Answers [`PeerRequest::SyncRun`].
     Run(Box<Run>),
-    /// Answers [`PeerRequest::Again`]: all events are stored but these, which are not needed.
+    /// Answers [`PeerRequest::Again`]: all events are stored except these, which are not needed.
     AckedExcept(#[serde(with = "encoded")] DotSet),
 }
 
@@ -172,46 +170,43 @@ impl PeerReply {
 /// Why a peer refused a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    /// It does not own the vnode in its layout.
+    /// The peer does not own the vnode in its layout.
     NotOwner,
-    /// It has not recovered yet.
+    /// The peer has not finished recovery.
     Starting,
-    /// Its disk is full.
     DiskFull,
-    /// Its store failed.
+    /// The peer's store failed.
     Storage,
-    /// It does not understand the request.
+    /// The peer does not understand the request.
     Malformed,
-    /// It is overloaded.
     Overloaded,
     /// The answer would exceed the limit of a message.
     TooLarge,
-    /// It lacks earlier increments that this one builds on, and pulls them. Or it is in the middle
-    /// of a full sync, which will bring this change.
+    /// The peer is pulling earlier increments that this increment builds on, or is in the middle of
+    /// a full sync that will bring the change.
     Behind,
-    /// Its copy of the vnode is damaged, and not in use until the other owners have refilled it.
+    /// The peer's vnode is damaged, and out of use until refilled from the other owners.
     Quarantined,
-    /// It accepts no more hints: it has reached the limit, some are too old, or hints are disabled.
+    /// The peer accepts no more hints: the limit is reached, some are too old, or hints are
+    /// disabled.
     HintsFull,
     /// The rows belong to a bucket that was dropped or emptied. Only sent behind the gate.
     Dropped,
-    /// It lacks an archive that the request names. The sender repeats the request without names.
+    /// The peer lacks an archive that the request names. The sender retries without archive names.
     UnknownArchive,
 }
 
 /// A new event and the delta of its row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The event.
     #[serde(with = "encoded")]
     pub event: Event,
-    /// The delta.
     #[serde(with = "encoded")]
     pub delta: Row,
 }
 
 impl Change {
-    /// Does the delta remove the version with this dot from its row?
+    /// Returns true if the delta removes the version `dot` from the row.
     pub(crate) fn overwrites(&self, dot: Dot) -> bool {
         self.delta.context().contains(dot) && !self.delta.versions().contains_key(&dot)
     }
@@ -220,17 +215,15 @@ impl Change {
 /// New deltas for a vnode. The events of one atomic batch are sent together.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Replicate {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// How durable they must be before the acknowledgement.
+    /// The durability required before acknowledging.
     pub durability: Durability,
     /// The changes, in the order of their dots.
     pub changes: Vec<Change>,
-    /// The archives that were left out of the contexts of deltas: the index of a change, and a
-    /// name.
+    /// The archives omitted from the deltas' contexts, as pairs of change index and archive name.
     #[serde(default)]
     pub archives: Vec<(usize, u64)>,
-    /// What the client of the write has reported as finished, if it will report on this write too.
+    /// The client's finished operations. `None` unless the client will also report on this write.
     #[serde(default)]
     pub finished: Option<Finished>,
 }
@@ -243,7 +236,7 @@ impl Replicate {
     }
 }
 
-/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+/// Omits empty trailing fields, which older nodes do not accept.
 impl Serialize for Replicate {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.finished {
@@ -268,20 +261,18 @@ impl Serialize for Replicate {
 /// New deltas for all owners in the receiver's region.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relay {
-    /// The deltas.
     pub replicate: Replicate,
-    /// The other owners.
+    /// The owners to forward the deltas to.
     pub to: Vec<NodeId>,
-    /// The answer waits until so many have acknowledged, the receiver included, or all have
-    /// answered.
+    /// The relay replies once this many owners, including itself, have acknowledged, or once all
+    /// have answered.
     pub needed: usize,
 }
 
-/// Asks for rights to spend from a bounded counter. If the receiver grants some, they arrive as a
-/// change of its row.
+/// Asks for rights to spend from a bounded counter. Granted rights arrive as a change to the
+/// grantor's row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The counter.
     #[serde(with = "encoded")]
@@ -290,10 +281,10 @@ pub struct Grant {
     pub lacking: u64,
 }
 
-/// Rows as the sender has stored them, and their events.
+/// Rows in the sender's stored state, with their events.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bundle {
-    /// The events to enter. The row of each is in `rows`.
+    /// The events to apply. Each event's row is in `rows`.
     #[serde(with = "encoded::list")]
     pub events: Vec<Event>,
     /// The stored rows.
@@ -305,8 +296,8 @@ pub struct Bundle {
     /// rows show their effects. Empty unless the receiver has lost its disk.
     #[serde(with = "encoded")]
     pub trimmed: DotSet,
-    /// Missing causes: dots that the receiver lacks, whose effects the rows may show, and whose
-    /// events are not in this bundle. It may also contain other dots of the sender's clock.
+    /// Dots that the receiver lacks, whose effects the rows may show, and whose events are not in
+    /// this bundle. May also contain other dots of the sender's clock.
     #[serde(with = "encoded")]
     pub missing_causes: DotSet,
     /// The nonce of the sender's actor.
@@ -316,7 +307,7 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    /// Returns about how many bytes its rows and records have.
+    /// Returns the approximate size of the rows and records in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let rows = self.rows.iter().map(KeyedRow::size);
@@ -327,7 +318,6 @@ impl Bundle {
 /// A row and its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyedRow {
-    /// The key.
     #[serde(with = "encoded")]
     pub key: RowKey,
     /// The stored row.
@@ -336,7 +326,7 @@ pub struct KeyedRow {
 }
 
 impl KeyedRow {
-    /// Returns about how many bytes it takes.
+    /// Returns the approximate size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let versions = self.row.versions().values();
@@ -348,14 +338,14 @@ impl KeyedRow {
 /// Asks for the rows of missing dots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pull {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// The nonce of the sender's actor. An answer to an earlier one is dropped.
+    /// The nonce of the sender's actor. A reply to an earlier incarnation is dropped.
     pub incarnation: u64,
     /// The missing dots.
     #[serde(with = "encoded")]
     pub want: DotSet,
-    /// The sender's clock. All other events that it lacks of the same rows are sent too.
+    /// The sender's clock. The reply also includes any other events of the same rows that this
+    /// clock lacks.
     #[serde(with = "encoded")]
     pub have: Clock,
     /// The sender wants only the events of these keys.
@@ -366,11 +356,9 @@ pub struct Pull {
 /// Asks for all missing events of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PullKey {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The nonce of the sender's actor.
     pub incarnation: u64,
-    /// The key.
     #[serde(with = "encoded")]
     pub prefix: KeyPrefix,
     /// The sender's clock.
@@ -378,31 +366,28 @@ pub struct PullKey {
     pub have: Clock,
 }
 
-/// The answer to a pull. It may lack some of the rows, but each row comes with all of its events.
+/// The reply to a pull. Some rows may be missing, but each row comes with all of its events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pulled {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The incarnation in the request.
     pub incarnation: u64,
     /// The rows and their events.
     pub bundle: Bundle,
-    /// Requested dots whose events are trimmed: they need a full sync.
+    /// Requested dots whose events are trimmed, and so require a full sync.
     #[serde(with = "encoded")]
     pub trimmed: DotSet,
-    /// There is more: ask again.
+    /// Whether the reply was truncated, so that another pull is needed.
     pub more: bool,
-    /// Requested events that were left out, because they lie outside of [`Pull::need`].
+    /// Requested events that were omitted for being outside [`Pull::need`].
     #[serde(default, with = "encoded", skip_serializing_if = "DotSet::is_empty")]
     pub unrelated: DotSet,
 }
 
-/// The record of an operation, as it is stored.
+/// An operation's record in stored form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyedRecord {
-    /// Its key.
     pub key: ByteBuf,
-    /// Its value.
     pub value: ByteBuf,
 }
 
@@ -412,17 +397,16 @@ impl KeyedRecord {
     }
 }
 
-/// The bytes of a version beside its body.
+/// The approximate overhead of a version in bytes, excluding the body.
 const VERSION: usize = 32;
 
-/// The events of a repeated operation. The sender has all of them.
+/// Asks an owner to confirm the events of a retried operation. The sender has all the events, so
+/// the owner can pull any that are missing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Again {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// How durable they must be before the acknowledgement.
+    /// The durability required before acknowledging.
     pub durability: Durability,
-    /// Their dots.
     #[serde(with = "encoded")]
     pub dots: DotSet,
     /// A receiver with a full disk may leave out the events of other keys.
@@ -433,15 +417,14 @@ pub struct Again {
 /// Rows with their events, for a vnode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absorb {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// How durable they must be before the acknowledgement.
+    /// The durability required before acknowledging.
     pub durability: Durability,
     /// The rows and events.
     pub bundle: Bundle,
 }
 
-/// What a stand-in keeps for the owners of a vnode: the request that an owner would get.
+/// A hint for a stand-in to keep: the request that an owner would have received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kept {
     /// New deltas.
@@ -451,7 +434,6 @@ pub enum Kept {
 }
 
 impl Kept {
-    /// Returns the vnode that it is for.
     pub(crate) fn vnode(&self) -> VnodeId {
         match self {
             Self::Changes(replicate) => replicate.vnode,
@@ -463,9 +445,8 @@ impl Kept {
 /// Asks for digests of some ranges.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examine {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// The beginning of each range, in order, and the end of the last one. At most [`MAX_BOUNDS`].
+    /// The start of each range, in order, then the end of the last range. At most [`MAX_BOUNDS`].
     pub bounds: Vec<ByteBuf>,
 }
 
@@ -474,10 +455,10 @@ pub struct Examine {
 pub struct Examined {
     /// A hash of the clock.
     pub clock: u64,
-    /// The digest of each range. `None` for the first range that exceeds the cost of one answer,
-    /// and for those after it.
+    /// The digest of each range. `None` from the first range that exceeds the reply's budget
+    /// onwards.
     pub digests: Vec<Option<u64>>,
 }
 
-/// One more than the most ranges in one request.
+/// The maximum number of ranges in a request, plus one for the final bound.
 pub const MAX_BOUNDS: usize = 17;

@@ -1,7 +1,7 @@
 //! The keys on which a request depends.
 //!
-//! Clocks name the events of a whole partition. An owner with a full disk cannot pull all of those,
-//! so it pulls only the events of these keys, into its reserve.
+//! A clock covers the events of a whole partition, which may be too many for an owner with a full
+//! disk to pull. Such an owner pulls only the events of the needed keys, into its disk reserve.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -19,7 +19,8 @@ pub struct Need {
 }
 
 impl Need {
-    /// Returns the need of a read. A part of a key also depends on that key's clears and windows.
+    /// Returns the rows that a read depends on. Reading part of a key needs the whole key, because
+    /// of the key's clears and lifetimes.
     pub(crate) fn of_read(selection: &Selection) -> Option<Box<Self>> {
         if let Some(key) = selection.key() {
             Some(Self::new(key.as_bytes(), &key.end(), false))

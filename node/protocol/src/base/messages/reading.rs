@@ -23,17 +23,15 @@ pub enum Selection {
     /// The keys of one bucket in a range. For each, the first row with a version, without its
     /// value.
     Keys {
-        /// The bucket.
         bucket: BucketId,
-        /// The range. Its limit counts the rows that are read.
+        /// The range's limit counts the rows that are read.
         range: Range,
     },
-    /// The rows of a set or a list. If there are more than the limit of the range, a sample of
-    /// them: see [`samples`](crate::base::marks::samples).
+    /// The rows of a set or list, or a sample if there are more rows than the range's limit: see
+    /// [`samples`](crate::base::marks::samples).
     Sample(Range),
-    /// For each field of a map, a few rows that tell whether it exists. If there are more fields
-    /// than the limit of the range, a sample of them: see
-    /// [`fields`](crate::base::marks::fields).
+    /// For each field of a map, a few rows that show whether the field exists. Fields are sampled
+    /// if there are more than the range's limit: see [`fields`](crate::base::marks::fields).
     Names {
         /// All rows of the map and its fields.
         range: Range,
@@ -45,8 +43,8 @@ pub enum Selection {
 }
 
 impl Selection {
-    /// Returns a selection of no rows, for a read of the clock alone. It lies in the bucket, so an
-    /// owner refuses it too if that is dropped.
+    /// Returns an empty selection, for reading only the clock. The range lies within `bucket`, so
+    /// an owner still refuses the read if the bucket was dropped.
     #[must_use]
     pub fn nothing_of(bucket: Option<BucketId>) -> Self {
         let start = |bucket| KeyPrefix::new(0, Token(0), bucket, b"", b"");
@@ -60,13 +58,12 @@ impl Selection {
         })
     }
 
-    /// Returns whether it can select no row.
+    /// Returns true if the selection is an empty range.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Range(range) if range.from == range.to)
     }
 
-    /// Returns the excerpt that it selects, if it is one.
     pub(crate) fn excerpt(&self) -> Option<&Excerpt> {
         let Self::Excerpt(excerpt) = self else {
             return None;
@@ -74,7 +71,7 @@ impl Selection {
         Some(excerpt)
     }
 
-    /// Returns the key of the rows. `None` if they may belong to several.
+    /// Returns the key that all selected rows belong to; `None` if the selection may span keys.
     #[must_use]
     pub fn key(&self) -> Option<KeyPrefix> {
         match self {
@@ -114,21 +111,19 @@ pub struct Range {
     pub to: ByteBuf,
     /// Reads from the end to the beginning.
     pub reverse: bool,
-    /// The most rows to return. `None` returns all, and refuses an answer above the limit of a
-    /// message.
+    /// The maximum number of rows. `None` returns all rows, or a refusal if the reply would exceed
+    /// the message size limit.
     pub limit: Option<u32>,
 }
 
 /// Reads rows of a vnode.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ReadRows {
-    /// The vnode.
     pub vnode: VnodeId,
-    /// Which rows.
     pub selection: Selection,
     /// Answer with the whole clock instead of its contiguous part, for `starling inspect`.
     pub whole_clock: bool,
-    /// Answer only when everything in the answer is so durable; `None` does not wait.
+    /// Reply only once all returned data has this durability; `None` does not wait.
     #[serde(default)]
     pub durable: Option<Durability>,
     /// Leave out values longer than this many bytes, because another owner sends them. Versions
@@ -138,7 +133,7 @@ pub struct ReadRows {
     /// The name of an archive that the sender has, and that the answer may leave out.
     #[serde(default)]
     pub archive: Option<u64>,
-    /// Add the rows of the key's windows ([`crate::windows`]). Only sent behind the gate.
+    /// Also return the key's lifetime rows ([`crate::windows`]). Only sent behind the gate.
     #[serde(default)]
     pub with_windows: bool,
     /// Leave out the rows that show nothing at this time. Only sent from format 6 on.
@@ -146,7 +141,7 @@ pub struct ReadRows {
     pub shown_at_ms: Option<u64>,
 }
 
-/// Leaves out the last fields while they are empty, because earlier releases do not accept them.
+/// Omits empty trailing fields, which earlier releases do not accept.
 impl Serialize for ReadRows {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_windows = self.with_windows || self.shown_at_ms.is_some();
@@ -174,7 +169,7 @@ impl Serialize for ReadRows {
     }
 }
 
-/// Rows and the clock that belongs to them, read atomically.
+/// Rows and the vnode's clock, read atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowsRead {
     /// The stored rows.
@@ -184,12 +179,12 @@ pub struct RowsRead {
     pub clock: Clock,
     /// The vnode is catching up, so the answer must not count towards r.
     pub catching_up: bool,
-    /// The last key that the answer covers; `None` if it is complete.
+    /// The last key that a truncated reply covers; `None` for a complete reply.
     pub until: Option<ByteBuf>,
-    /// If the answer is a sample: it has all rows whose hash is below this. In a map, that is the
-    /// hash of the field's name.
+    /// For a sample, the hash bound below which all rows are included. In a map, the hash is of the
+    /// field's name.
     pub sampled: Option<u64>,
-    /// The versions whose values were left out. They have an empty value in the rows.
+    /// The versions whose values were omitted, and appear empty in `rows`.
     #[serde(default, with = "encoded")]
     pub left_out: DotSet,
     /// The name of the archive that was left out of the clock.

@@ -1,4 +1,4 @@
-//! Leaves archives out of messages, and puts them back ([`crate::archives`]).
+//! Replaces archives in messages by their names, and expands the names again ([`crate::archives`]).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use crate::mutants::mutant;
 use crdt::dots::{Archive, DotSet};
 use crdt::{Clock, Context};
 
-/// Knows archives by their names.
+/// Looks up archives by name.
 pub(crate) trait ExpandsArchives {
     /// Returns the dots of an archive together with `rest`; `None` if the name is unknown.
     fn expand(&self, name: u64, rest: DotSet) -> Option<DotSet>;
 }
 
 impl Replicate {
-    /// Returns the request with names in place of archives; `None` if no delta has one.
+    /// Returns the request with names in place of archives; `None` if no delta uses an archive.
     pub(crate) fn shortened(&self) -> Option<Self> {
         let names = self
             .changes
@@ -53,12 +53,13 @@ impl Replicate {
 }
 
 impl RowsRead {
-    /// Leaves the archive of this name out of the clock, if the clock shares it.
+    /// Omits the archive `name` from the clock, if the clock shares that archive.
     pub(crate) fn shorten(&mut self, name: Option<u64>) {
         self.archive = shorten(&mut [&mut self.clock], name);
     }
 
-    /// Puts back the archive that the request has named. Returns whether the clock is whole.
+    /// Restores the archive that the request named. Returns false if the reply omitted a different
+    /// archive, which leaves the clock incomplete.
     pub(crate) fn expand(&mut self, named: Option<&Arc<Archive>>) -> bool {
         let Some(name) = self.archive.take() else {
             return true;
@@ -75,7 +76,7 @@ impl RowsRead {
 }
 
 impl Difference {
-    /// Leaves the archive of this name out of the clocks, if both share it.
+    /// Omits the archive `name` from the clocks, if both share that archive.
     pub(crate) fn shortened(mut self, name: Option<u64>) -> Self {
         self.archive = shorten(&mut [&mut self.clock, &mut self.durable], name);
         self
@@ -92,7 +93,7 @@ impl Difference {
     }
 }
 
-/// Leaves an archive out of clocks if all of them share it. Returns its name then.
+/// Omits the archive `name` if all `clocks` share it. Returns the name if the clocks were changed.
 fn shorten(clocks: &mut [&mut Clock], name: Option<u64>) -> Option<u64> {
     let name = name.filter(|_| clocks.iter().all(|clock| name_in(clock.dots()) == name))?;
     for clock in clocks {

@@ -1,4 +1,4 @@
-//! The messages about strong keys ([`crate::strong`]). They are only sent behind the gate.
+//! Messages about strong keys ([`crate::strong`]). Only sent behind the gate.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,16 +10,15 @@ use crdt::{Clock, OpId};
 use ring::{NodeId, VnodeId};
 use wire::{StrongAction, StrongResponse};
 
-/// What one owner asks of another.
+/// A request between the owners of a strong key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StrongCall {
-    /// Asks for its [`Standing`], if it has this view of the owners.
+    /// Asks for the receiver's [`Standing`], provided that the receiver shares this view of the
+    /// owners.
     Survey(u64),
-    /// Asks for its vote.
     Vote(Vote),
     /// Asks the proposer to carry out a client's command.
     Forward {
-        /// The command.
         command: StrongCommand,
         /// How long the client still waits, in milliseconds.
         left_ms: u32,
@@ -31,12 +30,12 @@ pub enum StrongCall {
 pub enum StrongReply {
     /// Answers a survey.
     Standing(Box<Standing>),
-    /// It votes, and has the dot on its disk. For a claim this comes with all that it has seen, and
-    /// otherwise with an empty clock.
+    /// The voter accepts, and has stored the dot durably. A vote on a claim carries the voter's
+    /// clock; other votes carry an empty clock.
     Voted(#[serde(with = "encoded")] Clock),
-    /// It knows of a greater claim. It names the proposer that it has heard last.
+    /// The voter knows of a greater claim, and names the proposer that was last in contact.
     Outvoted(Option<NodeId>),
-    /// It cannot vote now, or has another view of the owners.
+    /// The voter cannot vote now, or has a different view of the owners.
     Abstained,
     /// Answers a forwarded command.
     Decided(Result<StrongResponse, StrongFailure>),
@@ -49,34 +48,32 @@ pub struct Vote {
     pub view: u64,
     /// The sender's term.
     pub term: u32,
-    /// The row.
     #[serde(with = "encoded")]
     pub row: RowKey,
-    /// The dot of the claim or the proposal, if there is one.
+    /// The dot of the claim or proposal, if any.
     #[serde(with = "encoded")]
     pub dots: DotSet,
-    /// Its delta, if it is new.
+    /// The delta, if the claim or proposal is new.
     pub delta: Option<Replicate>,
 }
 
-/// What an owner says about itself in a survey.
+/// An owner's voting state, as reported in a survey.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// All that it has seen.
     #[serde(with = "encoded")]
     pub clock: Clock,
-    /// The part of it that survives power loss.
+    /// The part of the clock that survives a power loss.
     #[serde(with = "encoded")]
     pub durable: Clock,
-    /// Its greatest claim.
+    /// The greatest claim that the owner knows of.
     pub promised: Claim,
-    /// The greatest term that it has promised on its disk.
+    /// The greatest term that the owner has promised durably.
     pub durable_term: u32,
-    /// Whether it remembers all its votes.
+    /// Whether the owner remembers all its votes.
     pub voting: Voting,
-    /// It would vote now.
+    /// Whether the owner would vote now.
     pub is_ready: bool,
-    /// The proposer that it has heard a moment ago, which may be itself.
+    /// The proposer that was recently active, which may be the owner itself.
     pub busy_with: Option<NodeId>,
 }
 
@@ -85,10 +82,8 @@ pub struct Standing {
 pub struct StrongCommand {
     /// The vnode of the key.
     pub vnode: VnodeId,
-    /// The key.
     #[serde(with = "encoded")]
     pub prefix: KeyPrefix,
-    /// What to do.
     pub action: StrongAction,
     /// The id of the write, or of the acquisition of a lease.
     #[serde(with = "encoded")]
@@ -99,40 +94,38 @@ pub struct StrongCommand {
     pub age_ms: u64,
 }
 
-/// A command has no answer.
+/// The failure of a command, whose outcome may be unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrongFailure {
-    /// Why.
     pub error: StrongError,
-    /// It was proposed, here or by another node, and may still take effect.
+    /// The command was proposed, here or by another node, and may still take effect.
     pub may_be_applied: bool,
 }
 
-/// Why a command has no answer.
+/// Why a command failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StrongError {
     /// A majority of the owners has not voted in time.
     NoMajority,
     /// The node does not vote yet, and knows no proposer.
     NotReady,
-    /// The node that it was forwarded to does not propose.
+    /// The command was forwarded to a node that is not the proposer.
     NotProposer,
-    /// The write was first tried before the retry window, which has so many milliseconds.
+    /// The first try is older than the retry window, given in milliseconds.
     TooLate(u64),
-    /// Its id was used for another write.
+    /// The operation id was used for another write.
     OperationReused,
     /// The vnode has reached its limit of records, which is given.
     TooManyRecords(u64),
     /// The queue of the lease is full.
     TooManyContenders,
-    /// The disk has no room for it.
     DiskFull,
-    /// The replica cannot carry it out.
+    /// The vnode manager refused the command.
     Refused(Refusal),
 }
 
 impl StrongCommand {
-    /// Returns the row that it reads or writes.
+    /// Returns the row that the command reads or writes.
     #[must_use]
     pub fn row(&self) -> RowKey {
         self.prefix.strong_row(match self.action {
@@ -141,7 +134,7 @@ impl StrongCommand {
         })
     }
 
-    /// Returns about how many bytes it has beside its key.
+    /// Returns the size of the written value in bytes, or 0 without a value.
     #[must_use]
     pub fn size(&self) -> usize {
         match &self.action {

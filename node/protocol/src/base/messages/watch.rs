@@ -13,20 +13,19 @@ use crdt::kinds::Leaf;
 use crdt::{Dot, Row};
 use ring::{BucketId, VnodeId};
 
-/// A client asks for the keys that have changed since its position.
+/// A watcher's request for the keys that have changed since its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Poll {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The rows that are watched.
     pub scope: PollScope,
-    /// How their keys are read.
+    /// How the watched keys are read.
     pub shape: Shape,
     /// Where to begin.
     pub start: Start,
-    /// Events that the vnode must have before it answers.
+    /// Events that the vnode must have before answering.
     pub covers: DotSet,
-    /// How many owners must hold what the answer shows.
+    /// How many owners must hold the returned data.
     pub r: u8,
     /// Whether an owner that may lack acknowledged writes must refuse. A backup uses `covers`.
     pub needs_current_owner: bool,
@@ -43,22 +42,21 @@ pub struct Poll {
 pub struct PollScope {
     /// The bucket, or [`ALL_BUCKETS`].
     pub bucket: BucketId,
-    /// The range.
     pub rows: Bounds,
 }
 
 /// How the keys of a bucket are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// Each is one row with this leaf.
+    /// Each key is a single row with this leaf.
     Row(Leaf),
-    /// The rows of each make one value together.
+    /// Each key's rows combine into a single value.
     Sum,
-    /// Each is a collection, which is sent in parts if it is large.
+    /// Each key is a collection. Large collections are sent in parts.
     Collection,
-    /// They are strong keys, whose rows do not tell which value was chosen.
+    /// Strong keys, whose rows do not reveal which value was chosen.
     Strong,
-    /// They are of any kind, and each part is sent by itself. Strong keys are only named.
+    /// Keys of any kind, with each part sent separately. Strong keys are sent by name only.
     Parts,
 }
 
@@ -69,26 +67,25 @@ pub enum Start {
     Snapshot,
     /// With the next change.
     Now,
-    /// Where an earlier one ended.
+    /// Where an earlier poll ended.
     At(Position),
 }
 
-/// How far a watcher is. Every owner can continue from it.
+/// A watcher's progress, from which any owner can resume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Position {
-    /// The clock of the owner that answered last. The watcher's copy may reflect all of it, so an
-    /// owner that lacks some of it would take the watcher back in time.
+    /// The clock of the owner that answered last. The watcher's copy may reflect all these events,
+    /// so an owner that lacks any would take the watcher back in time.
     pub shown: DotSet,
-    /// The events among these whose keys were not sent yet.
+    /// The events in `shown` whose keys have not been sent yet.
     pub unseen: DotSet,
-    /// The rows that a snapshot has yet to send. They come before any change.
+    /// The rows that a snapshot must still send before any changes.
     pub scan: Option<Bounds>,
 }
 
 /// The answer to a poll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PollAnswer {
-    /// What has changed.
     Page(Box<ChangePage>),
     /// The cluster has changed, so the request has to be checked again.
     Interrupted,
@@ -102,9 +99,9 @@ pub enum PollAnswer {
     Lagging,
     /// Too few owners have confirmed the page in time.
     Unconfirmed {
-        /// The number of owners that hold it.
+        /// The number of owners that hold the page's events.
         holding: usize,
-        /// The number that must.
+        /// The number of owners needed.
         required: usize,
     },
 }
@@ -112,11 +109,10 @@ pub enum PollAnswer {
 /// The present rows of some keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangePage {
-    /// The keys.
     pub updates: Vec<KeyUpdate>,
     /// Where the watcher is afterwards.
     pub position: Position,
-    /// The keys were found by a scan, so the watcher has none of them that is empty.
+    /// The keys come from a scan, so the watcher has no copy of any key that turns out to be empty.
     pub is_scanned: bool,
     /// When the rows were read, in milliseconds since the Unix epoch.
     pub read_ms: u64,
@@ -124,20 +120,20 @@ pub struct ChangePage {
     pub bytes: usize,
     /// For [`Shape::Parts`]: the greatest term of strong keys.
     pub term: u32,
-    /// For [`Shape::Parts`]: what retries have added twice to counters, by the heads of their rows.
+    /// For [`Shape::Parts`]: the amounts that retries added twice to counters, by [`RowKey::head`].
     pub counted_twice: BTreeMap<Vec<u8>, i64>,
 }
 
-/// What a page says of a key.
+/// A page's update for a single key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyUpdate {
-    /// All its rows; none of a strong key.
+    /// All rows of the key. Empty for a strong key.
     Whole(KeyPrefix, BTreeMap<RowKey, Row>),
     /// The rows of the element, item or field to which this row belongs.
     Part(RowKey, BTreeMap<RowKey, Row>),
-    /// A clear has removed many of its parts. The next pages scan the others.
+    /// A clear removed many parts of the key. The next pages scan the remaining parts.
     Cleared(KeyPrefix),
-    /// Its rows do not fit into a message.
+    /// The key's rows do not fit in a message.
     TooLarge(KeyPrefix),
 }
 
@@ -157,7 +153,7 @@ impl PollScope {
 }
 
 impl Poll {
-    /// Returns whether it reads a page of a snapshot.
+    /// Returns true if the poll reads a page of a snapshot.
     #[must_use]
     pub fn scans(&self) -> bool {
         match &self.start {
@@ -169,7 +165,7 @@ impl Poll {
 }
 
 impl Position {
-    /// Returns the position of a watcher that has all that these events did.
+    /// Returns the position of a watcher that has received the effects of all `events`.
     pub(crate) fn after(events: &DotSet) -> Self {
         Self {
             shown: events.clone(),
@@ -177,7 +173,7 @@ impl Position {
         }
     }
 
-    /// Returns whether the watcher has all that was shown.
+    /// Returns true if no changes or snapshot rows remain to be sent.
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
         self.unseen.is_empty() && self.scan.is_none()
@@ -187,7 +183,6 @@ impl Position {
 /// Asks another owner for the entries of its journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyJournal {
-    /// The vnode.
     pub vnode: VnodeId,
     /// The bucket of the journal.
     pub bucket: BucketId,
@@ -199,7 +194,7 @@ pub struct CopyJournal {
 /// The rows that some events have changed in a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangedRows {
-    /// The events. Those without an entry have changed other buckets.
+    /// The events covered. An event without an entry changed another bucket.
     #[serde(with = "encoded")]
     pub events: DotSet,
     /// The entries, in the order of their dots.
@@ -209,10 +204,8 @@ pub struct ChangedRows {
 /// The row that an event has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangedRow {
-    /// The event.
     #[serde(with = "encoded")]
     pub dot: Dot,
-    /// The row.
     #[serde(with = "encoded")]
     pub row: RowKey,
 }

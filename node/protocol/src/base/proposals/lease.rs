@@ -1,13 +1,13 @@
-//! The queue of a lease. Its first contender holds the lease, or is next.
+//! The queue of a lease. The first contender holds the lease, or is next in line.
 
 use super::{Ballot, decode_u32};
 use crdt::OpId;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use wire::LeaseHolder;
 
-/// The most clients that hold or wait for one lease.
+/// The maximum number of clients that hold or wait for a lease.
 pub const MAX_CONTENDERS: usize = 128;
-/// The most leases that are held, and strong keys that expire, in one partition at the same time.
+/// The maximum number of held leases and expiring strong keys in a partition.
 pub const MAX_LEASES: usize = 100_000;
 
 /// The contenders of a lease, in the order of their arrival.
@@ -17,12 +17,12 @@ pub(crate) struct Queue(pub(crate) Vec<Contender>);
 /// One acquisition of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Contender {
-    /// No other acquisition has it, so a late release cannot end a later lease.
+    /// Unique to this acquisition, so a late release cannot end a later lease.
     pub(crate) id: OpId,
     pub(crate) ttl_ms: u32,
     pub(crate) note: String,
-    /// A number that changes whenever it is heard: the ballot of that proposal, or a reading of the
-    /// proposer's clock if that runs release d30d32a.
+    /// Changes with every renewal. Normally the ballot of the renewing proposal; a proposer that
+    /// runs release d30d32a stores a reading of its clock instead.
     pub(crate) renewal: u64,
 }
 
@@ -44,17 +44,18 @@ impl Queue {
     }
 
     pub(crate) fn move_to_front(&mut self, id: OpId) {
+        // The sort is stable, so the other contenders keep their order.
         self.0.sort_by_key(|contender| contender.id != id);
     }
 
-    /// Removes these contenders. Returns whether one of them was in the queue.
+    /// Removes the contenders with these ids. Returns true if the queue changed.
     pub(crate) fn remove(&mut self, ids: &[OpId]) -> bool {
         let before = self.0.len();
         self.0.retain(|contender| !ids.contains(&contender.id));
         self.0.len() < before
     }
 
-    /// Returns the first contender, unless it has no fencing token yet.
+    /// Returns the first contender as the holder; `None` until a fencing token is assigned.
     pub(crate) fn holder(&self, fencing_token: u64) -> Option<LeaseHolder> {
         let (first, waiters) = self.0.split_first().filter(|_| fencing_token != 0)?;
         Some(LeaseHolder {
@@ -64,7 +65,7 @@ impl Queue {
         })
     }
 
-    /// Notes that a contender was heard. Returns whether it is in the queue.
+    /// Records a renewal. Returns false if the contender is not in the queue.
     pub(crate) fn renew(&mut self, id: OpId, ballot: Ballot) -> bool {
         let Some(contender) = self.0.iter_mut().find(|contender| contender.id == id) else {
             return false;

@@ -1,8 +1,8 @@
 //! Which earlier proposals a proposal builds on.
 //!
-//! Within a term, each proposal of a key builds on the one before. So the last ballot of each term
-//! says it all. A retry looks up its recorded proposal here: if that is no ancestor, it has lost
-//! against another one, and the write has not happened.
+//! Within a term, each proposal for a key builds on the previous proposal, so the last ballot of
+//! each term identifies all ancestors. A retry looks up its recorded proposal here. A proposal that
+//! is not an ancestor lost to a competitor, which means that the write did not happen.
 
 use super::Ballot;
 use crate::mutants::mutant;
@@ -20,8 +20,8 @@ impl Lineage {
         all.any(|&(last, _)| last.term() == ballot.term() && ballot <= last)
     }
 
-    /// Forgets the terms before `term`, of which no write can be retried. Those that have ended
-    /// after `ms` stay while there is room: their records may still be on their way.
+    /// Drops the terms before `term`, whose writes can no longer be retried. Terms with a proposal
+    /// at or after `ms` are kept while there is room, because their records may still be in flight.
     pub(crate) fn forget_before(&mut self, term: u32, ms: u64) {
         let has_room = self.0.len() < MAX_TERMS / 2;
         (self.0).retain(|&(last, at_ms)| last.term() >= term || (has_room && at_ms >= ms));
@@ -50,5 +50,5 @@ impl Lineage {
     }
 }
 
-/// More than one takeover in two seconds, for the whole life of a record.
+/// Enough for a takeover every two seconds for as long as a record is kept.
 const MAX_TERMS: usize = 1_024;

@@ -4,25 +4,26 @@ use serde::{Deserialize, Serialize};
 
 use super::Claim;
 
-/// What a vnode knows about its own votes. All but the default are stored, as their number.
+/// Whether a vnode remembers its own votes. Every state but the default is stored, as a number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Voting {
-    /// Nothing: it is new, or was emptied.
+    /// The vnode is new or was emptied, and cannot tell whether it has voted.
     #[default]
     Unknown,
-    /// It has never voted, because it has seen that no owner has.
+    /// The vnode cannot have voted, because it has seen that no owner has.
     Founder = 1,
-    /// It remembers all its votes.
+    /// The vnode remembers all its votes.
     Voter = 2,
-    /// It comes from a backup, which lacks the later votes.
+    /// The vnode was restored from a backup, which lacks any later votes.
     Restored = 3,
 }
 
-/// When operators have last accepted that writes are lost, in seconds since 2020; 0 if never.
+/// When an operator last accepted the loss of writes, in seconds since 2020; 0 if never.
 ///
-/// It is also the least term from then on. A lost owner may have taken part in terms that nobody
-/// remembers, and versions must grow beyond those. A counter would not do: a backup takes it back.
+/// The value is also the minimum term from then on. A lost owner may have taken part in terms that
+/// no survivor remembers, and versions must grow beyond those terms. A counter would not work,
+/// because restoring a backup would roll the counter back.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AcceptedLoss(u32);
 
@@ -49,19 +50,20 @@ impl AcceptedLoss {
         self.0
     }
 
-    /// May a partition with this claim continue now? A later claim means a later loss.
+    /// Returns true if the consent has not expired and is newer than the `promised` claim. A later
+    /// claim implies a later loss, which the operator has not accepted.
     pub(crate) fn covers(self, promised: Claim, wall_ms: u64) -> bool {
         promised.term < self.0 && seconds(wall_ms) < self.0.saturating_add(VALID_SECONDS)
     }
 }
 
-/// Returns a term above `term`, and above all that any cluster can have reached at this time: terms
-/// grow by takeovers, which are rarer than one a second, and by jumps to the time.
+/// Returns a term above `term`, and above any term that a cluster can have reached by `wall_ms`.
+/// Terms grow only by takeovers, at less than one per second, and by jumps to the current time.
 pub(crate) fn term_above(term: u32, wall_ms: u64) -> u32 {
     seconds(wall_ms).max(term.saturating_add(1).min(u32::MAX / 2))
 }
 
-/// Half of all terms are left, however wrong a clock is.
+/// Converts to seconds since 2020. The cap leaves half of all terms free, however wrong a clock is.
 fn seconds(wall_ms: u64) -> u32 {
     let since = (wall_ms / 1_000).saturating_sub(YEAR_2020);
     u32::try_from(since).unwrap_or(u32::MAX).min(u32::MAX / 2)

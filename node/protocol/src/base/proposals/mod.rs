@@ -1,4 +1,4 @@
-//! What the rows of strong keys hold. [`crate::strong`] decides which of it counts.
+//! The contents of the rows of strong keys. [`crate::strong`] decides which proposal is chosen.
 //!
 //! ```text
 //!   term row    one for each vnode; a version is a claim
@@ -27,7 +27,8 @@ pub(crate) use lineage::Lineage;
 pub(crate) use loss::term_above;
 pub use loss::{AcceptedLoss, Voting};
 
-/// The order of proposals: the term in the upper half, and a sequence within it in the lower one.
+/// Orders proposals. The upper 32 bits are the term, and the lower 32 a sequence number in the
+/// term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot(pub u64);
 
@@ -64,21 +65,20 @@ pub struct Decision {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Proposal {
     pub(crate) ballot: Ballot,
-    /// The version of the value, or the fencing token of the lease. 0 without one.
+    /// The version of the value, or the fencing token of the lease. 0 if there is neither.
     pub(crate) version: u64,
     pub(crate) lineage: Lineage,
     pub(crate) content: Content,
 }
 
-/// What a strong key holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Nothing: the proposal is a tombstone.
+    /// A tombstone.
     #[default]
     None,
     Value(Bytes),
-    /// A value with the milliseconds that it had left when it was proposed. They are counted like
-    /// those of a lease.
+    /// A value, and its remaining milliseconds at the time of the proposal. The time is counted
+    /// down as for a lease.
     Expiring(Bytes, u64),
     /// A queue that is not empty.
     Lease(Queue),
@@ -101,7 +101,7 @@ impl fmt::Display for Ballot {
 }
 
 impl Claim {
-    /// Returns the greatest claim in a term row among those whose dots count.
+    /// Returns the greatest claim in a term row, considering only the dots that `counts` accepts.
     pub(crate) fn greatest(row: &Row, counts: impl Fn(Dot) -> bool) -> Result<Self, DecodeError> {
         let mut versions = row.versions().iter().filter(|(dot, _)| counts(**dot));
         versions.try_fold(Self::default(), |greatest, (_, version)| {
@@ -109,7 +109,7 @@ impl Claim {
         })
     }
 
-    /// Returns the claim that follows this one.
+    /// Returns a claim for the next term, or for `least_term` if that is greater.
     pub(crate) fn next(self, least_term: u32) -> Self {
         Self {
             term: self.term.saturating_add(1).max(least_term),
@@ -233,13 +233,13 @@ impl Proposal {
     }
 }
 
-/// Returns whether an encoded proposal has a value that does not expire, without decoding it.
+/// Returns true if the header of an encoded proposal indicates a value that does not expire.
 #[must_use]
 pub fn has_value(body: &[u8]) -> bool {
     body.starts_with(&[FORMAT, VALUE])
 }
 
-/// Returns whether an encoded proposal has a value that expires, without decoding it.
+/// Returns true if the header of an encoded proposal indicates an expiring value.
 pub(crate) fn is_expiring(body: &[u8]) -> bool {
     body.starts_with(&[FORMAT, EXPIRING])
 }

@@ -4,7 +4,7 @@ use super::{AcceptedLoss, Ballot, Claim, Contender, Content, Lineage, Proposal, 
 use crdt::OpId;
 
 #[test]
-fn a_proposal_is_decoded_from_its_bytes_and_from_no_part_of_them() {
+fn a_proposal_survives_a_round_trip_but_not_truncation() {
     let contender = Contender {
         id: OpId {
             client: 7,

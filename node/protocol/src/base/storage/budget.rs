@@ -1,9 +1,9 @@
 //! How much a pass over rows reads at a time. All such bounds are here.
 //!
-//! A row has a few bytes or megabytes, and a store reads the value of every key that a scan meets,
-//! needed or not. So a number of rows bounds neither the time of a step nor its memory, and every
-//! pass counts stored bytes too. It stops after the entry that spends its budget, so it always
-//! makes progress, and reads nothing that it does not use.
+//! A row may have a few bytes or megabytes, and a scan reads the value of every key, needed or not.
+//! A row count therefore bounds neither the time nor the memory of a step, so every pass also
+//! counts stored bytes. A pass stops after the entry that exhausts the budget, which guarantees
+//! progress and wastes no read.
 
 /// The entries and stored bytes that a pass may still read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,36 +13,36 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// For a step of a pass that looks at one entry at a time: so many entries, or 1 MiB.
+    /// A budget for a step that handles one entry at a time: `entries` entries or 1 MiB.
     #[must_use]
     pub fn step(entries: usize) -> Self {
         let bytes = STEP_BYTES;
         Self { entries, bytes }
     }
 
-    /// For a step whose entries are in memory together: so many entries, and fewer if they have
-    /// more than 2 KiB on average.
+    /// A budget for a step that holds all entries in memory: `entries` entries, or fewer if the
+    /// average size exceeds 2 KiB.
     #[must_use]
     pub fn batch(entries: usize) -> Self {
         let bytes = entries.saturating_mul(BYTES_PER_ENTRY).min(MOST_BYTES);
         Self { entries, bytes }
     }
 
-    /// Returns the entries of the largest [batch](Self::batch) that has no more than these bytes.
+    /// Returns the number of entries in the largest [batch](Self::batch) that fits in `bytes`.
     #[must_use]
     pub fn entries_in(bytes: usize) -> usize {
         bytes / BYTES_PER_ENTRY
     }
 
-    /// For a pass that cannot be continued, and has to do without its result if the budget is
-    /// spent: so many entries, or 64 MiB.
+    /// A budget for a pass that cannot be resumed, and gives up when the budget is spent: `entries`
+    /// entries or 64 MiB.
     #[must_use]
     pub fn whole(entries: usize) -> Self {
         let bytes = MOST_BYTES;
         Self { entries, bytes }
     }
 
-    /// Lowers the bytes to what fits into a message.
+    /// Caps the budget at `bytes`, so that the result fits in a message.
     #[must_use]
     pub fn within(mut self, bytes: usize) -> Self {
         self.bytes = self.bytes.min(bytes);

@@ -1,8 +1,7 @@
-//! A store without keys, for tests: a stage over it holds only what the test has staged.
+//! An empty store for tests, so that a stage holds only the test's own writes.
 
 use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit};
 
-/// A store without keys.
 pub(crate) struct EmptyStore;
 
 impl Source for EmptyStore {

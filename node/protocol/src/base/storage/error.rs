@@ -17,21 +17,14 @@ pub enum SourceError {
     },
     /// A stored value is damaged.
     Corrupt {
-        /// The vnode that holds it, if that is known. It goes into quarantine.
+        /// The vnode to quarantine, if known.
         vnode: Option<VnodeId>,
-        /// Where.
         key: String,
-        /// How.
         reason: String,
     },
-    /// A stored value is intact, but this version does not understand it: another version wrote it,
-    /// or a bug did. The other owners have the same value.
-    Senseless {
-        /// Where.
-        key: String,
-        /// Why.
-        reason: String,
-    },
+    /// A stored value is intact, but this release cannot interpret it: the value comes from another
+    /// release or from a bug. The other owners have the same value.
+    Senseless { key: String, reason: String },
 }
 
 impl SourceError {
@@ -51,8 +44,8 @@ impl SourceError {
         }
     }
 
-    /// Turns an error that has lasted too long into damage. The unreadable key is the first one
-    /// `after` the given key.
+    /// Reclassifies a persistent read error as corruption. The unreadable key is the first key that
+    /// follows `after`.
     pub(crate) fn lasting(self, after: &[u8]) -> Self {
         match self {
             Self::Unreadable { reason } => {
@@ -71,7 +64,7 @@ impl SourceError {
         }
     }
 
-    /// Returns `None` for an error that may pass.
+    /// Maps a read error that may be transient to `Ok(None)`.
     ///
     /// # Errors
     /// Every other error.

@@ -1,4 +1,4 @@
-//! Storage as an argument: what the protocol reads and writes, without knowing a store.
+//! The storage interface, which keeps the protocol independent of any engine.
 //!
 //! The committer hands a [`Stage`] over the store to the machine. Reads see the writes of the batch
 //! so far, then the store. When all inputs of the batch are handled, the committer writes the
@@ -46,7 +46,7 @@ impl KeyRange<'_> {
     /// Every key of a table.
     pub const ALL: Self = Self {
         from: &[],
-        // No key of any table begins with this many of these.
+        // No key in any table begins with 32 bytes of 0xff.
         to: &[u8::MAX; 32],
         reverse: false,
     };
@@ -55,7 +55,7 @@ impl KeyRange<'_> {
 /// Receives each key and value of a scan, and says whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// Does the same as [`Visit`], and may fail.
+/// A fallible [`Visit`].
 pub type TryVisit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, SourceError> + 'a;
 
 /// Tells whether a write overwrites the version with a dot.
@@ -69,7 +69,7 @@ pub trait Source {
     /// When the store cannot be read, or the value is damaged.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError>;
 
-    /// Returns the outline of a row, if the store has that in memory.
+    /// Returns the outline of a row, if the outline is cached in memory.
     fn outline(&self, _key: &[u8]) -> Option<Outline> {
         None
     }
@@ -82,8 +82,8 @@ pub trait Source {
         is_overwritten.then_some(outline)
     }
 
-    /// Visits the keys of a range until the visitor breaks. One scan sees one state of the store,
-    /// even if somebody writes meanwhile.
+    /// Visits the keys of a range until the visitor breaks. A scan sees a consistent snapshot, even
+    /// during concurrent writes.
     ///
     /// # Errors
     /// When the store cannot be read. The entries visited so far were right.
@@ -109,8 +109,8 @@ pub trait Source {
         self.scan_range(table, KeyRange { from, to, reverse }, visit)
     }
 
-    /// Visits keys until the visitor breaks or the budget is spent, and at least one. Returns the
-    /// last key if the budget has ended the pass.
+    /// Visits keys until the visitor breaks or the budget is spent. The first key is visited even
+    /// with an empty budget. Returns the last key visited if the budget ended the pass.
     ///
     /// # Errors
     /// As [`Source::try_scan`].
@@ -135,8 +135,8 @@ pub trait Source {
         Ok(last)
     }
 
-    /// Visits keys as [`Source::scan`] does, with a visitor that may fail. Nothing bounds it: where
-    /// users decide how much the range holds, use [`Source::pass`].
+    /// Like [`Source::scan`], with a fallible visitor. The scan is unbounded, so use
+    /// [`Source::pass`] wherever users control the size of the range.
     ///
     /// # Errors
     /// As [`Source::scan`], and the first error of the visitor, which ends the scan.

@@ -1,4 +1,4 @@
-//! The outline of a row. A store keeps it in memory where the whole row is too large for that.
+//! The outline of a row, which a store caches when the whole row is too large to cache.
 
 use crdt::Row;
 
@@ -26,7 +26,7 @@ impl Outline {
         })
     }
 
-    /// Encodes it for a cache in this process.
+    /// Encodes the outline in native byte order, for an in-process cache only.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.row.encode();
@@ -35,7 +35,7 @@ impl Outline {
         bytes
     }
 
-    /// Reads what [`Outline::encode`] has made.
+    /// Decodes the result of [`Outline::encode`].
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (bytes, length) = bytes.split_last_chunk()?;

@@ -1,5 +1,5 @@
-//! What the replica will read soon. All writes wait while it waits for a disk. So its driver reads
-//! this before that, in other threads, and the replica finds it in memory.
+//! Prefetching for the vnode manager. All writes stall while the manager waits for the disk, so the
+//! driver first reads the required ranges into memory on other threads.
 
 use std::ops::ControlFlow;
 
@@ -10,17 +10,17 @@ use crate::base::storage::error::SourceError;
 use crate::base::storage::table::Table;
 use crate::base::storage::write_batch::Keys;
 
-/// The first entries of a range.
+/// A request to prefetch the first entries of a range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadAhead {
     pub(crate) table: Table,
     pub(crate) keys: Keys,
-    /// This many of them, or as many bytes as one step reads.
+    /// The maximum number of entries. The byte limit of [`Budget::step`] also applies.
     pub(crate) entries: usize,
 }
 
 impl ReadAhead {
-    /// Returns the first rows of a key, with its windows.
+    /// Prefetches the first rows of a key, including the lifetime rows.
     pub(crate) fn of_key(key: &KeyPrefix) -> Self {
         Self {
             table: Table::Data,
@@ -29,16 +29,16 @@ impl ReadAhead {
         }
     }
 
-    /// Is it about as quick as the read of one row?
+    /// Returns true if the prefetch is about as quick as reading a single row.
     #[must_use]
     pub fn is_short(&self) -> bool {
         self.entries <= ROWS_OF_KEY
     }
 
-    /// Reads the entries, which brings them into memory.
+    /// Reads and discards the entries, to warm the store's cache.
     ///
     /// # Errors
-    /// When the store cannot be read. The replica will find that, too.
+    /// When the store cannot be read. The vnode manager will meet the same error.
     pub fn run(&self, source: &dyn Source) -> Result<(), SourceError> {
         let Keys { start, end } = &self.keys;
         let mut budget = Budget::step(self.entries);

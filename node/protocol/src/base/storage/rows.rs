@@ -21,7 +21,7 @@ pub fn encode_row(key: &[u8], row: &Row) -> Vec<u8> {
 /// Reads the stored form of a row.
 ///
 /// # Errors
-/// [`SourceError::Corrupt`] when the checksum does not match or the bytes are no row.
+/// [`SourceError::Corrupt`] when the checksum does not match or the bytes are not a row.
 pub fn decode_row(key: &[u8], stored: &[u8]) -> Result<Row, SourceError> {
     let Some((bytes, sum)) = stored.split_last_chunk::<8>() else {
         return Err(SourceError::corrupt(
@@ -39,7 +39,7 @@ pub fn decode_row(key: &[u8], stored: &[u8]) -> Result<Row, SourceError> {
 /// Reads a row with its key.
 ///
 /// # Errors
-/// As [`decode_row`], and when the key is none of a row.
+/// As [`decode_row`], and when the key is not a row key.
 pub fn decode_keyed(key: &[u8], stored: &[u8]) -> Result<KeyedRow, SourceError> {
     let row = decode_row(key, stored)?;
     let key = RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error))?;

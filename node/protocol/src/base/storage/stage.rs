@@ -1,4 +1,4 @@
-//! A write batch in the making, over the store that it will be written to.
+//! A write batch under construction, layered over the store.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -15,15 +15,15 @@ use crate::base::marks::{fields, in_maps, samples, vacant};
 use crate::mutants::mutant;
 use crdt::Row;
 
-/// A write batch in the making. Reads see its changes, then the store.
+/// A write batch under construction. Reads check the staged changes first, then the store.
 pub struct Stage<'a> {
     source: &'a dyn Source,
     changes: WriteBatch,
-    /// Ranges that were read at once.
+    /// The ranges cached by [`Stage::read_ahead`].
     read: Vec<ReadAhead>,
 }
 
-/// All that a range of a table has.
+/// A cached range. `entries` is sorted and complete, so a missing key does not exist.
 struct ReadAhead {
     table: Table,
     keys: Keys,
@@ -63,13 +63,13 @@ impl<'a> Stage<'a> {
         self.changes.bytes()
     }
 
-    /// Ends the batch: what is to be written.
+    /// Finishes the batch, and returns the changes to write.
     #[must_use]
     pub fn into_changes(self) -> WriteBatch {
         self.changes
     }
 
-    /// The rows that the batch has changed so far, with `None` for those that it deletes.
+    /// The rows that the batch has changed so far, with `None` for deleted rows.
     pub(crate) fn changed_rows(&self) -> impl Iterator<Item = ChangeOfTable<'_>> {
         self.changes.changes_of(Table::Data)
     }
@@ -79,17 +79,15 @@ impl<'a> Stage<'a> {
         self.changes.removed_from(Table::Data).next().is_some()
     }
 
-    /// Adds the changes of a batch that was made over this one.
+    /// Merges in the changes of a stage that was layered over `self`.
     pub(crate) fn take(&mut self, changes: WriteBatch) {
         self.changes.extend(changes);
     }
 
-    /// Sets the value of a key.
     pub fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
         self.changes.put(table, key, value);
     }
 
-    /// Removes a key.
     pub fn delete(&mut self, table: Table, key: Vec<u8>) {
         self.changes.delete(table, key);
     }
@@ -125,8 +123,8 @@ impl<'a> Stage<'a> {
         Ok(found)
     }
 
-    /// Reads the first `limit` entries `from <= key < to`, and fewer if they are large: all writes
-    /// wait for a step, and its entries are in memory together. It reads at least one.
+    /// Reads up to `limit` entries `from <= key < to`. Large entries end the step early, because a
+    /// step blocks all writes and holds all its entries in memory. The first entry is always read.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -148,8 +146,8 @@ impl<'a> Stage<'a> {
         Ok(Step { entries, next })
     }
 
-    /// Reads a step, and remembers its entries: the keys up to the last one are not
-    /// looked for in the store any more, whether they are there or not.
+    /// Reads a step and caches the entries. Later point reads within the range that the step
+    /// covered skip the store, even for absent keys.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -161,6 +159,7 @@ impl<'a> Stage<'a> {
     ) -> Result<Step, SourceError> {
         let step = self.step(table, &keys.start, &keys.end, limit)?;
         if let Some(next) = &step.next {
+            // The step ended early, so the cache says nothing about the rest of the range.
             keys.end.clone_from(next);
         }
         self.read.push(ReadAhead {
@@ -171,7 +170,7 @@ impl<'a> Stage<'a> {
         Ok(step)
     }
 
-    /// The range that was read at once and that has this key.
+    /// Returns the most recently cached range that contains `key`.
     fn read_with(&self, table: Table, key: &[u8]) -> Option<&ReadAhead> {
         let mut read = self.read.iter().rev();
         read.find(|read| read.table == table && is_in(&read.keys, key))
@@ -188,8 +187,8 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Stores a row, or removes it if it is empty, and keeps the index entries in step that stand
-    /// for it in samples, among the counters that a clear resets, and for the purge of strong keys.
+    /// Stores a row, or deletes an empty row. Also updates the row's index entries: for samples,
+    /// for the counters that a clear resets, and for the purge of strong keys.
     pub fn put_row(&mut self, key: &RowKey, row: &Row) {
         if let Some(entry) = samples::mark_key(key) {
             self.set_index_entry(entry, !row.versions().is_empty());
@@ -241,6 +240,7 @@ impl Source for Stage<'_> {
 
     fn outline(&self, key: &[u8]) -> Option<Outline> {
         let outline = self.source.outline(key)?;
+        // The store's outline is stale if this batch has changed the row.
         let is_staged = self.changes.of(Table::Data).get(key).is_some();
         (!is_staged && !self.changes.removes(Table::Data, key)).then_some(outline)
     }
@@ -276,7 +276,8 @@ impl Source for Stage<'_> {
 /// Scans the source under a batch.
 type Scan<'a> = dyn FnMut(&mut Visit<'_>) -> Result<(), SourceError> + 'a;
 
-/// Scans the source under a batch, and shows `visit` each key as it will be after the batch.
+/// Merges the `staged` changes into a scan of the store, so that `visit` sees the state after the
+/// batch. Both inputs must be ordered by `is_before`.
 #[expect(
     single_use_lifetimes,
     reason = "an anonymous lifetime is not allowed here"
@@ -290,12 +291,14 @@ fn merge<'a>(
     let mut staged = staged.peekable();
     let mut stopped = false;
     scan(&mut |key, value| {
+        // Staged keys that sort before the stored key come first.
         while let Some((at, new)) = staged.next_if(|(at, _)| is_before(at, key)) {
             if new.as_ref().is_some_and(|new| visit(at, new).is_break()) {
                 stopped = true;
                 return ControlFlow::Break(());
             }
         }
+        // A staged delete hides the stored value, and a staged put replaces it.
         let step = match staged.next_if(|(at, _)| at[..] == *key) {
             Some((_, None)) => ControlFlow::Continue(()),
             Some((_, Some(staged))) => visit(key, staged),
@@ -304,6 +307,7 @@ fn merge<'a>(
         stopped = step.is_break();
         step
     })?;
+    // The remaining staged keys sort after the last stored key.
     if !stopped {
         for (at, new) in staged {
             if new.as_ref().is_some_and(|new| visit(at, new).is_break()) {

@@ -1,8 +1,8 @@
 //! The tables of a store. Each is a column family in RocksDB.
 //!
-//! With separate column families, each table has the compaction that suits it, and one batch still
-//! writes to all of them atomically. The list is part of the disk format: a name is never reused
-//! for another purpose, and a new one raises the format number.
+//! Separate column families let each table have suitable compaction, while a batch is still atomic
+//! across tables. The list is part of the disk format: a name is never reused for another purpose,
+//! and adding a table raises the format number.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub enum Table {
     Dotlog,
     /// Records of operations, by which a retried operation counts once.
     Records,
-    /// Hints: what this node keeps for unreachable owners.
+    /// Writes that this node keeps for unreachable owners.
     Hints,
     /// Checkpoints of clocks and markers: small and few.
     Meta,
@@ -31,7 +31,6 @@ impl Table {
         Self::Meta,
     ];
 
-    /// How many tables there are.
     pub const COUNT: usize = 5;
 
     /// The name of the column family; part of the disk format.

@@ -5,8 +5,9 @@ use std::ops::Bound;
 
 /// The new value of each key, or `None` where the key is deleted.
 ///
-/// Each operation has a batch of its own, and most change one key of a table. So the first change
-/// is kept beside the tree, which allocates room for eleven. One of the two is always empty.
+/// Each operation has its own batch, and most change a single key per table. A tree allocates room
+/// for eleven entries, so the first change is kept in `only` instead. Either `only` or `many` is
+/// always empty.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TableChanges {
     only: Option<(Vec<u8>, Value)>,
@@ -44,6 +45,7 @@ impl TableChanges {
         let only = self
             .only()
             .filter(|(key, _)| (from..to).contains(&&key[..]));
+        // `BTreeMap::range` panics if the end is before the start.
         let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
         only.into_iter().chain(self.many.range::<[u8], _>(bounds))
     }

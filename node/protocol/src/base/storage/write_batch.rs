@@ -1,4 +1,4 @@
-//! The changes that a store makes together or not at all.
+//! Atomic batches of changes to the store.
 
 use std::ops::Range;
 
@@ -8,17 +8,16 @@ use super::table_changes::TableChanges;
 /// Changes to any tables that are written atomically: first ranges of keys are removed, then each
 /// key gets its last new value.
 ///
-/// It has no limit of its own: the committer bounds the inputs of one batch.
+/// A batch has no size limit: the committer bounds the inputs instead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     removed: Vec<(Table, Keys)>,
     tables: [TableChanges; Table::COUNT],
 }
 
-/// All keys from one to before another.
+/// A half-open range of keys.
 pub type Keys = Range<Vec<u8>>;
 
-/// Is a key in a range?
 #[must_use]
 pub fn is_in(keys: &Keys, key: &[u8]) -> bool {
     &keys.start[..] <= key && key < &keys.end[..]
@@ -27,17 +26,16 @@ pub fn is_in(keys: &Keys, key: &[u8]) -> bool {
 /// One change: the table, the key, and the new value or `None`.
 type Change<'a> = (Table, &'a [u8], Option<&'a [u8]>);
 
-/// The same without the table.
+/// A key, and the new value or `None` for a delete.
 pub(super) type ChangeOfTable<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl WriteBatch {
-    /// Whether the batch changes nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.removed.is_empty() && self.tables.iter().all(|table| table.len() == 0)
     }
 
-    /// How many keys the batch changes, without the ranges that it removes.
+    /// The number of changed keys, not counting range deletes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.tables.iter().map(TableChanges::len).sum()
@@ -70,12 +68,10 @@ impl WriteBatch {
         changes.map(|(key, value)| (&key[..], value.as_deref()))
     }
 
-    /// Sets the value of a key.
     pub fn put(&mut self, table: Table, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.tables[table.index()].insert(key.into(), Some(value.into()));
     }
 
-    /// Removes a key, if it is there.
     pub fn delete(&mut self, table: Table, key: impl Into<Vec<u8>>) {
         self.tables[table.index()].insert(key.into(), None);
     }
@@ -83,18 +79,19 @@ impl WriteBatch {
     /// Removes all keys of a range.
     pub fn delete_range(&mut self, table: Table, keys: Keys) {
         if !keys.is_empty() {
+            // Range deletes are applied first, so earlier puts in the range would survive.
             self.tables[table.index()].retain(|key| !is_in(&keys, key));
             self.removed.push((table, keys));
         }
     }
 
-    /// Does the batch remove the range that a key is in?
+    /// Returns true if a range delete covers `key`.
     pub(super) fn removes(&self, table: Table, key: &[u8]) -> bool {
         let mut removed = self.removed_from(table);
         removed.any(|keys| is_in(keys, key))
     }
 
-    /// Does the batch remove all keys `from <= key < to`?
+    /// Returns true if a single range delete covers all keys `from <= key < to`.
     pub(super) fn removes_all(&self, table: Table, from: &[u8], to: &[u8]) -> bool {
         let mut removed = self.removed_from(table);
         removed.any(|keys| &keys.start[..] <= from && to <= &keys.end[..])

@@ -19,21 +19,15 @@ use serde::de::DeserializeOwned;
 
 use wire::{Lenient, MessagePack, trailing_bytes};
 
-/// Why bytes are not a message. They were ignored.
+/// Why a message could not be decoded. The message is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MessageError {
     /// There are no bytes.
     Empty,
     /// This build does not support the version of the peer.
-    UnknownVersion {
-        /// The version found.
-        found: u8,
-    },
-    /// They do not decode.
-    Malformed {
-        /// Why.
-        reason: String,
-    },
+    UnknownVersion { found: u8 },
+    /// The body is not a valid encoding of the message.
+    Malformed { reason: String },
 }
 
 impl fmt::Display for MessageError {
@@ -53,7 +47,7 @@ impl Error for MessageError {}
 /// Encodes a message.
 ///
 /// # Errors
-/// Never for the messages of this module; the signature of the encoder requires it.
+/// Never for the messages of this module; only the encoder's signature is fallible.
 pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, MessageError> {
     encode_after(&[], message)
 }
@@ -61,7 +55,7 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, MessageError> {
 /// Encodes a message behind a header.
 ///
 /// # Errors
-/// None for the types of this module; the encoder's signature asks for it.
+/// As for [`encode`].
 pub fn encode_after<T: Serialize>(header: &[u8], message: &T) -> Result<Vec<u8>, MessageError> {
     let mut bytes = Vec::with_capacity(512);
     bytes.extend_from_slice(header);

@@ -1,4 +1,4 @@
-//! Messages come back as they were sent, and bytes that are no message are an error.
+//! Messages survive a round trip, and invalid bytes produce an error.
 
 use proptest::collection::vec;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
@@ -282,7 +282,7 @@ fn replies() -> Vec<PeerReply> {
 }
 
 #[test]
-fn every_message_comes_back() {
+fn every_message_survives_a_round_trip() {
     for request in [requests(), reads()].concat() {
         assert_eq!(
             decode::<PeerRequest>(&encode(&request).unwrap()),
@@ -295,7 +295,7 @@ fn every_message_comes_back() {
 }
 
 #[test]
-fn the_bytes_of_version_1_stay() {
+fn the_encoding_of_version_1_is_stable() {
     let pull = Pull {
         vnode: VNODE,
         incarnation: 8,
@@ -313,7 +313,7 @@ fn the_bytes_of_version_1_stay() {
 }
 
 #[test]
-fn what_is_not_a_message_says_so() {
+fn invalid_bytes_give_a_specific_error() {
     assert_eq!(decode::<PeerReply>(&[]), Err(MessageError::Empty));
     assert_eq!(
         decode::<PeerReply>(&[2]),
