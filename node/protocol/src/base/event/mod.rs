@@ -142,6 +142,10 @@ impl Event {
     }
 
     fn encode_fields(&self, encoder: &mut Encoder) {
+        debug_assert!(
+            (self.first..=self.last).contains(&self.dot.counter),
+            "an event lies within the span of its batch"
+        );
         encoder.u8(FORMAT);
         encoder.u64(self.hlc.to_bits());
         encoder.varint(self.dot.counter - self.first);

@@ -218,6 +218,7 @@ impl KeyPrefix {
     /// The first key after all rows of this key.
     #[must_use]
     pub fn end(&self) -> Vec<u8> {
+        debug_assert_eq!(self.0.last(), Some(&END_OF_SORT), "a prefix is terminated");
         // The last byte is END_OF_SORT, so adding one never overflows.
         let mut end = self.0.clone();
         if let Some(last) = end.last_mut() {
@@ -366,6 +367,11 @@ impl RowKey {
     /// Appends the lifetime `id`, if any, to the key of a counter share.
     #[must_use]
     pub fn in_window(mut self, id: Option<WindowId>) -> Self {
+        debug_assert_eq!(
+            self.part().len(),
+            Actor::LENGTH,
+            "the lifetime directly follows the actor"
+        );
         self.bytes
             .extend(id.into_iter().flat_map(|id| id.get().to_be_bytes()));
         self

@@ -92,6 +92,11 @@ impl Run {
 
     /// Adds the pages that follow.
     pub(crate) fn append(&mut self, later: Self) {
+        debug_assert_eq!(
+            self.next.as_ref(),
+            Some(&later.from),
+            "the pages of a run are consecutive"
+        );
         self.next = later.next;
         self.rows += later.rows;
         self.pages.extend(later.pages);

@@ -32,6 +32,7 @@ impl Need {
     }
 
     pub(crate) fn of_removal(first: &KeyPrefix, last: &KeyPrefix) -> Box<Self> {
+        debug_assert!(first <= last, "the keys of a removal are in order");
         Self::new(first.as_bytes(), &last.end(), true)
     }
 

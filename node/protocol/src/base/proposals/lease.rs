@@ -40,6 +40,7 @@ impl Queue {
     }
 
     pub(crate) fn push(&mut self, contender: Contender) {
+        debug_assert!(!self.is_full(), "a full queue accepts no contender");
         self.0.push(contender);
     }
 

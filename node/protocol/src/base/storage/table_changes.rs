@@ -25,6 +25,10 @@ impl TableChanges {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Value> {
+        debug_assert!(
+            self.only.is_none() || self.many.is_empty(),
+            "the inline change would hide the changes in the tree"
+        );
         match &self.only {
             Some((only, value)) => (only == key).then_some(value),
             None => self.many.get(key),
