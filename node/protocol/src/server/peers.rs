@@ -31,7 +31,7 @@ pub struct PeerCall<P> {
     pub ticket: u64,
     /// The peer.
     pub from: NodeId,
-    /// The peer's process instance; `None` before the peer's hello.
+    /// The peer's run id; `None` before the peer's hello.
     pub instance: Option<u64>,
     /// The time that the peer waits counts from then.
     pub arrived: Time,
@@ -44,8 +44,8 @@ pub struct PeerCall<P> {
 }
 
 impl Peers {
-    pub(super) fn admit(&mut self, peer: NodeId, instance: u64) {
-        self.admitted.insert(peer, instance);
+    pub(super) fn admit(&mut self, peer: NodeId, run_id: u64) {
+        self.admitted.insert(peer, run_id);
     }
 
     fn may_call(&self, peer: NodeId) -> bool {
@@ -205,9 +205,9 @@ impl<C: Client, P> Server<C, P> {
         self.publish_reachability(peer);
     }
 
-    fn serves(&self, peer: NodeId, instance: Option<u64>) -> bool {
-        let is_admitted = |instance| self.peers.admitted.contains(peer, instance);
-        instance.is_some_and(is_admitted) && !self.is_removed(peer)
+    fn serves(&self, peer: NodeId, run_id: Option<u64>) -> bool {
+        let is_admitted = |run_id| self.peers.admitted.contains(peer, run_id);
+        run_id.is_some_and(is_admitted) && !self.is_removed(peer)
     }
 
     fn publish_reachability(&mut self, peer: NodeId) {

@@ -101,12 +101,12 @@ impl Case {
         self.effects()
     }
 
-    fn hear(&mut self, instance: u64) -> Vec<Effect<Shop, ()>> {
+    fn hear(&mut self, run_id: u64) -> Vec<Effect<Shop, ()>> {
         self.ticket += 1;
         let call = PeerCall {
             ticket: self.ticket,
             from: PEER,
-            instance: Some(instance),
+            instance: Some(run_id),
             arrived: now().time,
             request: NodeRequest::Replica {
                 left: Duration::from_secs(1),
@@ -138,18 +138,20 @@ fn get() -> Request {
 #[test]
 fn only_an_admitted_process_is_served() {
     let mut case = Case::new(&cluster(3), Arc::default());
-    let (peer, instance) = (PEER, 5);
-    case.server
-        .handle_update(&Update::Admitted { peer, instance });
+    let (peer, run_id) = (PEER, 5);
+    case.server.handle_update(&Update::Admitted {
+        peer,
+        instance: run_id,
+    });
     assert!(matches!(
-        case.hear(instance + 1)[..],
+        case.hear(run_id + 1)[..],
         [Effect::Reply {
             reply: NodeReply::Replica(PeerReply::Refused(Refusal::NotOwner)),
             ..
         }]
     ));
     assert!(case.server.is_idle());
-    assert!(matches!(case.hear(instance)[..], [Effect::Submit(_)]));
+    assert!(matches!(case.hear(run_id)[..], [Effect::Submit(_)]));
     assert!(!case.server.is_idle());
 }
 

@@ -120,12 +120,12 @@ impl EventLoop {
     fn handle_gossip(&mut self, message: &GossipMessage) {
         let GossipMessage {
             from,
-            instance,
+            run_id,
             bytes,
         } = message;
         self.metrics.count_gossip_received(bytes.len());
         let now = self.clock.now();
-        let handle = |control: &mut Control| control.handle_gossip(now, *from, *instance, bytes);
+        let handle = |control: &mut Control| control.handle_gossip(now, *from, *run_id, bytes);
         if let Some(Err(error)) = self.handler.server.with_control(handle) {
             self.metrics.malformed_frames.inc();
             tracing::warn!(peer = %from, %error, "a gossip message was dropped");

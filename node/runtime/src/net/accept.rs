@@ -130,10 +130,10 @@ fn serve_peer(
     let datagrams = gossip.clone();
     let known = Arc::clone(&greeted);
     connection.receive_datagrams(move |bytes| {
-        if let Some(&instance) = known.get() {
+        if let Some(&run_id) = known.get() {
             datagrams.send(GossipMessage {
                 from,
-                instance,
+                run_id,
                 bytes,
             });
         }
@@ -148,11 +148,11 @@ fn serve_peer(
         let parent = Envelope::open(&mut body).parent.map(Box::new);
         let request = NodeRequest::decode(&body);
         match (&request, greeted.get()) {
-            (Ok(NodeRequest::Gossip(bytes)), Some(&instance)) => {
+            (Ok(NodeRequest::Gossip(bytes)), Some(&run_id)) => {
                 let bytes = bytes.clone();
                 return gossip.send(GossipMessage {
                     from,
-                    instance,
+                    run_id,
                     bytes,
                 });
             }

@@ -32,7 +32,7 @@ pub enum NetEvent {
     Peer {
         /// The node.
         from: NodeId,
-        /// Its process, unless it has not sent a hello.
+        /// The peer's run id; `None` before the peer's hello.
         instance: Option<u64>,
         /// The address that it has connected from.
         address: SocketAddr,

@@ -17,8 +17,8 @@ use ring::NodeId;
 pub struct GossipMessage {
     /// The sender, by its certificate.
     pub(crate) from: NodeId,
-    /// The process that has sent it.
-    pub(crate) instance: u64,
+    /// The sender's run id.
+    pub(crate) run_id: u64,
     /// The message.
     pub(crate) bytes: Bytes,
 }

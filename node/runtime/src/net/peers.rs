@@ -53,7 +53,7 @@ struct Peer {
     /// Why there is no connection. Empty if there is one.
     note: String,
     /// The process that has sent the last hello.
-    instance: Option<u64>,
+    run_id: Option<u64>,
 }
 
 impl Peers {
@@ -190,13 +190,13 @@ impl Peers {
 
     /// Records the process that has sent a peer's hello. If the peer has restarted, this closes the
     /// connection to its old process. QUIC would notice that only with the next packet to the peer.
-    pub fn handle_hello(&mut self, id: NodeId, instance: u64) {
+    pub fn handle_hello(&mut self, id: NodeId, run_id: u64) {
         let Some(peer) = self.peers.get_mut(&id) else {
             return;
         };
-        let earlier = peer.instance.replace(instance);
+        let earlier = peer.run_id.replace(run_id);
         if let (Some(earlier), Some(connection)) = (earlier, &peer.connection)
-            && earlier != instance
+            && earlier != run_id
         {
             connection.close(CloseCode::SHUTDOWN, "the node has restarted");
         }
@@ -247,7 +247,7 @@ impl Dialler {
             task,
             connection: None,
             note,
-            instance: None,
+            run_id: None,
         }
     }
 

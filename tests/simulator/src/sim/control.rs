@@ -16,8 +16,8 @@ use ring::{Address, MemberName, NodeId};
 #[derive(Debug)]
 pub(crate) struct ControlMessage {
     from: usize,
-    /// The process of the sender.
-    instance: u64,
+    /// The sender's run id.
+    run_id: u64,
     /// Whether the sender belongs to another forming.
     is_foreign: bool,
     to: usize,
@@ -81,7 +81,7 @@ impl Simulation {
             let is_foreign = self.nodes[from].is_foreign;
             let message = Box::new(ControlMessage {
                 from,
-                instance: self.stack(from).map_or(0, |stack| stack.instance),
+                run_id: self.stack(from).map_or(0, |stack| stack.run_id),
                 is_foreign,
                 to,
                 body,
@@ -98,7 +98,7 @@ impl Simulation {
         }
         let ControlMessage {
             from,
-            instance,
+            run_id,
             is_foreign,
             to,
             body,
@@ -110,12 +110,12 @@ impl Simulation {
         let sender = self.nodes[from].id;
         match body {
             Body::Request(call, request) => {
-                let peer = SimPeer::new(from, instance, call, &request);
+                let peer = SimPeer::new(from, run_id, call, &request);
                 self.handle_call(to, peer, request);
             }
             Body::Reply(call, reply) => self.end_call(call, Some(reply)),
             Body::Gossip(bytes) => self.drive_control(to, |control, now| {
-                let handled = control.handle_gossip(now, sender, instance, &bytes);
+                let handled = control.handle_gossip(now, sender, run_id, &bytes);
                 assert!(matches!(handled, Ok(()) | Err(GossipError::Removed { .. })));
             }),
         }

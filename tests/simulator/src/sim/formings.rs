@@ -118,12 +118,9 @@ impl Simulation {
     }
 
     /// Checks that a node has admitted only a process of its own forming.
-    pub(crate) fn observe_admission(&mut self, node: usize, peer: NodeId, instance: u64) {
+    pub(crate) fn observe_admission(&mut self, node: usize, peer: NodeId, run_id: u64) {
         let peer = self.index_of(peer);
-        if self
-            .stack(peer)
-            .is_some_and(|stack| stack.instance == instance)
-        {
+        if self.stack(peer).is_some_and(|stack| stack.run_id == run_id) {
             let is_foreign = self.nodes[node].is_foreign != self.nodes[peer].is_foreign;
             self.ledger.check(&Observation::Admitted {
                 node,

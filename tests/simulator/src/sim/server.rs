@@ -26,7 +26,7 @@ use ring::{MemberState, NodeId};
 #[derive(Debug)]
 pub(crate) struct Stack {
     pub(crate) server: Server<SimClient, SimPeer>,
-    pub(crate) instance: u64,
+    pub(crate) run_id: u64,
     /// The commands of operators that wait for their responses, by ticket.
     pub(crate) commands: BTreeMap<u64, Command>,
     pub(crate) writer: StateWriter,
@@ -82,7 +82,7 @@ impl Simulation {
         };
         Stack {
             server: Server::new(now.time, setup),
-            instance: here.instance,
+            run_id: here.instance,
             commands: BTreeMap::new(),
             writer: StateWriter::default(),
             connected: BTreeSet::new(),

@@ -120,7 +120,7 @@ impl Simulation {
                 request,
             } => SimEvent::MessageArrives(Box::new(SimMessage::Request {
                 from,
-                instance: self.stack(from).map_or(0, |stack| stack.instance),
+                run_id: self.stack(from).map_or(0, |stack| stack.run_id),
                 to: node,
                 call,
                 request,

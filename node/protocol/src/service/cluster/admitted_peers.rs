@@ -27,20 +27,20 @@ pub(super) struct ForeignNodes(BTreeMap<NodeId, (Time, ForeignNode)>);
 
 impl Admitted {
     /// Admits a process. Returns whether that is new.
-    pub fn insert(&mut self, node: NodeId, instance: u64) -> bool {
-        if self.contains(node, instance) {
+    pub fn insert(&mut self, node: NodeId, run_id: u64) -> bool {
+        if self.contains(node, run_id) {
             return false;
         }
-        let previous = self.0.get(&node).map_or(instance, |[last, _]| *last);
-        self.0.insert(node, [instance, previous]);
+        let previous = self.0.get(&node).map_or(run_id, |[last, _]| *last);
+        self.0.insert(node, [run_id, previous]);
         true
     }
 
     /// Returns whether a process is admitted.
     #[must_use]
-    pub fn contains(&self, node: NodeId, instance: u64) -> bool {
-        let instances = self.0.get(&node);
-        instances.is_some_and(|instances| instances.contains(&instance))
+    pub fn contains(&self, node: NodeId, run_id: u64) -> bool {
+        let run_ids = self.0.get(&node);
+        run_ids.is_some_and(|run_ids| run_ids.contains(&run_id))
     }
 }
 

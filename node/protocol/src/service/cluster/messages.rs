@@ -30,7 +30,7 @@ pub enum ClusterRequest {
     Hello(Hello),
     /// Compares the sender's state with the receiver's.
     Exchange {
-        /// The sender's process, as in its hello.
+        /// The sender's run id, as in its hello.
         instance: u64,
         /// Its state, or the digest of it.
         offer: Offer,
@@ -55,7 +55,7 @@ pub struct Hello {
     pub cluster: ClusterId,
     /// Its id.
     pub node: NodeId,
-    /// Drawn at random when the process started. It distinguishes two processes with one id.
+    /// The run id, drawn at random at startup. Distinguishes two processes with the same node id.
     pub instance: u64,
 }
 
@@ -73,7 +73,7 @@ pub enum Offer {
 pub enum ClusterReply {
     /// Answers a hello.
     Welcome {
-        /// The answering process.
+        /// The answering node's run id.
         instance: u64,
         /// It belongs to a cluster already.
         initialised: bool,

@@ -97,14 +97,14 @@ pub enum Update {
     Hello {
         /// The peer.
         peer: NodeId,
-        /// The process.
+        /// The peer's run id.
         instance: u64,
     },
     /// A process of a peer belongs to this forming. The replicas serve no other process.
     Admitted {
         /// The peer.
         peer: NodeId,
-        /// The process.
+        /// The peer's run id.
         instance: u64,
     },
     /// Whether the connections to a peer lead to such a process. The replicas call no other peer.

@@ -96,7 +96,7 @@ impl Control {
         self.announce(now.time);
     }
 
-    /// Handles a gossip message from the process `instance` of a peer. It is cheaper to handle all
+    /// Handles a gossip message from the process `run_id` of a peer. It is cheaper to handle all
     /// waiting messages before polling the effects. The message is ignored unless that process has
     /// shown that it belongs to this forming.
     ///
@@ -106,7 +106,7 @@ impl Control {
         &mut self,
         now: Moment,
         from: NodeId,
-        instance: u64,
+        run_id: u64,
         bytes: &[u8],
     ) -> Result<(), GossipError> {
         let time = now.time.since_start();
@@ -115,8 +115,8 @@ impl Control {
         if late > PAUSE {
             self.gossip.handle_late_tick(time, late);
         }
-        self.exchange.handle_heard(now, from, instance);
-        if !self.exchange.is_admitted(from, instance) {
+        self.exchange.handle_heard(now, from, run_id);
+        if !self.exchange.is_admitted(from, run_id) {
             return Ok(());
         }
         self.gossip.handle_message(time, from, bytes)

@@ -22,7 +22,7 @@ pub(crate) struct Call {
 #[derive(Debug)]
 pub(crate) struct SimPeer {
     node: usize,
-    instance: u64,
+    run_id: u64,
     /// It is unique in the run, so it serves as the ticket too.
     call: u64,
     /// What it has asked of the control machine.
@@ -30,14 +30,14 @@ pub(crate) struct SimPeer {
 }
 
 impl SimPeer {
-    pub(crate) fn new(node: usize, instance: u64, call: u64, request: &NodeRequest) -> Self {
+    pub(crate) fn new(node: usize, run_id: u64, call: u64, request: &NodeRequest) -> Self {
         let asked = match request {
             NodeRequest::Cluster(request) => Some(Box::new(request.clone())),
             _ => None,
         };
         Self {
             node,
-            instance,
+            run_id,
             call,
             asked,
         }
@@ -75,7 +75,7 @@ impl Simulation {
         }
         let message = SimMessage::Request {
             from,
-            instance: self.stack(from).map_or(0, |stack| stack.instance),
+            run_id: self.stack(from).map_or(0, |stack| stack.run_id),
             to,
             call,
             request,
@@ -95,7 +95,7 @@ impl Simulation {
             let call = PeerCall {
                 ticket: peer.call,
                 from,
-                instance: Some(peer.instance),
+                instance: Some(peer.run_id),
                 arrived: now.time,
                 request,
                 bytes: 0,

@@ -18,8 +18,8 @@ pub(crate) use calls::{Call, SimPeer};
 pub(crate) enum SimMessage {
     Request {
         from: usize,
-        /// The process of the sender.
-        instance: u64,
+        /// The sender's run id.
+        run_id: u64,
         to: usize,
         call: u64,
         request: PeerRequest,
@@ -81,7 +81,7 @@ impl Simulation {
         match *message {
             SimMessage::Request {
                 from,
-                instance,
+                run_id,
                 to,
                 call,
                 request,
@@ -96,7 +96,7 @@ impl Simulation {
                 self.record_deadline(to, call, left);
                 let left = Duration::from_micros(left);
                 let request = NodeRequest::Replica { left, request };
-                self.handle_call(to, SimPeer::new(from, instance, call, &request), request);
+                self.handle_call(to, SimPeer::new(from, run_id, call, &request), request);
             }
             SimMessage::Reply {
                 from,

@@ -42,7 +42,7 @@ pub struct Ballot {
     pub number: u64,
     /// Greater than every round that its process has seen.
     pub round: u64,
-    /// The process that makes the attempt. A node that restarts cannot repeat a ballot.
+    /// The proposer's run id, so that a node that restarts cannot repeat a ballot.
     pub instance: u64,
 }
 

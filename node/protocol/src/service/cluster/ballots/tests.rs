@@ -37,7 +37,7 @@ struct Node {
     owners: BTreeSet<NodeId>,
     /// The removals that it knows of.
     removed: BTreeSet<NodeId>,
-    instance: u64,
+    run_id: u64,
     last_round: u64,
     attempt: Option<Attempt>,
 }
@@ -77,7 +77,7 @@ impl Model {
             decisions: first.clone(),
             owners: owners.clone(),
             removed: BTreeSet::new(),
-            instance: id.0,
+            run_id: id.0,
             last_round: 0,
             attempt: None,
         };
@@ -127,7 +127,7 @@ impl Model {
         let ballot = Ballot {
             number: node.decisions.count() + 1,
             round: node.last_round,
-            instance: node.instance,
+            instance: node.run_id,
         };
         let is_removed = |voter| node.removed.contains(&voter);
         let electorate = node.decisions.electorate(&node.owners, is_removed);
@@ -217,9 +217,9 @@ impl Model {
     }
 
     fn restart(&mut self, id: NodeId) {
-        let instance = self.next_id();
+        let run_id = self.next_id();
         let node = self.node(id);
-        node.instance = instance;
+        node.run_id = run_id;
         node.last_round = 0;
         node.attempt = None;
     }

@@ -14,8 +14,8 @@ use wire::ForeignNode;
 impl Exchange {
     /// Returns whether a process of a peer has shown that it belongs to this forming.
     #[must_use]
-    pub fn is_admitted(&self, peer: NodeId, instance: u64) -> bool {
-        self.admitted.contains(peer, instance)
+    pub fn is_admitted(&self, peer: NodeId, run_id: u64) -> bool {
+        self.admitted.contains(peer, run_id)
     }
 
     /// Returns the nodes of other formings that this node has recently met.
@@ -28,17 +28,17 @@ impl Exchange {
         &mut self,
         now: Moment,
         from: NodeId,
-        instance: Option<u64>,
+        run_id: Option<u64>,
         bytes: &[u8],
     ) -> Result<u64, StateError> {
         let joined = self.join(now, bytes);
-        mutant!(ForeignNodeAdmitted => self.admit(from, instance));
+        mutant!(ForeignNodeAdmitted => self.admit(from, run_id));
         if joined.is_ok() {
-            self.admit(from, instance);
+            self.admit(from, run_id);
         } else if let (Ok(theirs), Some(ours)) = (ClusterState::decode(bytes), self.state()) {
             // A state of this forming can be refused too, for its format or its size.
             if theirs.secret == ours.secret {
-                self.admit(from, instance);
+                self.admit(from, run_id);
             } else {
                 let forming = theirs.secret.forming();
                 self.foreign
@@ -49,20 +49,23 @@ impl Exchange {
     }
 
     /// Admits a process. `None` if its reply has outlived the connection that it came on.
-    pub(super) fn admit(&mut self, peer: NodeId, instance: Option<u64>) {
-        if let Some(instance) = instance
-            && self.admitted.insert(peer, instance)
+    pub(super) fn admit(&mut self, peer: NodeId, run_id: Option<u64>) {
+        if let Some(run_id) = run_id
+            && self.admitted.insert(peer, run_id)
         {
             self.foreign.remove(peer);
-            self.events.push_back(Event::Admitted { peer, instance });
+            self.events.push_back(Event::Admitted {
+                peer,
+                instance: run_id,
+            });
         }
     }
 
     /// Confirms the connection to a peer, if the process at its other end is admitted.
     pub(super) fn confirm(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(&id)
-            && let Some(instance) = peer.instance
-            && self.admitted.contains(id, instance)
+            && let Some(run_id) = peer.run_id
+            && self.admitted.contains(id, run_id)
             && !std::mem::replace(&mut peer.is_confirmed, true)
         {
             self.events.push_back(Event::Confirmed(id));
@@ -70,8 +73,8 @@ impl Exchange {
     }
 
     /// Returns the process at the other end of the connection to a peer.
-    pub(super) fn instance_of(&self, peer: NodeId) -> Option<u64> {
-        self.peers.get(&peer)?.instance
+    pub(super) fn run_id_of(&self, peer: NodeId) -> Option<u64> {
+        self.peers.get(&peer)?.run_id
     }
 
     /// Returns whether there is a connection to a peer that is not confirmed.

@@ -4,11 +4,11 @@ use serde_bytes::ByteBuf;
 
 use crate::service::cluster::buckets::Buckets;
 use crate::service::cluster::exchange::{Event, Exchange, Known, ROUNDS_IN_ALARM};
-use crate::service::cluster::instances::{Alarm, SILENCE};
 use crate::service::cluster::messages::{
     ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer,
 };
 use crate::service::cluster::plan::InitPlan;
+use crate::service::cluster::run_ids::{Alarm, SILENCE};
 use crate::service::cluster::state::{Changed, ClusterState, StateError};
 use common::gate::{Feature, Gate};
 use common::time::{Moment, Time};
@@ -24,11 +24,14 @@ impl Exchange {
     ) -> ClusterReply {
         let answer = match request {
             ClusterRequest::Hello(hello) => self.welcome(now, from, hello),
-            ClusterRequest::Exchange { instance, offer } => {
-                if self.heard(now, from, instance) {
+            ClusterRequest::Exchange {
+                instance: run_id,
+                offer,
+            } => {
+                if self.heard(now, from, run_id) {
                     Err(ClusterRefusal::DuplicateNode)
                 } else {
-                    self.answer_offer(now, from, instance, &offer)
+                    self.answer_offer(now, from, run_id, &offer)
                 }
             }
             ClusterRequest::Init(plan) => self.begin(now, &plan),
@@ -57,10 +60,10 @@ impl Exchange {
         if self.heard(now, from, hello.instance) {
             return Err(ClusterRefusal::DuplicateNode);
         }
-        let instance = self.here.instance;
+        let run_id = self.here.instance;
         let initialised = self.state.is_some();
         Ok(ClusterReply::Welcome {
-            instance,
+            instance: run_id,
             initialised,
         })
     }
@@ -69,7 +72,7 @@ impl Exchange {
         &mut self,
         now: Moment,
         from: NodeId,
-        instance: u64,
+        run_id: u64,
         offer: &Offer,
     ) -> Result<ClusterReply, ClusterRefusal> {
         if self.is_removed(from) {
@@ -78,14 +81,14 @@ impl Exchange {
         match (offer, &self.state) {
             (Offer::Digest(_), None) => Ok(ClusterReply::Blank),
             (Offer::Digest(theirs), Some(known)) if *theirs == known.digest => {
-                self.admit(from, Some(instance));
+                self.admit(from, Some(run_id));
                 Ok(ClusterReply::Same)
             }
             (Offer::Digest(_), Some(known)) => {
                 Ok(ClusterReply::State(ByteBuf::from(known.bytes.clone())))
             }
             (Offer::State(bytes), Some(_) | None) => {
-                match self.join_from(now, from, Some(instance), bytes) {
+                match self.join_from(now, from, Some(run_id), bytes) {
                     Ok(_digest) => Ok(ClusterReply::Joined),
                     Err(error) => {
                         let reason = error.to_string();
@@ -174,7 +177,7 @@ impl Exchange {
 
     /// Joins the state that a peer has sent. Returns whether this node has something that it lacks.
     pub(crate) fn take_in(&mut self, now: Moment, from: NodeId, bytes: &[u8]) -> bool {
-        match self.join_from(now, from, self.instance_of(from), bytes) {
+        match self.join_from(now, from, self.run_id_of(from), bytes) {
             Ok(theirs) => self.state.as_ref().map(|known| known.digest) != Some(theirs),
             Err(StateError::OlderFormat) => true,
             Err(error) => {
@@ -253,11 +256,11 @@ impl Exchange {
     }
 
     /// Records a message of a process. Returns whether two live processes have the id of `node`.
-    pub(crate) fn heard(&mut self, now: Moment, node: NodeId, instance: u64) -> bool {
+    pub(crate) fn heard(&mut self, now: Moment, node: NodeId, run_id: u64) -> bool {
         if node == self.here.node {
-            self.instances.heard(now.time, node, self.here.instance);
+            self.run_ids.heard(now.time, node, self.here.instance);
         }
-        let is_duplicate = self.instances.heard(now.time, node, instance);
+        let is_duplicate = self.run_ids.heard(now.time, node, run_id);
         if is_duplicate && node == self.here.node {
             self.raise_alarm(now);
         } else if is_duplicate {

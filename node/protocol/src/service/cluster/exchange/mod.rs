@@ -33,10 +33,10 @@ use serde_bytes::ByteBuf;
 
 use crate::service::cluster::admitted_peers::{Admitted, ForeignNodes};
 use crate::service::cluster::ballots::{DiskId, Voter};
-use crate::service::cluster::instances::{Alarm, Instances};
 use crate::service::cluster::messages::{
     ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer,
 };
+use crate::service::cluster::run_ids::{Alarm, RunIds};
 use crate::service::cluster::state::{Changed, ClusterState, StateError};
 use common::time::{Moment, Time};
 use ring::{MemberMap, NodeId};
@@ -76,7 +76,7 @@ pub enum Event {
     Admitted {
         /// The peer.
         peer: NodeId,
-        /// The process.
+        /// The peer's run id.
         instance: u64,
     },
     /// The connection to this peer leads to such a process: use it.
@@ -110,7 +110,7 @@ pub struct Exchange {
     peers: BTreeMap<NodeId, Peer>,
     asked_last: NodeId,
     next_round: Time,
-    instances: Instances,
+    run_ids: RunIds,
     admitted: Admitted,
     foreign: ForeignNodes,
     /// Until when this node considers itself one of two processes with one id.
@@ -133,7 +133,7 @@ struct Known {
 #[derive(Debug, Default)]
 struct Peer {
     /// The process that has answered the hello.
-    instance: Option<u64>,
+    run_id: Option<u64>,
     is_confirmed: bool,
     asking: bool,
     /// The state has changed since this peer was asked.
@@ -162,7 +162,7 @@ impl Exchange {
             peers: BTreeMap::new(),
             asked_last: here.node,
             next_round: now.time,
-            instances: Instances::default(),
+            run_ids: RunIds::default(),
             admitted: Admitted::default(),
             foreign: ForeignNodes::default(),
             alarm_until: None,
@@ -198,8 +198,8 @@ impl Exchange {
     }
 
     /// A process of a peer was heard outside of this exchange.
-    pub fn handle_heard(&mut self, now: Moment, peer: NodeId, instance: u64) {
-        self.instances.heard(now.time, peer, instance);
+    pub fn handle_heard(&mut self, now: Moment, peer: NodeId, run_id: u64) {
+        self.run_ids.heard(now.time, peer, run_id);
     }
 
     /// A peer has become reachable over a new connection, or unreachable.
@@ -221,10 +221,12 @@ impl Exchange {
     /// A peer has replied to a [`Transmit`]; `None` if the call failed.
     pub fn handle_reply(&mut self, now: Moment, from: NodeId, reply: Option<ClusterReply>) {
         let go_on = match reply.filter(|_| !self.is_removed(from)) {
-            Some(ClusterReply::Welcome { instance, .. }) => {
-                self.heard(now, from, instance);
+            Some(ClusterReply::Welcome {
+                instance: run_id, ..
+            }) => {
+                self.heard(now, from, run_id);
                 self.peers.get_mut(&from).is_some_and(|peer| {
-                    peer.instance = Some(instance);
+                    peer.run_id = Some(run_id);
                     peer.due
                 })
             }
@@ -244,7 +246,7 @@ impl Exchange {
                 false
             }
             Some(ClusterReply::Same | ClusterReply::Joined) => {
-                self.admit(from, self.instance_of(from));
+                self.admit(from, self.run_id_of(from));
                 self.confirm(from);
                 self.peers.get(&from).is_some_and(|peer| peer.due)
             }
@@ -362,7 +364,7 @@ impl Exchange {
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
         };
-        let request = if peer.instance.is_some() {
+        let request = if peer.run_id.is_some() {
             ClusterRequest::Exchange {
                 instance: self.here.instance,
                 offer,
@@ -372,7 +374,7 @@ impl Exchange {
         };
         if !peer.asking {
             peer.asking = true;
-            peer.due = peer.instance.is_none();
+            peer.due = peer.run_id.is_none();
             self.transmits.push_back(Transmit { to, request });
         }
     }

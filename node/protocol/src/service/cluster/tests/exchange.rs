@@ -27,11 +27,11 @@ fn moment(ms: u64) -> Moment {
     }
 }
 
-fn blank(id: u64, instance: u64) -> Exchange {
+fn blank(id: u64, run_id: u64) -> Exchange {
     let here = Hello {
         cluster: CLUSTER,
         node: node(id),
-        instance,
+        instance: run_id,
     };
     Exchange::new(moment(0), here, None, id, ExchangeConfig::default()).unwrap()
 }
@@ -234,18 +234,18 @@ fn of_two_live_processes_with_one_id_both_refuse_to_coordinate() {
     let mut peer = blank(1, 1);
     let state = ClusterState::from_plan(&plan([1, 2, 3])).unwrap();
     let mut alike: Vec<Exchange> = [21, 22]
-        .map(|instance| {
+        .map(|run_id| {
             let here = Hello {
                 cluster: CLUSTER,
                 node: node(2),
-                instance,
+                instance: run_id,
             };
             // Gossip is heard more often than that.
             let config = ExchangeConfig {
                 every: Duration::from_secs(1),
             };
             let mut exchange =
-                Exchange::new(moment(0), here, Some(state.clone()), instance, config).unwrap();
+                Exchange::new(moment(0), here, Some(state.clone()), run_id, config).unwrap();
             exchange.handle_reachable(moment(0), node(1), true);
             exchange
         })

@@ -104,19 +104,19 @@ impl TestCluster {
     /// Starts a process with what the disk of the node holds, and connects it to all others.
     fn start(&mut self, id: u64) {
         let node = NodeId(id);
-        let instance = self.ticket();
+        let run_id = self.ticket();
         let stored = self.nodes.remove(&node).and_then(|node| node.stored);
         let setup = ControlSetup {
             here: Hello {
                 cluster: CLUSTER,
                 node,
-                instance,
+                instance: run_id,
             },
             member: member(id),
             http: None,
             stored: stored.clone(),
             last_stamp: Hlc::at(0),
-            seed: instance,
+            seed: run_id,
         };
         let mut control = Control::new(self.now, setup).unwrap();
         for (&peer, other) in &mut self.nodes {
@@ -278,9 +278,9 @@ impl TestCluster {
                 }
             }
             Effect::Gossip(message) => {
-                let instance = self.nodes[&from].control.here.instance;
+                let run_id = self.nodes[&from].control.here.instance;
                 if let Some(TestNode { control, .. }) = self.receiver(from, message.to) {
-                    let handled = control.handle_gossip(now, from, instance, &message.bytes);
+                    let handled = control.handle_gossip(now, from, run_id, &message.bytes);
                     assert!(matches!(handled, Ok(()) | Err(GossipError::Removed { .. })));
                 }
             }
