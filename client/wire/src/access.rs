@@ -26,13 +26,13 @@ pub enum Right {
     Backup,
 }
 
-/// Buckets by name: one name, or the start of a name and `*`, such as `shop-*`. `*` alone means
-/// all buckets.
+/// A pattern for bucket names: an exact name, or a prefix followed by `*`, such as `shop-*`. `*`
+/// alone matches all buckets.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct BucketPattern(String);
 
-/// A request about the access rules. Older nodes do not know it.
+/// A request about the access rules. Older nodes do not know this request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessRequest {
     /// Returns the rules, as [`AccessList`].
@@ -52,12 +52,12 @@ pub enum AccessRequest {
     Change(AccessChange),
 }
 
-/// A change of the access rules. It can be repeated without harm.
+/// An idempotent change to the access rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
     /// Gives a client rights.
     Grant(Grant),
-    /// Takes rights away. It is refused if a wider pattern would still give one of them.
+    /// Revokes rights. Refused if a wider pattern would still grant any of these rights.
     Revoke(Grant),
     /// Sets whether requests that the rules do not allow are refused.
     Enforce(bool),
@@ -68,16 +68,16 @@ pub enum AccessChange {
         /// The quota. `None` removes it.
         quota: Option<Quota>,
     },
-    /// Revokes a public key for good.
+    /// Permanently revokes a public key.
     RevokeKey {
         /// The key.
         key: CertifiedKey,
-        /// Whether to revoke it even if a running node uses it, and is then cut off.
+        /// Whether to proceed even if a running node uses the key. That node is then disconnected.
         accepts_outage: bool,
     },
 }
 
-/// Each of some rights on each of some buckets.
+/// Gives a client every listed right on every matching bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     /// The client's name.
@@ -88,7 +88,7 @@ pub struct Grant {
     pub buckets: Vec<BucketPattern>,
 }
 
-/// How much a client may ask of each node. The default has no limits.
+/// A client's rate limits, which each node enforces separately. The default has no limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Quota {
     /// Requests per second. 0 for no limit.
@@ -97,7 +97,7 @@ pub struct Quota {
     pub bytes_per_second: u64,
 }
 
-/// A public key, and what its certificate says about it.
+/// A public key and the identity in its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertifiedKey {
     /// The key.
@@ -108,7 +108,7 @@ pub struct CertifiedKey {
     pub holder: Role,
 }
 
-/// The access rules as one node knows them.
+/// The answering node's copy of the access rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessList {
     /// Whether requests that the rules do not allow are refused.
@@ -126,69 +126,69 @@ pub struct AccessList {
 pub struct RevokedKey {
     /// The key.
     pub id: KeyId,
-    /// Its holder.
+    /// The holder of the key.
     pub holder: Role,
-    /// When, in milliseconds since the Unix epoch.
+    /// The time of revocation, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
 }
 
 /// Whether a client has a right.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessCheck {
-    /// The pattern of a grant that gives it the right. `None` if there is none.
+    /// The bucket pattern of a matching grant, or `None` if the client lacks the right.
     pub granted_by: Option<BucketPattern>,
     /// Whether requests that the rules do not allow are refused.
     pub is_enforced: bool,
 }
 
-/// The requests since the start of a node that its present rules do not allow.
+/// The requests that a node has received since startup and that its current rules forbid.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessAudit {
-    /// Whether they are refused.
+    /// Whether forbidden requests are refused.
     pub is_enforced: bool,
-    /// What the clients lack.
+    /// The rights that the clients lacked.
     pub missing: Vec<MissingRight>,
-    /// How many requests are left out, because the node lists no more different ones.
+    /// The number of requests omitted because the node's list is full.
     pub omitted: u64,
-    /// For how long the node has been running, in milliseconds.
+    /// The node's uptime in milliseconds.
     pub uptime_ms: u64,
 }
 
 /// A right that a client has needed and does not have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingRight {
-    /// Who has needed it.
+    /// The sender of the requests.
     pub who: Role,
     /// The right. `None` if the requests need an admin.
     pub right: Option<Right>,
-    /// The bucket, if the right concerns one.
+    /// The bucket, for rights that are granted per bucket.
     pub bucket: Option<String>,
-    /// How many requests have needed it.
+    /// The number of requests that needed the right.
     pub requests: u64,
-    /// What the last of them did, such as `scan`.
+    /// The action of the latest such request, such as `scan`.
     pub action: String,
-    /// The address that it came from.
+    /// The source address of the latest such request.
     pub from: String,
-    /// How long ago it came, in milliseconds.
+    /// The age of the latest such request, in milliseconds.
     pub age_ms: u64,
 }
 
-/// The result of a change that every node must learn. The change is in effect at the node that was
-/// asked, and reaches each of the others as soon as it can.
+/// The result of a cluster-wide change. The change is already in effect on the answering node, and
+/// spreads to the other nodes as soon as possible.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confirmation {
-    /// Whether anything is different now. It is not if the change was made before.
+    /// False if the same change had already been made.
     pub is_new: bool,
     /// The nodes that have not confirmed that the change is on their disk.
     pub unconfirmed: Vec<u64>,
 }
 
-/// A text that is not a right.
+/// An error from parsing a [`Right`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the rights are read, write, manage, monitor and backup")]
 pub struct UnknownRight;
 
-/// A text that is not a pattern of buckets.
+/// An error from parsing a [`BucketPattern`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error(
     "a pattern is a bucket's name, or the start of one with `*` at the end, such as `shop-*`; a \
@@ -206,7 +206,7 @@ impl Right {
         Self::Backup,
     ];
 
-    /// Returns its name in commands.
+    /// Returns the right's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -218,7 +218,7 @@ impl Right {
         }
     }
 
-    /// Returns whether it is granted for particular buckets.
+    /// Returns whether the right is granted per bucket.
     #[must_use]
     pub fn has_bucket(self) -> bool {
         !matches!(self, Self::Monitor | Self::Backup)
@@ -239,13 +239,13 @@ impl BucketPattern {
         Self("*".to_owned())
     }
 
-    /// Returns its text.
+    /// Returns the pattern as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Returns whether it matches the bucket of this name.
+    /// Returns whether the pattern matches a bucket name.
     #[must_use]
     pub fn matches(&self, bucket: &str) -> bool {
         match self.0.strip_suffix('*') {
@@ -254,11 +254,12 @@ impl BucketPattern {
         }
     }
 
-    /// Returns whether it matches every bucket that `other` matches. Two patterns that match a
-    /// common bucket always include one another in one direction.
+    /// Returns whether this pattern matches every bucket that `other` matches. Two patterns are
+    /// always either disjoint or nested.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
-        // No start contains a `*`, so the one of `other` matches nothing by accident.
+        // `other` can be treated as a name: no prefix contains `*`, so a trailing `*` cannot match
+        // by accident.
         self.matches(&other.0)
     }
 }
@@ -319,7 +320,7 @@ impl fmt::Display for Grant {
     }
 }
 
-/// Stands for a client's name in the quota of all clients that have none of their own.
+/// The client name of the default quota, which applies to clients without their own quota.
 pub const EVERY_CLIENT: &str = "*";
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Backups: a client follows all buckets of a partition like a watch, and loads them back.
+//! Messages for backups. The client follows all buckets of a partition, as a watch would, and later
+//! restores the keys in bulk loads.
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
@@ -15,7 +16,7 @@ pub enum BackupRequest {
     Read(BackupRead),
 }
 
-/// Reads what has changed in the buckets with `n` replicas, in one partition of the ring.
+/// Reads the changes in one ring partition, across all buckets with `n` replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRead {
     /// The number of replicas.
@@ -24,7 +25,8 @@ pub struct BackupRead {
     pub partition: u32,
     /// Where to begin.
     pub start: WatchStart,
-    /// Cursors of other owners. The node answers only if it has all that they had.
+    /// Cursors from other owners. The node sends a page only if it has every event that these
+    /// owners had.
     pub covers: Vec<ByteBuf>,
     /// For how long the cursor of the answer must stay usable, in milliseconds.
     pub keep_ms: u64,
@@ -39,28 +41,28 @@ pub enum BackupResponse {
     Buckets(Vec<BackupBucket>),
     /// The next entries.
     Page(BackupPage),
-    /// This owner cannot answer yet.
+    /// This owner is behind, and cannot answer yet.
     Behind,
-    /// This owner does not know what has changed since the cursor.
+    /// This owner cannot list the changes since the cursor.
     Gap,
 }
 
 /// Everything that is needed to create a bucket again.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct BackupBucket {
-    /// The id in its entries. Emptying the bucket gives it the next one.
+    /// The id by which entries refer to the bucket. Emptying the bucket advances the id.
     pub id: u64,
-    /// Its name.
+    /// The bucket's name.
     pub name: String,
-    /// Its kind.
+    /// The kind of the bucket's keys.
     pub kind: Kind,
     /// The number of replicas of each key.
     pub n: u8,
-    /// Whether it holds strong keys.
+    /// Whether the bucket holds strong keys.
     pub is_strong: bool,
-    /// All its defaults.
+    /// All default settings of the bucket.
     pub settings: Vec<BucketSetting>,
-    /// How its keys expire as a whole, if they do.
+    /// The expiry policy, if the bucket's keys expire as a whole.
     #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
     /// The definitions of its secondary indexes.
@@ -94,14 +96,14 @@ impl Serialize for BackupBucket {
     }
 }
 
-/// Some entries, and the cursor after them.
+/// A page of entries, and the cursor for the next page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPage {
-    /// The entries. Each replaces an earlier one with its position.
+    /// The entries. Each replaces any earlier entry at the same position.
     pub entries: Vec<BackupEntry>,
     /// The opaque cursor.
     pub cursor: ByteBuf,
-    /// Whether they come from a scan, and are in the order of their positions.
+    /// Whether the entries come from a scan, and are therefore sorted by position.
     pub is_scanned: bool,
     /// Whether the owner has nothing more to send.
     pub is_caught_up: bool,
@@ -109,50 +111,53 @@ pub struct BackupPage {
     pub term: u32,
 }
 
-/// The smallest part of a key that changes by itself: a value, a counter, an element or an item.
+/// The smallest part of a key that can change independently: a value, counter, element or item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupEntry {
-    /// Identifies and orders the parts. It begins with n and the key's token on the ring, and the
-    /// parts of one key are consecutive.
+    /// The part's identity and sort order. Begins with n and the key's ring token. The parts of a
+    /// key have consecutive positions.
     pub position: ByteBuf,
-    /// The [id](BackupBucket::id) of its bucket.
+    /// The [id](BackupBucket::id) of the key's bucket.
     pub bucket: u64,
-    /// Its key.
+    /// The key that the part belongs to.
     pub key: Key,
-    /// What has become of it.
+    /// The part's new state.
     pub change: BackupChange,
 }
 
-/// What has become of a part of a key.
+/// The new state of a part of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupChange {
-    /// These changes create it. None if it was removed. The latest sibling comes last.
+    /// The edits that recreate the part, with the latest sibling last. Empty if the part was
+    /// removed.
     Contents(Vec<Content>),
-    /// All parts whose positions begin with this one were removed. Those that remain follow.
+    /// Removes all parts whose position has this entry's position as a prefix. Surviving parts are
+    /// sent again afterwards.
     Cleared,
-    /// It is a strong key that may have changed. Only a read tells which value was chosen.
+    /// A strong key may have changed. A strong read is needed to learn the chosen value.
     Candidate,
-    /// It cannot be read, for this reason.
+    /// The part could not be read, for the given reason.
     Unreadable(String),
 }
 
-/// A write together with blind changes of more keys, which lie in the same partition of the ring.
-/// All of it is one operation with the options and the condition of that write. No stand-in takes
-/// it, and it may leave more siblings than its bucket allows.
+/// A bulk write: an ordinary write plus blind edits of other keys in the same ring partition.
+///
+/// The load is a single operation, with the options and condition of `first`. A load never goes to
+/// a stand-in, and may exceed the bucket's limit on siblings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadRequest {
-    /// The write.
+    /// The first write, whose options apply to the whole load.
     pub first: WriteRequest,
     /// The other keys with their changes.
     pub others: Vec<(Key, Vec<Edit>)>,
-    /// The time to live of each other key in milliseconds, if the write has one too. Empty if all
-    /// have that of the write. Older nodes refuse it.
+    /// The time to live of each key in `others`, in milliseconds, provided that `first` also has a
+    /// time to live. If empty, all keys use that of `first`. Older nodes refuse this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ttls_ms: Vec<u64>,
 }
 
 impl BackupEntry {
-    /// Returns the token of its key on the ring.
+    /// Returns the key's ring token.
     #[must_use]
     pub fn token(&self) -> u64 {
         let bytes = self.position.get(1..).and_then(<[u8]>::first_chunk);

@@ -12,23 +12,23 @@ use super::requests::{Durability, OperationId};
 use super::responses::Bucket;
 use super::siblings::Siblings;
 
-/// A default of a bucket. It applies to the requests that do not say otherwise.
+/// A default setting of a bucket, for requests that do not override the setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BucketSetting {
     /// How many replicas must answer a read. `None` for a majority.
     R(Option<u8>),
     /// How many replicas must have a write. `None` for a majority.
     W(Option<u8>),
-    /// How durable a write must be at each of them.
+    /// How durable a write must be at each acknowledging replica.
     Durability(Durability),
-    /// The time to live of what is written from now on. `None` if it does not expire.
+    /// The time to live of future writes. `None` for no expiry.
     Ttl(Option<Duration>),
     /// Whether stand-ins may replace owners that are down.
     Sloppy(bool),
-    /// What happens to values that are written concurrently.
+    /// The policy for concurrently written values.
     Siblings(Siblings),
     /// The approximate size in bytes, at each replica and before compression, above which writes
-    /// that add data fail. `None` for no limit. Older nodes refuse it.
+    /// that add data fail. `None` for no limit. Older nodes refuse this variant.
     MaxSize(Option<u64>),
 }
 
@@ -41,13 +41,14 @@ pub enum BucketChange {
     Empty(OperationId),
     /// Deletes all keys and the bucket. A retry has the same id, and deletes nothing.
     Drop(OperationId),
-    /// Makes the next versions and fencing tokens of a strong bucket greater than all of this term,
-    /// and than all that a cluster can have reached by now.
+    /// Makes future versions and fencing tokens of a strong bucket greater than any issued in the
+    /// given term, and than any that a cluster can have reached by now.
     RaiseTerm(u32),
     /// Like `Empty`, although owners that do not answer may go on serving the keys. Older nodes do
     /// not know this change.
     EmptyAcceptingMissingOwners(OperationId),
-    /// The same for `Drop`.
+    /// Like `Drop`, although owners that do not answer may go on serving the keys. Older nodes do
+    /// not know this change.
     DropAcceptingMissingOwners(OperationId),
     /// Declares an index, or confirms an equal index. Older nodes do not know this change.
     CreateIndex(Index),
@@ -56,7 +57,7 @@ pub enum BucketChange {
 }
 
 impl BucketChange {
-    /// Returns the id of the request, if it deletes all keys.
+    /// Returns the operation id if the change empties or drops the bucket.
     #[must_use]
     pub fn deletion(&self) -> Option<OperationId> {
         match *self {
@@ -68,13 +69,14 @@ impl BucketChange {
         }
     }
 
-    /// Returns whether it deletes the bucket itself.
+    /// Returns whether the change deletes the bucket itself.
     #[must_use]
     pub fn is_drop(&self) -> bool {
         matches!(self, Self::Drop(_) | Self::DropAcceptingMissingOwners(_))
     }
 
-    /// Returns whether it must leave no key with a majority of owners that have not heard of it.
+    /// Returns whether the change must reach enough owners that no key is left with an unaware
+    /// majority.
     #[must_use]
     pub fn needs_owners(&self) -> bool {
         matches!(self, Self::Empty(_) | Self::Drop(_))
@@ -84,16 +86,16 @@ impl BucketChange {
 /// Everything that a node knows about a bucket without reading its keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketDetails {
-    /// Its kind, its n and most of its defaults.
+    /// The bucket's kind, replica count and most defaults.
     pub properties: Bucket,
     /// The default time to live. `None` if writes do not expire.
     pub ttl: Option<Duration>,
-    /// When it was created or last emptied, in milliseconds since the Unix epoch.
+    /// When the bucket was created or last emptied, in milliseconds since the Unix epoch.
     pub since_ms: u64,
-    /// Its [limit](BucketSetting::MaxSize) in bytes.
+    /// The bucket's [size limit](BucketSetting::MaxSize) in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_size: Option<u64>,
-    /// How many bytes count towards that limit, once the node has estimated them.
+    /// The estimated bytes that count towards the limit. `None` until the node has an estimate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_size: Option<u64>,
 }
@@ -112,11 +114,12 @@ pub struct SampleRequest {
 /// The answer to a [`SampleRequest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    /// The keys that were found.
+    /// The number of keys found.
     pub keys: u64,
-    /// The bytes of their rows, before compression.
+    /// The size of these keys' rows, before compression.
     pub bytes: u64,
-    /// How much of the partition was read, in parts of 2^32. `None` if all of it was.
+    /// The fraction of the partition that was read, in units of 2^-32. `None` for the whole
+    /// partition.
     pub covered: Option<u32>,
 }
 
@@ -141,7 +144,7 @@ impl fmt::Display for BucketSetting {
     }
 }
 
-/// Uses the largest unit that needs no rounding.
+/// Formats a size in the largest unit that needs no rounding.
 fn exact_size(bytes: u64) -> String {
     let mut units = UNITS.iter().filter(|(size, _)| bytes.is_multiple_of(*size));
     let shown = units.find_map(|(size, unit)| Some(format!("{}{unit}", bytes.checked_div(*size)?)));

@@ -33,7 +33,7 @@ pub struct ContentsRequest {
 /// A page of a key's contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentsResponse {
-    /// The pieces, in order. A page can be empty without being the last one.
+    /// The pieces, in order. An empty page does not imply the end.
     pub contents: Vec<Content>,
     /// The cursor of the next page. `None` at the end.
     pub next: Option<ByteBuf>,

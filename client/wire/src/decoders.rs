@@ -1,5 +1,5 @@
-//! The decoders of requests and responses. A generic decoder is compiled by each crate that calls
-//! it, and those of these two types are large. So they are called here, once.
+//! Non-generic entry points for decoding requests and responses. These two decoders are large, so
+//! instantiating both here saves every dependent crate from compiling its own copy.
 
 use super::codec::{self, WireError};
 use super::{Request, Response};

@@ -1,4 +1,4 @@
-//! Durations as people write them. Commands, URLs and configuration files share this grammar.
+//! Human-readable durations. Commands, URLs and configuration files share this grammar.
 
 use std::fmt;
 use std::time::Duration;

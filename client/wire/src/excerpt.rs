@@ -1,51 +1,52 @@
-//! Reads and conditions that concern only some fields of a map, however large it is.
+//! Reads and write conditions on selected fields of a map of any size.
 //!
-//! All of it needs a cluster whose upgrade is finished.
+//! These features require a cluster whose upgrade is finished.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A part of a map that an excerpt shows. Each has the path to a field, outermost first.
+/// Selects a part of a map for an excerpt. Every variant holds a field path, outermost name first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pick {
-    /// The field, with all that it holds.
+    /// The field and all its contents.
     Field(Vec<ByteBuf>),
     /// One element of the field, which is a `set`.
     Element(Vec<ByteBuf>, ByteBuf),
-    /// One thing in the field that no other pick names, if there is any. It only shows that there
-    /// is more: a value is left out, and a counter may be incomplete.
+    /// An arbitrary entry of the field that no other pick selects, if such an entry exists. The
+    /// entry only proves that the field has more contents: values are omitted, and a counter may be
+    /// incomplete.
     AnyOther(Vec<ByteBuf>),
 }
 
-/// What must hold of a map at the coordinator for it to be written.
+/// A precondition for writing a map, checked against the coordinator's replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requirement {
-    /// The field shows nothing.
+    /// The field is absent.
     Missing(Vec<ByteBuf>),
-    /// The field shows nothing, or the map shows something else too.
+    /// The field is absent, or is not the map's only content.
     NotAlone(Vec<ByteBuf>),
-    /// The field shows nothing but a counter, or a register with a decimal number in its shortest
-    /// form. Each is less than 2^60 away from zero.
+    /// The field holds at most a counter, or a register with a decimal number in its shortest form.
+    /// The magnitude of each is below 2^60.
     SmallNumber(Vec<ByteBuf>),
-    /// The key takes no more space than this before the write. Otherwise the failure is
-    /// [`TooLarge`](crate::FailureKind::TooLarge). What is removed may still count for a while.
+    /// The key is within these limits before the write. Otherwise the write fails with
+    /// [`TooLarge`](crate::FailureKind::TooLarge). Recently removed data may still count.
     AtMost {
-        /// Its rows: one for each register and element, and some for each counter.
+        /// The maximum number of rows. A register or element takes one row, a counter several.
         rows: u32,
-        /// Their bytes.
+        /// The maximum total size of the rows.
         bytes: u32,
     },
-    /// The map shows something. Otherwise the failure has the code
+    /// The map is not empty. Otherwise the failure has the code
     /// [`KEY_MISSING`](crate::FailureCode::KEY_MISSING). Needs format 7.
     Exists,
-    /// The register shows a value with this [hash](hash_of_value), or with `None` no value. Needs
-    /// format 7.
+    /// The register's value has this [hash](hash_of_value). With `None`, the register has no value.
+    /// Needs format 7.
     Register(Vec<ByteBuf>, Option<u64>),
 }
 
 impl Pick {
-    /// Returns the path to its field.
+    /// Returns the path of the selected field.
     #[must_use]
     pub fn path(&self) -> &[ByteBuf] {
         match self {

@@ -1,4 +1,4 @@
-//! Keys that expire as a whole. Older nodes know none of this.
+//! Expiry of whole keys. Older nodes do not support this feature.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,9 +10,9 @@ use thiserror::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum KeyExpiry {
-    /// It counts from the write that creates the key.
+    /// The time to live counts from the write that creates the key.
     Fixed,
-    /// Each write starts it again, unless the key has more time left or does not expire.
+    /// Each write restarts the time to live, unless the key has more time left or does not expire.
     Renewed,
 }
 
@@ -20,13 +20,13 @@ pub enum KeyExpiry {
 /// try of the write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiry {
-    /// It is as if the write had not asked for one: the bucket's default applies.
+    /// Applies the bucket's default, as if the write had specified no time to live.
     Default,
-    /// The key gets this one.
+    /// Sets the time to live.
     After(u64),
-    /// The key gets this one if it has none.
+    /// Sets the time to live only if the key has none.
     IfNone(u64),
-    /// The key gets this one if it has less time left.
+    /// Sets the time to live only if the key would otherwise expire sooner.
     AtLeast(u64),
     /// The key expires at this time, in milliseconds since the Unix epoch.
     At(u64),
@@ -35,7 +35,7 @@ pub enum Expiry {
 }
 
 impl Expiry {
-    /// Returns its time to live, if it has one.
+    /// Returns the relative time to live, for the variants that specify a duration.
     #[must_use]
     pub fn ttl_ms(self) -> Option<u64> {
         match self {
@@ -46,7 +46,7 @@ impl Expiry {
 }
 
 impl KeyExpiry {
-    /// Returns its name.
+    /// Returns `fixed` or `renewed`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -11,7 +11,7 @@ use crate::Key;
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// What went wrong.
+    /// The category of the failure.
     pub kind: FailureKind,
     /// Whether the write was applied. Reads are always `NotApplied`.
     pub outcome: Outcome,
@@ -25,8 +25,8 @@ pub struct Failure {
     pub key: Option<Box<Key>>,
 }
 
-/// The cause of a failure, for programs. Later versions add codes, so treat an unknown one as none:
-/// the kind of the failure still says what to do.
+/// A machine-readable cause of a failure. Later versions add codes, so ignore an unknown code and
+/// act on the failure's kind.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FailureCode(Cow<'static, str>);
@@ -96,8 +96,8 @@ pub enum Outcome {
     },
 }
 
-/// What went wrong, grouped by what the caller can do about it. The client reports each kind under
-/// the same name, and `ErrorKind` says what still holds and what to do.
+/// The category of a failure, chosen by how the caller can react. The client has an `ErrorKind` of
+/// the same name for each, which documents the guarantees and the remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureKind {
     /// The node has not joined a cluster (run `starling init`).
@@ -126,8 +126,8 @@ pub enum FailureKind {
     BadOperation,
     /// The context of a conditional write does not cover everything that the coordinator has.
     NotCurrent,
-    /// The node cannot spend this much from a bounded counter now. If it gives a time to wait,
-    /// enough is left, but out of its reach; otherwise the counter is too low.
+    /// The node cannot spend this much from a bounded counter now. If the failure has a retry
+    /// delay, enough is left but out of this node's reach. Otherwise the counter is too low.
     Insufficient,
     /// The node's disk is full. Writes are refused; reads still work.
     DiskFull,
@@ -137,17 +137,18 @@ pub enum FailureKind {
     ShuttingDown,
     /// No owner that answered in time has everything that the session has seen.
     SessionBehind,
-    /// All owners answered, and none has everything that the session has seen: it is lost.
+    /// All owners answered, and none has every write that the session has seen, so some writes are
+    /// lost.
     SessionLost,
     /// The client lacks a right, or its key was revoked.
     Denied,
 }
 
-/// A failure as it travels.
+/// The wire representation of a [`Failure`].
 ///
-/// The first release decodes neither another kind nor a longer array, but it skips unknown entries
-/// of a map. So a failure with a code travels as a map, and [`FailureKind::Denied`] as a bad
-/// request, which no client retries.
+/// The first release rejects new kinds and longer arrays, but skips unknown map entries. So a
+/// failure with a code is encoded as a map, and [`FailureKind::Denied`] as a bad request, which no
+/// client retries.
 #[derive(Deserialize)]
 struct FailureRecord {
     kind: FailureKind,
@@ -209,7 +210,7 @@ impl<'de> Deserialize<'de> for Failure {
     }
 }
 
-/// Returns the code that a node of 0.1.0 expresses by the beginning of its message.
+/// Infers the code from the message prefix, since nodes of 0.1.0 send no codes.
 fn code_of_earlier_release(kind: FailureKind, message: &str) -> Option<FailureCode> {
     match kind {
         FailureKind::BadRequest if message.starts_with(DENIED) => Some(FailureCode::DENIED),
@@ -223,13 +224,14 @@ fn code_of_earlier_release(kind: FailureKind, message: &str) -> Option<FailureCo
     }
 }
 
-/// How clients of 0.1.0 recognise [`FailureCode::DROPPED_BUCKET`]: its message begins with this.
+/// The message prefix by which clients of 0.1.0 recognise [`FailureCode::DROPPED_BUCKET`].
 pub const DROPPED_BUCKET: &str = "dropped bucket: ";
 
-/// How they recognise [`FailureCode::DENIED`].
+/// The message prefix that means [`FailureCode::DENIED`] in 0.1.0.
 const DENIED: &str = "access denied: ";
 
-/// How they recognise [`FailureCode::UNKNOWN_REQUEST`]. `WireError::Malformed` begins with it.
+/// The message prefix that means [`FailureCode::UNKNOWN_REQUEST`] in 0.1.0. Must match the text of
+/// `WireError::Malformed`.
 const MALFORMED: &str = "the message is malformed";
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Which operations of a client are finished, so that no node needs their records any more (Lee et
-//! al., *Implementing Linearizability at Large Scale and Low Latency*, SOSP'15).
+//! Tracks which operations a client will never retry, so that nodes can discard their retry records
+//! (Lee et al., *Implementing Linearizability at Large Scale and Low Latency*, SOSP'15).
 //!
-//! This concerns only operations whose id no program and no other client knows. Such a write
-//! carries the latest report of its client.
+//! Only operations whose id is private to this client qualify, since a program or another client
+//! could resend a known id. Each such write carries the client's latest report.
 
 use std::collections::VecDeque;
 
@@ -11,34 +11,35 @@ use serde::{Deserialize, Serialize};
 use crate::Outcome;
 use crate::mutants::{Mutant, is_active};
 
-/// Consecutive operations of one client, of which none will arrive at a node again.
+/// A range of a client's operations that will never arrive at a node again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finished {
-    /// The sequence number of the first one.
+    /// The first sequence number, inclusive.
     pub start: u64,
-    /// The sequence number after that of the last one.
+    /// The end of the sequence numbers, exclusive.
     pub end: u64,
 }
 
 /// How an operation has ended for its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationEnding {
-    /// It has succeeded, after so many attempts.
+    /// The operation succeeded after the given number of attempts.
     Succeeded(u32),
-    /// It has failed, or was cancelled.
+    /// The operation failed or was cancelled.
     Failed(Outcome),
 }
 
-/// Follows the operations of a client, which end in any order.
+/// Computes the [`Finished`] range from operations that complete in any order.
 #[derive(Debug)]
 pub struct FinishedTracker {
     finished: Finished,
-    /// Whether each operation from `finished.end` on is finished; `None` while it is under way.
+    /// For each sequence number from `finished.end` on, whether the operation counts as finished.
+    /// `None` while the operation is in flight.
     later: VecDeque<Option<bool>>,
 }
 
 impl Finished {
-    /// Returns whether the operation with this sequence number is among them.
+    /// Returns whether the range contains `sequence`.
     #[must_use]
     pub fn contains(self, sequence: u64) -> bool {
         (self.start..self.end).contains(&sequence)
@@ -46,8 +47,10 @@ impl Finished {
 }
 
 impl OperationEnding {
-    /// After a second attempt, the first one may still be on its way. After a failure, a program
-    /// may send the operation again; if nothing was applied, there is no record that it could miss.
+    /// Returns whether nodes may forget the operation.
+    ///
+    /// After a retry, the first attempt may still be in the network. After a failure, the program
+    /// may resend the operation, which needs the record unless nothing was applied.
     fn is_finished(self) -> bool {
         matches!(self, Self::Succeeded(1) | Self::Failed(Outcome::NotApplied))
             || is_active(Mutant::RetriedRecordFreed)
@@ -67,7 +70,7 @@ impl FinishedTracker {
         }
     }
 
-    /// Returns the latest finished operations before the oldest one that is under way.
+    /// Returns the range of finished operations just before the oldest operation in flight.
     #[must_use]
     pub fn finished(&self) -> Finished {
         self.finished
@@ -93,7 +96,8 @@ impl FinishedTracker {
         }
     }
 
-    /// Passes the oldest operation. The report begins again after one that is not finished.
+    /// Moves the end of the range past the oldest tracked operation. The range cannot have holes,
+    /// so an unfinished operation restarts the range.
     fn advance(&mut self) {
         self.finished.end = self.finished.end.saturating_add(1);
         if self.later.pop_front() != Some(Some(true)) {
@@ -102,7 +106,8 @@ impl FinishedTracker {
     }
 }
 
-/// An operation counts as not finished once so many later ones have begun.
+/// The tracker stops waiting for an operation once it is this many sequence numbers behind, and
+/// treats the operation as unfinished.
 const MOST_UNDER_WAY: u64 = 1 << 16;
 
 #[cfg(test)]
@@ -136,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_that_does_not_end_is_left_behind() {
+    fn a_stuck_operation_does_not_block_later_reports() {
         let mut tracker = FinishedTracker::new(1);
         let last = MOST_UNDER_WAY + 1;
         (2..=last).for_each(|sequence| tracker.handle_end(sequence, Succeeded(1)));

@@ -1,16 +1,16 @@
-//! Which forming of its cluster a node belongs to.
+//! Identifies a node's *forming*: one creation of a cluster, which the manual calls an instance.
 
 use serde::{Deserialize, Serialize};
 
 use ring::FormingId;
 
-/// The forming of the node that answers. Its id does not change while the node's process runs.
+/// The answering node's forming and capabilities.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forming {
-    /// Its id.
+    /// The forming's id, which is constant while the node's process runs.
     pub id: FormingId,
-    /// Whether the node has recently met one of another forming. The seeds of a client may then
-    /// lead to both.
+    /// Whether the node has recently met a node of another forming. A client's seeds may then lead
+    /// to both formings.
     pub has_met_another: bool,
     /// Whether all nodes accept [`WriteRequest::finished`](crate::WriteRequest::finished).
     #[serde(default)]
@@ -26,10 +26,10 @@ pub struct Forming {
 /// A node that has a certificate of this cluster, and belongs to another forming.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForeignNode {
-    /// Its node id.
+    /// The foreign node's id.
     pub node: u64,
-    /// Its name.
+    /// The foreign node's name.
     pub name: String,
-    /// Its forming.
+    /// The forming that the foreign node belongs to.
     pub forming: FormingId,
 }

@@ -1,4 +1,4 @@
-//! Who a certificate names, and which key it certifies.
+//! The identities and public keys in certificates.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ pub struct BadClientName;
 /// Checks the name of a client or an admin. A valid name is safe in a log line or a path.
 ///
 /// # Errors
-/// If it is empty, too long, or has other characters than letters, digits, `.`, `_` and `-`.
+/// If the name is empty, too long, or has other characters than letters, digits, `.`, `_` and `-`.
 pub fn validate_client_name(name: &str) -> Result<(), BadClientName> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let fits = !name.is_empty() && name.len() <= MAX_CLIENT_NAME && name.bytes().all(plain);

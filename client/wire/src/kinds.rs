@@ -69,7 +69,7 @@ impl Kind {
             .map_or("", |(_, name)| name)
     }
 
-    /// Whether what one write adds to this kind can expire by itself.
+    /// Whether data of this kind supports a time to live per write.
     #[must_use]
     pub fn takes_ttl(self) -> bool {
         match self {
@@ -128,7 +128,7 @@ pub struct Edit {
 }
 
 impl Mutation {
-    /// Returns the bytes of its value, elements or items.
+    /// Returns the total size of the mutation's value, elements or items.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
@@ -172,7 +172,7 @@ impl Edit {
         Self::of_key(Kind::Value, Mutation::Expire(expiry))
     }
 
-    /// Returns its change of the key's time to live, if it is one.
+    /// Returns the new expiry if this edit changes the key's time to live.
     #[must_use]
     pub fn expiry(&self) -> Option<Expiry> {
         match self.mutation {
@@ -187,8 +187,8 @@ impl Edit {
         self.path == other.path && self.kind == other.kind
     }
 
-    /// Takes over the elements or items of a change of the same sort that follows this one. Returns
-    /// that change if it is of another sort or field, or if this one is full.
+    /// Merges `next` into this edit if both add, remove or insert in the same field. Returns `next`
+    /// unchanged if the edits are incompatible or this edit is full.
     #[must_use]
     pub fn append(&mut self, mut next: Self) -> Option<Self> {
         if self.is_of_same_field(&next)
@@ -209,14 +209,14 @@ impl Edit {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mutation {
     /// All kinds except `grow-set` and `bounded-counter`: removes the writes that the context
-    /// covers, or without a context those that the owners have. Removes all fields of a map, and
-    /// resets a counter to zero.
+    /// covers, or without a context all writes that the owners have. Removes all fields of a map,
+    /// and resets a counter to zero.
     Delete,
     /// `value`: replaces the values that the context covers with these bytes. `register`: assigns
     /// them. `hll`: merges these registers, which come from [`Content`](super::Content).
     Put(ByteBuf),
-    /// `counter`: adds the amount, or subtracts a negative one. `bounded-counter`: adds the amount,
-    /// or spends a negative one.
+    /// `counter`: adds the amount, which may be negative. `bounded-counter`: adds a positive
+    /// amount, or spends a negative amount.
     Increment(i64),
     /// Sets and `hll`: adds the elements.
     Add(Vec<ByteBuf>),
@@ -237,8 +237,8 @@ pub enum Mutation {
         items: Vec<ByteBuf>,
     },
     /// In a bucket whose keys expire as a whole: changes the time to live of the key. The kind of
-    /// the edit does not matter. Beside this change, the time to live of the request is that of the
-    /// elements which the write adds.
+    /// the edit does not matter. In a write with this edit, the request's own time to live applies
+    /// to the added elements.
     Expire(Expiry),
     /// `register`: stores a default. Every assignment and every earlier default wins against it.
     /// Needs format 7.

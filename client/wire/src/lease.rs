@@ -1,8 +1,9 @@
-//! What a client decides about a lease: when it asks, and until when it relies on the answer. The
-//! client library and the simulator drive these machines. Times are readings of a steady clock.
+//! Client-side state machines for leases. They schedule requests and track how long a lease is
+//! valid. The client library and the simulator both drive them. All times come from a monotonic
+//! clock.
 //!
-//! The holder counts its time from **sending** a request, and the proposer from receiving it. So
-//! the holder stops before another one starts, however long the messages take.
+//! The holder measures the time to live from **sending** a request, and the proposer from receiving
+//! that request. So a holder stops before the next holder starts, whatever the network delay.
 
 use std::time::Duration;
 
@@ -14,22 +15,22 @@ use super::strong::LeaseAction;
 pub struct LeaseWaiter {
     ttl: Duration,
     note: String,
-    /// When it gives up. `None` if it takes only a free lease, and does not join the queue.
+    /// The deadline for acquiring the lease. `None` to try once without joining the queue.
     until: Option<Duration>,
-    /// When it sent its last request.
+    /// When the last request was sent.
     sent: Duration,
-    /// Since when its requests have failed.
+    /// The start of the current series of failed requests.
     fails_since: Option<Duration>,
 }
 
-/// What an answer means to a waiter.
+/// The waiter's state after a response.
 #[derive(Debug, Clone)]
 pub enum LeaseTurn {
-    /// It holds the lease.
+    /// The lease was acquired.
     Held(LeaseTenure),
-    /// It asks again.
+    /// The caller should send another request.
     Waiting,
-    /// Its time is over, and it releases its place.
+    /// The wait has timed out. The caller should release its place in the queue.
     GivenUp,
 }
 
@@ -39,7 +40,7 @@ pub struct LeaseTenure {
     ttl: Duration,
     fencing_token: u64,
     valid_until: Duration,
-    /// When it sent its last request, and how long it pauses after that.
+    /// When the last request was sent. The next renewal is due `pause` later.
     sent: Duration,
     pause: Duration,
 }
@@ -57,8 +58,8 @@ impl LeaseWaiter {
         }
     }
 
-    /// Returns the request to send now. The node answers it as soon as the turn comes, so asking
-    /// again only keeps the place.
+    /// Returns the request to send now. The request is a long poll that the node answers as soon as
+    /// the lease is granted, so repeating the request only keeps the place in the queue.
     pub fn request(&mut self, now: Duration) -> LeaseAction {
         self.sent = now;
         let longest = part(self.ttl, 3).min(LONGEST_WAIT);
@@ -77,7 +78,7 @@ impl LeaseWaiter {
     pub fn handle_answer(&mut self, now: Duration, token: Option<u64>) -> LeaseTurn {
         self.fails_since = None;
         match token {
-            // After a slow answer, too little would be left for a renewal.
+            // The response was so slow that too little time is left to renew. Acquire again.
             Some(_) if now.saturating_sub(self.sent) > part(self.ttl, 2) => LeaseTurn::Waiting,
             Some(fencing_token) => LeaseTurn::Held(LeaseTenure {
                 ttl: self.ttl,
@@ -86,14 +87,15 @@ impl LeaseWaiter {
                 sent: self.sent,
                 pause: part(self.ttl, 3),
             }),
-            // After a failover, a request that waits is answered without a try for the lease.
+            // After a failover, a waiting request is answered without an attempt to acquire. So
+            // give up only after a request that was sent at or past the deadline.
             None if self.until.is_some_and(|until| self.sent < until) => LeaseTurn::Waiting,
             None => LeaseTurn::GivenUp,
         }
     }
 
-    /// Handles a request that has failed, and may succeed later. Returns the pause before the next
-    /// one; `None` if the waiter gives up.
+    /// Handles a retryable failure. Returns the delay before the next request, or `None` to give
+    /// up.
     pub fn handle_failure(&mut self, now: Duration) -> Option<Duration> {
         let failing = now.saturating_sub(*self.fails_since.get_or_insert(now));
         let has_time = self.until.is_some_and(|until| now < until);
@@ -108,7 +110,8 @@ impl LeaseTenure {
         self.fencing_token
     }
 
-    /// Returns for how much longer the lease is held. Once this is `None`, it stays so.
+    /// Returns the lease's remaining validity, or `None` once the lease is lost. A loss is
+    /// permanent.
     #[must_use]
     pub fn time_left(&self, now: Duration) -> Option<Duration> {
         Some(self.valid_until.saturating_sub(now)).filter(|left| !left.is_zero())
@@ -129,7 +132,7 @@ impl LeaseTenure {
 
     /// Handles the answer to a renewal: the fencing token, if the lease is this client's.
     pub fn handle_answer(&mut self, now: Duration, token: Option<u64>) {
-        // A lease that has looked lost must not come back.
+        // A late response must not revive a lease that the program may have seen as lost.
         let is_renewed = token == Some(self.fencing_token) && self.time_left(now).is_some();
         self.valid_until = if is_renewed {
             valid_until(self.ttl, self.sent, now)
@@ -172,9 +175,9 @@ fn milliseconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// The longest that a node holds back the answer to a waiter.
+/// The maximum duration of a waiter's long poll.
 const LONGEST_WAIT: Duration = Duration::from_secs(3);
-/// How long the requests of a waiter may fail in a row.
+/// A waiter gives up after this long of consecutive failures.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 

@@ -6,12 +6,11 @@
 //! ```
 //!
 //! New fields are added at the end with `#[serde(default)]`, so that a new reader accepts old
-//! messages. A new field of a request is left out while it has its default
-//! (`skip_serializing_if`), so that old nodes accept the request. Old clients ignore new fields of
-//! a response. Decoding accepts any bytes without a panic, and refuses trailing ones.
+//! messages. A new field of a request is left out while it has its default (`skip_serializing_if`),
+//! so that old nodes accept the request. Old clients ignore new fields of a response. Decoding
+//! accepts any bytes without a panic, and refuses trailing bytes.
 //!
-//! A node refuses fields of a request that it does not know. A client takes an unknown code of a
-//! failure for none.
+//! A node refuses requests with unknown fields. A client ignores unknown failure codes.
 
 #![deny(missing_docs)]
 #![cfg_attr(

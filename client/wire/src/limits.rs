@@ -1,7 +1,7 @@
 //! The size limits of requests, which both the client and the node check.
 //!
-//! The client checks them before it sends, to save a round trip. The node checks them again,
-//! because it does not trust clients. A request that exceeds a limit is refused as a whole.
+//! The client checks before sending, to save a round trip. The node checks again, because clients
+//! are untrusted. A request that exceeds a limit is refused as a whole.
 
 use serde_bytes::ByteBuf;
 use thiserror::Error;
@@ -21,11 +21,12 @@ pub const MAX_ELEMENTS: usize = 1_000;
 pub const MAX_ITEMS: usize = 1_000;
 /// The maximum number of changes to one key in one write: 1,000.
 pub const MAX_EDITS: usize = 1_000;
-/// The same for a write with a fingerprint, which its program cannot split.
+/// Replaces [`MAX_EDITS`] for a write with a fingerprint, because the caller cannot split such a
+/// write.
 const MAX_CONDITIONAL_EDITS: usize = 20_000 + MAX_EDITS;
 /// The maximum number of picks in an excerpt, and of requirements of a write.
 const MAX_PICKS: usize = 1_000;
-/// The bytes of all names and elements in an excerpt.
+/// The maximum total size of the names and elements in an excerpt.
 const MAX_PICKED_BYTES: usize = 256 * 1024;
 /// The longest path to a field of a map: 8 names.
 pub const MAX_DEPTH: usize = 8;
@@ -101,7 +102,7 @@ impl LimitError {
 /// Checks that a bucket's name is 1 to 255 bytes of ASCII letters, digits, `.`, `_`, `-`.
 ///
 /// # Errors
-/// If it does not.
+/// If the name is empty, too long, or contains any other character.
 pub fn validate_bucket_name(name: &str) -> Result<(), LimitError> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let fits = !name.is_empty() && name.len() <= MAX_BUCKET_NAME && name.bytes().all(plain);
@@ -203,7 +204,7 @@ impl WriteRequest {
 /// Checks the number and the sizes of the picks of an excerpt.
 ///
 /// # Errors
-/// If they are too many or too large, or one has no field.
+/// If the picks are too many or too large, or a pick has an empty path.
 pub fn check_picks(picks: &[Pick]) -> Result<(), LimitError> {
     at_most("the excerpt has too many picks", picks.len(), MAX_PICKS)?;
     let mut bytes = 0_usize;
@@ -236,7 +237,8 @@ fn check_field(path: &[ByteBuf]) -> Result<(), LimitError> {
 }
 
 impl LoadRequest {
-    /// Checks the sizes of the keys that it has beside its first write.
+    /// Checks the total number of keys and the sizes in `others`. Does not check the contents of
+    /// `first`.
     ///
     /// # Errors
     /// If anything exceeds its limit, or is missing.
@@ -280,7 +282,7 @@ impl Page {
 /// Checks the path to a field of a map.
 ///
 /// # Errors
-/// If it is longer than [`MAX_DEPTH`], or a name is empty or longer than [`MAX_FIELD_NAME`].
+/// If the path is longer than [`MAX_DEPTH`], or a name is empty or longer than [`MAX_FIELD_NAME`].
 pub fn check_path(path: &[ByteBuf]) -> Result<(), LimitError> {
     at_most("the path has too many fields", path.len(), MAX_DEPTH)?;
     for name in path {
@@ -312,7 +314,7 @@ fn check_elements(elements: &[ByteBuf]) -> Result<(), LimitError> {
 /// Checks one element of a set.
 ///
 /// # Errors
-/// If it exceeds [`MAX_ELEMENT`].
+/// If the element exceeds [`MAX_ELEMENT`].
 pub fn check_element(element: &[u8]) -> Result<(), LimitError> {
     at_most("an element has too many bytes", element.len(), MAX_ELEMENT)
 }
@@ -320,7 +322,7 @@ pub fn check_element(element: &[u8]) -> Result<(), LimitError> {
 /// Checks the size of a context token. Only a node can check its content.
 ///
 /// # Errors
-/// If it exceeds [`MAX_CONTEXT`].
+/// If the token exceeds [`MAX_CONTEXT`].
 pub fn check_context(token: &[u8]) -> Result<(), LimitError> {
     at_most(
         "the context token has too many bytes",

@@ -4,7 +4,7 @@
 //!   0xfd if it insists | 0xfc if it is background work | the message
 //! ```
 //!
-//! No message begins with either byte, and earlier releases are never sent one.
+//! No message begins with either byte. Markers are never sent to earlier releases.
 
 /// How a node should schedule a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

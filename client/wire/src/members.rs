@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use ring::MemberState;
 
-/// The state of a member as one node sees it.
+/// The answering node's view of a member's liveness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberView {
     /// Alive, suspect, down or removed.
     pub state: MemberState,
-    /// For how long, in milliseconds.
+    /// The time spent in this state, in milliseconds.
     pub for_ms: u64,
     /// How suspicious the member's silence is (phi), in hundredths. If the answering node observes
     /// the member, this is its own measurement, else the highest value that an observer has
@@ -26,29 +26,29 @@ pub struct MemberView {
 pub struct Suspecting {
     /// The observer's number.
     pub node: u64,
-    /// Its name.
+    /// The observer's name.
     pub name: String,
     /// How suspicious the silence was (phi), in hundredths.
     pub phi_hundredths: u32,
-    /// How long ago the observer reported it, in milliseconds.
+    /// The age of the observer's report, in milliseconds.
     pub age_ms: u64,
 }
 
-/// What one node knows about a member.
+/// The answering node's information about a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInfo {
     /// The answering node.
     pub asked: u64,
-    /// Its name.
+    /// The answering node's name.
     pub asked_name: String,
-    /// How much the answering node doubts its own health, from 0 to 8. All its timeouts are longer
-    /// by this factor plus one.
+    /// The answering node's local health score, from 0 (healthy) to 8. The node multiplies its
+    /// timeouts by this score plus one.
     pub asked_health: u32,
     /// The member.
     pub node: u64,
     /// The record that the member publishes about itself.
     pub record: RecordInfo,
-    /// The member's state as the answering node sees it.
+    /// The answering node's view of the member's liveness.
     pub view: MemberView,
     /// The heartbeats from the member, if the answering node observes it.
     pub edge: Option<EdgeInfo>,
@@ -57,21 +57,21 @@ pub struct MemberInfo {
 /// The record that a member publishes about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordInfo {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its zone (failure domain).
+    /// The member's zone (failure domain).
     pub zone: String,
-    /// The addresses of its QUIC endpoint as `host:port`, the best one first.
+    /// The member's QUIC addresses as `host:port`, in order of preference.
     pub addresses: Vec<String>,
-    /// Its HTTP address as `host:port`. Empty if it has published none.
+    /// The member's HTTP address as `host:port`. Empty if none is published.
     pub http: String,
-    /// Its weight: its share of the data, relative to the other members.
+    /// The member's share of the data, relative to the other members.
     pub weight: u32,
-    /// When its current incarnation started, by its hybrid logical clock.
+    /// When the current incarnation started, by the member's hybrid logical clock.
     pub boot: u64,
-    /// How often it has refuted a suspicion in this incarnation.
+    /// The number of suspicions that the member has refuted in this incarnation.
     pub refutations: u64,
-    /// How often it has changed this record in this incarnation.
+    /// The number of changes to this record in this incarnation.
     pub version: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The state of a node as it sees itself, without asking others.
+//! The status that a node reports from local knowledge.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{ForeignNode, IndexBuild, Role, Status};
 
-/// What a node knows without asking others. It answers at once, even if other nodes are down.
+/// A node's local status. No peer is contacted, so the answer is immediate even during an outage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The node's own numbers, and how it reaches the other members. Numbers that only the others
-    /// know, such as their rows and disks, are 0.
+    /// The node's own statistics and its connectivity to other members. Statistics that only a peer
+    /// knows, such as the peer's rows and disk usage, are 0.
     pub status: Status,
     /// Whether clients should use this node. `/readyz` reports the same.
     pub ready: bool,
@@ -18,30 +18,30 @@ pub struct NodeStatus {
     pub reasons: Vec<Reason>,
     /// The members that have been missing this node's events for many seconds.
     pub overdue: Vec<Overdue>,
-    /// Its formats. `None` from older nodes.
+    /// The node's formats. `None` from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formats: Option<Formats>,
-    /// Its version, certificates and traffic. Every node with `formats` sends them, as it must:
-    /// a field is known by its position, so only the last ones can be left out.
+    /// The node's version, certificates and traffic. Must be present whenever `formats` is: fields
+    /// are encoded by position, so only trailing fields can be omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vitals: Option<Vitals>,
-    /// Whether it enforces the access rules. Only a node with `formats` can.
+    /// Whether the node enforces the access rules. Always false without `formats`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub enforces_access: bool,
 }
 
-/// What a node tells about itself beside its health.
+/// Operational details of a node, in addition to its health.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vitals {
-    /// The version of its program.
+    /// The version of the node's binary.
     pub version: String,
-    /// Each certificate that it depends on, and when that expires in seconds since the Unix epoch.
+    /// Each certificate that the node depends on, with its expiry in seconds since the Unix epoch.
     pub certificates: Vec<(String, u64)>,
-    /// The free bytes of its disk. `None` if its store is in memory.
+    /// Free disk space. `None` for an in-memory store.
     pub free_bytes: Option<u64>,
-    /// How many reads and writes have failed since it started.
+    /// The number of failed reads and writes since startup.
     pub failures: u64,
-    /// How many reads and writes it has answered since then, by [latency](Self::bucket_of).
+    /// A histogram of the reads and writes answered since startup, by [latency](Self::bucket_of).
     pub latencies: Vec<u64>,
     /// The settings that all nodes should share, with their values.
     pub settings: Vec<(String, String)>,
@@ -49,27 +49,27 @@ pub struct Vitals {
     /// its owners there is not known to have.
     #[serde(default)]
     pub region_lags_ms: Vec<(String, u64)>,
-    /// The nodes of other formings that it has recently met.
+    /// Recently seen nodes of other formings.
     #[serde(default)]
     pub foreign_nodes: Vec<ForeignNode>,
     /// The buckets that have a limit on their size.
     #[serde(default)]
     pub limited_buckets: Vec<LimitedBucket>,
-    /// A member whose wall clock differs so much that the node refuses times to live, and by how
-    /// many milliseconds the node's clock is ahead of it.
+    /// A member whose wall clock differs so much that this node refuses times to live, and this
+    /// node's lead over that clock in milliseconds.
     #[serde(default)]
     pub clock_dispute: Option<(String, i64)>,
-    /// What its process uses. `None` from older nodes.
+    /// The resource usage of the process. `None` from older nodes.
     #[serde(default)]
     pub process: Option<Box<ProcessUsage>>,
-    /// The node itself and some of its clients, if their certificates are not from the newest
-    /// authority that it trusts.
+    /// Holders of certificates that are not from the newest trusted authority: possibly the node
+    /// itself, and some of its clients.
     #[serde(default)]
     pub with_old_authority: Vec<Role>,
-    /// The progress of the vnodes that it is copying from other owners, if there are any.
+    /// The progress of any vnodes being copied from other owners.
     #[serde(default)]
     pub refill: Option<Box<Refill>>,
-    /// Where its memory goes. `None` from older nodes.
+    /// A breakdown of memory usage. `None` from older nodes.
     #[serde(default)]
     pub memory: Option<Box<MemoryUsage>>,
     /// The indexes that the node has not finished building.
@@ -103,44 +103,45 @@ pub struct Refill {
     pub parts_left: u64,
     /// The recent rate of parts.
     pub parts_per_second: u64,
-    /// For how long rows have been due, and none have arrived.
+    /// How long the node has been expecting rows without receiving any.
     pub stalled_seconds: u64,
     /// Whether all of these vnodes wait for `ring resume`.
     pub is_paused: bool,
 }
 
 impl Refill {
-    /// Nobody knows how many rows a vnode has, so progress counts equal parts of its tokens.
+    /// A vnode's row count is unknown in advance, so progress is measured in this many equal parts
+    /// of its token range.
     pub const PARTS_PER_VNODE: u64 = 1 << 32;
 }
 
-/// What the process of a node uses of its machine.
+/// The resource usage of a node's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessUsage {
-    /// Its CPU time since it started, in milliseconds.
+    /// CPU time since startup, in milliseconds.
     pub cpu_ms: u64,
-    /// Its resident memory.
+    /// Resident memory.
     pub memory_bytes: u64,
-    /// How long it has been running, in milliseconds.
+    /// Time since startup, in milliseconds.
     pub uptime_ms: u64,
 }
 
-/// How much of its limit a bucket uses, as one node estimates it.
+/// A node's estimate of a bucket's size, and the bucket's limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitedBucket {
-    /// Its name.
+    /// The bucket's name.
     pub name: String,
-    /// Its bytes at each replica, before compression.
+    /// The bucket's size in bytes at each replica, before compression.
     pub size: u64,
     /// The limit.
     pub max_size: u64,
 }
 
 impl Vitals {
-    /// The number of buckets of latencies.
+    /// The number of buckets in the latency histogram.
     pub const BUCKETS: usize = 96;
 
-    /// Returns the bucket of a latency. Each doubling has four.
+    /// Returns the histogram bucket for a latency. There are four buckets per power of two.
     #[must_use]
     pub fn bucket_of(latency: Duration) -> usize {
         let micros = u32::try_from(latency.as_micros())
@@ -158,17 +159,17 @@ impl Vitals {
     }
 }
 
-/// The format that a node uses, and the newest one that it could use.
+/// A node's active format and newest supported format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Formats {
     /// The format that the cluster has turned on, as far as the node knows.
     pub in_use: u8,
-    /// The newest format that its version supports.
+    /// The newest format that the node's binary supports.
     pub supported: u8,
 }
 
 impl Formats {
-    /// Those of a node that does not report any.
+    /// The formats assumed for a node that reports none.
     pub const UNREPORTED: Self = Self {
         in_use: 2,
         supported: 2,
@@ -178,11 +179,11 @@ impl Formats {
 /// A problem of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
-    /// A name for programs, such as `disk_full`. There may be new ones.
+    /// A machine-readable name, such as `disk_full`. Later versions may add codes.
     pub code: String,
     /// What is wrong, and what still works.
     pub what: String,
-    /// What to do about it.
+    /// The recommended action.
     pub next: String,
     /// Whether the node refuses most or all writes for this reason.
     pub refuses_writes: bool,

@@ -7,13 +7,13 @@ use thiserror::Error;
 
 use crate::OperationId;
 
-/// 48 hexadecimal digits: the 128 bits of the client, then the sequence number.
 impl OperationId {
     /// The sequence number that marks a round of a strong update. A repeated round may carry
     /// another value, and still gets the outcome of its first arrival.
     pub const UPDATE_ROUND: u64 = u64::MAX;
 }
 
+/// 48 hexadecimal digits: the 128 bits of the client, then the sequence number.
 impl fmt::Display for OperationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (high, low) = self.client;
@@ -49,7 +49,7 @@ mod tests {
     use super::{BadOperationId, OperationId};
 
     #[test]
-    fn an_operation_id_survives_its_text() {
+    fn an_operation_id_round_trips_as_text() {
         let id = OperationId {
             client: (1, u64::MAX),
             sequence: 7,

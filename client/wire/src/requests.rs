@@ -21,32 +21,33 @@ use super::watch::WatchRequest;
 use crate::finished::Finished;
 
 /// The time to live of a write that must not expire, whatever the default of its bucket. Older
-/// nodes refuse it.
+/// nodes refuse this value.
 pub const NO_TTL: u64 = u64::MAX;
 
 /// How durable a write must be at each replica that acknowledges it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Durability {
-    /// Applied in the replica's memory. It does not survive a crash of the process.
+    /// Applied in the replica's memory. Does not survive a crash of the process.
     Memory,
-    /// In the log and passed to the operating system. It survives `kill -9`, but not a power loss.
+    /// In the log and passed to the operating system. Survives `kill -9`, but not a power loss.
     Wal,
-    /// On the disk. It survives a power loss.
+    /// Synced to disk. Survives a power loss.
     Synced,
 }
 
 /// The regions in which a request needs its r or w. It makes no difference with a single region.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {
-    /// Only that of the coordinator. Writes reach the others in the background.
+    /// Only the coordinator's region. Writes reach other regions in the background.
     #[default]
     Local,
-    /// Every region. The request waits for the farthest one, and fails while one is cut off.
+    /// Every region. The request waits for the farthest region, and fails while any region is
+    /// unreachable.
     Each,
 }
 
 impl Scope {
-    /// Returns whether it is [`Scope::Local`].
+    /// Returns whether this is [`Scope::Local`].
     #[must_use]
     pub fn is_local(&self) -> bool {
         *self == Self::Local
@@ -62,7 +63,7 @@ pub struct Key {
     pub sort: ByteBuf,
 }
 
-/// The id of an operation. All retries have the same one.
+/// The operation's id, which stays the same across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct OperationId {
     /// The client: 128 random bits, upper half first.
@@ -86,9 +87,9 @@ pub enum Request {
     Topology,
     /// Creates a bucket.
     CreateBucket(CreateBucket),
-    /// Returns the state of the cluster as this node sees it.
+    /// Returns this node's view of the cluster.
     Status,
-    /// Returns what this node knows about one member, and its heartbeats.
+    /// Returns this node's view of a member, including heartbeat statistics.
     MemberInfo {
         /// The member's node id.
         node: u64,
@@ -105,15 +106,15 @@ pub enum Request {
     /// Returns the members that this node cannot reach or considers down. Older nodes do not know
     /// this request and report it as malformed.
     Unreachable,
-    /// Returns what this node knows without asking others. It answers at once, even if other nodes
-    /// are down.
+    /// Returns this node's local status. No peer is contacted, so the answer is immediate even
+    /// during an outage.
     NodeStatus,
     /// Reads the full contents of a key, to write them elsewhere.
     Contents(ContentsRequest),
     /// Shows or changes which nodes own data. Older nodes do not know this request.
     Ring(RingRequest),
-    /// Sets whether the node refuses to coordinate, so that clients use the others. It continues to
-    /// serve the other nodes. Answered by [`Response::NodeStatus`](super::Response::NodeStatus).
+    /// Sets whether the node refuses to coordinate, so that clients use the others. A drained node
+    /// still serves its peers. Answered by [`Response::NodeStatus`](super::Response::NodeStatus).
     /// The node refuses to drain if no other owner would be left to serve some keys.
     Drain(bool),
     /// Drains the node even if requests fail then. Older nodes do not know this request.
@@ -159,9 +160,10 @@ pub enum Request {
     Forming,
     /// Returns the cluster's time. Older nodes do not know this request.
     Time,
-    /// Works for a restore. Older nodes do not know this request.
+    /// Surveys a key or accesses a bucket's notes, for a restore. Older nodes do not know this
+    /// request.
     Restore(RestoreRequest),
-    /// Returns who has used this node recently. Older nodes do not know this request.
+    /// Returns this node's recent traffic. Older nodes do not know this request.
     Traffic,
     /// Returns this node's candidates for a find. Older nodes do not know this request.
     Find(Box<FindRequest>),
@@ -237,7 +239,7 @@ pub struct ReadRequest {
     #[serde(default)]
     pub pr: Option<u8>,
     /// Whether to answer only after more than half of the owners, and at least r, have the returned
-    /// state, so that no later monotonic read returns an older one. Not for pages, counts and
+    /// state, so that no later monotonic read returns an older state. Not for pages, counts and
     /// estimates.
     #[serde(default)]
     pub monotonic: bool,
@@ -249,7 +251,7 @@ pub struct ReadRequest {
 /// The part of a key or field to read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// Everything. An error if it does not fit into a message.
+    /// The whole state. Fails if the state does not fit into a message.
     Whole,
     /// One element of a set.
     Element(ByteBuf),
@@ -259,12 +261,13 @@ pub enum Part {
     Count(Page),
     /// The estimated number of elements in a set, items in a list or field names in a map.
     Estimate,
-    /// Some parts of a whole map. The context of the answer holds only their fingerprint. It is
-    /// empty if the owners could not tell cheaply what else the map has. Older nodes refuse it.
+    /// Selected parts of a map. The returned context holds only the fingerprint of these parts, and
+    /// is empty if the owners could not cheaply determine the map's other contents. Older nodes
+    /// refuse this variant.
     Excerpt(Vec<Pick>),
     /// The next rows of a map that is too large for one message. A slice may end within a nested
     /// map, a set or a list. Only the context of the last slice may be used for a write, and stands
-    /// for all slices. Older nodes refuse it.
+    /// for all slices. Older nodes refuse this variant.
     Slice {
         /// The cursor of the previous slice. Empty for the first.
         cursor: ByteBuf,
@@ -273,7 +276,7 @@ pub enum Part {
     },
 }
 
-/// A page of something ordered.
+/// A range and page size for reading an ordered collection.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
     /// The first entry to include. `None` for the beginning.
@@ -284,7 +287,7 @@ pub struct Page {
     pub reverse: bool,
     /// The cursor of the previous page. `None` for the first page.
     pub cursor: Option<ByteBuf>,
-    /// The maximum number of entries to return. A page may have fewer without being the last one.
+    /// The maximum number of entries to return. A shorter page does not imply the end.
     pub limit: u32,
 }
 
@@ -309,7 +312,7 @@ pub struct ScanRequest {
 }
 
 /// Lists the keys of a bucket in one partition of the ring, in no particular order. The node reads
-/// a limited number of rows for each page, so a page can be empty without being the last one.
+/// a limited number of rows for each page, so a page can be empty without being the last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeysRequest {
     /// The bucket's name.
@@ -336,7 +339,7 @@ pub struct WriteRequest {
     pub partition: ByteBuf,
     /// The changes of each key. Each sort key appears once.
     pub items: Vec<WriteItem>,
-    /// The operation id. All retries have the same one.
+    /// The operation's id, which stays the same across retries.
     pub operation: OperationId,
     /// Milliseconds since the operation was first tried, by the client's monotonic clock.
     pub age_ms: u64,
@@ -344,7 +347,8 @@ pub struct WriteRequest {
     pub ttl_ms: Option<u64>,
     /// How many replicas must have the write. `None` for the bucket's default.
     pub w: Option<u8>,
-    /// How durable the write must be at each of them. `None` for the bucket's default.
+    /// How durable the write must be at each acknowledging replica. `None` for the bucket's
+    /// default.
     pub durability: Option<Durability>,
     /// Whether to return the key's state at the coordinator after the write. Only for one item.
     pub return_value: bool,
@@ -359,13 +363,13 @@ pub struct WriteRequest {
     /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
     #[serde(default)]
     pub scope: Scope,
-    /// The client's finished operations. Only in a write whose id the client keeps to itself, and
-    /// only if the [`Forming`](crate::Forming) allows it: older nodes refuse it.
+    /// The client's finished operations. Set only if this write's id is private to the client, and
+    /// the [`Forming`](crate::Forming) announces support: older nodes refuse this field.
     #[serde(default)]
     pub finished: Option<Finished>,
 }
 
-/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+/// Omits empty trailing fields, which older nodes would reject.
 impl Serialize for WriteRequest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.finished {
@@ -408,19 +412,19 @@ pub struct WriteItem {
     /// Whether to write only if the context covers everything that the coordinator has of the key.
     pub only_if_current: bool,
     /// With `only_if_current`: the condition is instead that the key still has this
-    /// [fingerprint](super::fingerprint_in). Older nodes refuse it.
+    /// [fingerprint](super::fingerprint_in). Older nodes refuse this field.
     #[serde(default)]
     pub fingerprint: Option<u64>,
-    /// Unless it is empty, the fingerprint and the returned state are those of this
-    /// [excerpt](Part::Excerpt). Older nodes refuse it.
+    /// If not empty, restricts the fingerprint and the returned state to this
+    /// [excerpt](Part::Excerpt). Older nodes refuse this field.
     #[serde(default)]
     pub excerpt: Vec<Pick>,
-    /// Further conditions. Older nodes refuse them.
+    /// Further preconditions. Older nodes refuse this field.
     #[serde(default)]
     pub requirements: Vec<Requirement>,
 }
 
-/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+/// Omits empty trailing fields, which older nodes would reject.
 impl Serialize for WriteItem {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.fingerprint {
@@ -444,29 +448,29 @@ impl Serialize for WriteItem {
     }
 }
 
-/// Creates a bucket, or confirms one with the same properties.
+/// Creates a bucket. Also succeeds if the bucket exists with the same properties.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct CreateBucket {
     /// 1 to 255 letters, digits, `.`, `_` and `-`.
     pub name: String,
-    /// The kind of the keys. It never changes.
+    /// The kind of the keys. Cannot be changed later.
     pub kind: Kind,
-    /// The number of replicas of each key, 1 to 7. It never changes.
+    /// The number of replicas of each key, 1 to 7. Cannot be changed later.
     pub n: u8,
-    /// What happens to values that are written concurrently.
+    /// The policy for concurrently written values.
     pub siblings: Siblings,
     /// Whether stand-ins may replace owners that are down, unless a write says otherwise.
     #[serde(default)]
     pub sloppy: bool,
-    /// Its other defaults. Older nodes refuse the request if there are any.
+    /// Further default settings. Older nodes refuse the request unless this is empty.
     #[serde(default)]
     pub settings: Vec<BucketSetting>,
-    /// Lets its keys expire as a whole. It never changes. Older nodes refuse it.
+    /// Makes keys expire as a whole. Cannot be changed later. Older nodes refuse this field.
     #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
 }
 
-/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+/// Omits empty trailing fields, which older nodes would reject.
 impl Serialize for CreateBucket {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.key_expiry {

@@ -51,7 +51,7 @@ pub enum Response {
     Bucket(Bucket),
     /// The state of the cluster.
     Status(Status),
-    /// What the node knows about a member.
+    /// The node's information about a member.
     MemberInfo(MemberInfo),
     /// All vnodes of the node, in order of their ids.
     Vnodes(Vec<VnodeStatus>),
@@ -67,7 +67,7 @@ pub enum Response {
     NodeStatus(NodeStatus),
     /// A page of a key's full contents.
     Contents(ContentsResponse),
-    /// The ring, the plan for it, and the nodes' progress.
+    /// The ring, the staged plan, and the nodes' progress.
     Ring(Box<RingReport>),
     /// The access rules.
     AccessList(AccessList),
@@ -95,7 +95,7 @@ pub enum Response {
     Restore(RestoreResponse),
     /// The details of a bucket whose keys expire as a whole.
     ExpiringBucket(BucketDetails, KeyExpiry),
-    /// Who has used the node recently.
+    /// The node's recent traffic.
     Traffic(TrafficReport),
     /// The indexes of a bucket.
     Indexes(Vec<Index>),
@@ -195,11 +195,11 @@ pub struct Item {
 /// A field of a map. A name can have one field of each kind.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Field {
-    /// Its name.
+    /// The field's name.
     pub name: ByteBuf,
-    /// Its kind.
+    /// The field's kind.
     pub kind: Kind,
-    /// Its state.
+    /// The field's state.
     pub state: State,
     /// Whether the field is a register that shows a [default](crate::Mutation::PutDefault).
     #[serde(default)]
@@ -235,9 +235,9 @@ pub struct ScanResponse {
 /// A key in a scan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScannedKey {
-    /// Its sort key.
+    /// The sort key.
     pub sort: ByteBuf,
-    /// Its state.
+    /// The key's state.
     pub state: State,
     /// The context token for a write that is based on this state.
     pub context: ByteBuf,
@@ -283,13 +283,13 @@ pub struct WriteResponse {
 /// A bucket's properties.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
-    /// Its name.
+    /// The bucket's name.
     pub name: String,
-    /// Its kind.
+    /// The kind of the bucket's keys.
     pub kind: Kind,
     /// The number of replicas of each key.
     pub n: u8,
-    /// What happens to values that are written concurrently.
+    /// The policy for concurrently written values.
     pub siblings: Siblings,
     /// The default r of reads; 0 in a [strong](Bucket::is_strong) bucket.
     pub r: u8,
@@ -303,8 +303,8 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Returns whether it holds strong keys and leases. Its kind is [`Kind::Value`] then, and its r
-    /// is 0: the first release decodes neither another kind nor another field.
+    /// Returns whether the bucket holds strong keys and leases. Such a bucket is encoded as
+    /// [`Kind::Value`] with r = 0, because the first release cannot decode a new kind or field.
     #[must_use]
     pub fn is_strong(&self) -> bool {
         self.r == 0
@@ -312,7 +312,7 @@ impl Bucket {
 }
 
 /// The map of the cluster, by which clients route requests. Clients of the first release refuse a
-/// map with more than four fields, so what else a client must know belongs in [`Forming`].
+/// map with more than four fields, so any further information for clients belongs in [`Forming`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
     /// The cluster id, 16 bytes.
@@ -323,8 +323,8 @@ pub struct Topology {
     pub members: Vec<MemberAddress>,
     /// All buckets.
     pub buckets: Vec<Bucket>,
-    /// What the fields above leave out if members have regions. They describe one region alone, so
-    /// that older clients stay there.
+    /// The rest of a multi-region cluster. The fields above describe a single region, so that older
+    /// clients stay in that region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regions: Option<AllRegions>,
 }
@@ -343,15 +343,15 @@ pub struct AllRegions {
 /// The addresses of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberAddress {
-    /// Its node id.
+    /// The member's node id.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// The addresses of its QUIC endpoint as `host:port`, the best one first.
+    /// The member's QUIC addresses as `host:port`, in order of preference.
     pub addresses: Vec<String>,
 }
 
-/// The state of the cluster as one node sees it.
+/// The answering node's view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// The cluster id, 16 bytes.
@@ -366,61 +366,60 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
 }
 
-/// A member as the answering node sees it.
+/// The answering node's view of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// Its node id.
+    /// The member's node id.
     pub node: u64,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its zone (failure domain).
+    /// The member's zone (failure domain).
     pub zone: String,
-    /// The address of its QUIC endpoint as `host:port`.
+    /// The member's QUIC address as `host:port`.
     pub address: String,
-    /// Whether the answering node can reach it: its calls to the member succeed, and the members do
-    /// not consider it down.
+    /// Whether the answering node's calls to the member succeed, and the cluster does not consider
+    /// the member down.
     pub reachable: bool,
-    /// Why it cannot be reached, or what it is doing.
+    /// The reason why the member is unreachable, or its current activity.
     pub note: String,
     /// The round-trip time in microseconds. 0 if unknown.
     pub rtt_us: u64,
-    /// How many vnodes it owns, for the default n.
+    /// The number of vnodes that the member owns, for the default n.
     pub vnodes: u32,
-    /// How many of its vnodes are catching up after a crash. They do not count for reads.
+    /// The number of vnodes that are catching up after a crash, and so do not count for reads.
     pub catching_up: u32,
-    /// About how many rows it has.
+    /// The approximate number of stored rows.
     pub rows: u64,
-    /// How many bytes it uses on its disk.
+    /// The disk space in use.
     pub disk_bytes: u64,
-    /// How many client reads it has coordinated since it started.
+    /// The number of client reads coordinated since startup.
     pub reads: u64,
-    /// How many client writes it has coordinated since it started.
+    /// The number of client writes coordinated since startup.
     pub writes: u64,
     /// How many dots this member has and the answering node lacks, in the vnodes that both own.
     pub missing_here: u64,
     /// How many dots the answering node has and this member lacks, in the vnodes that both own.
     pub missing_there: u64,
-    /// Its state as the answering node sees it.
+    /// The answering node's view of the member's liveness.
     #[serde(default)]
     pub view: MemberView,
-    /// The hints that it keeps as a stand-in for owners that are down.
+    /// The hints that the member keeps as a stand-in for owners that are down.
     #[serde(default)]
     pub hints: Vec<HintStatus>,
-    /// How many of its vnodes are in quarantine because they are damaged.
+    /// The number of vnodes quarantined because of damage.
     #[serde(default)]
     pub vnodes_quarantined: u32,
-    /// The results of its scrubs.
+    /// The results of the member's scrubs.
     #[serde(default)]
     pub scrub: ScrubStatus,
-    /// How far its wall clock is ahead of the cluster's median time, in milliseconds. 0 if they
-    /// agree. The node uses the median.
+    /// How far the member's wall clock is ahead of the cluster's median time, in milliseconds. 0 if
+    /// they agree. The node uses the median.
     #[serde(default)]
     pub clock_ahead_ms: i64,
-    /// For how many partitions it has hints that are damaged or unreadable. These are not handed
-    /// over.
+    /// The number of partitions with damaged or unreadable hints. Such hints are not handed over.
     #[serde(default)]
     pub hints_damaged: u32,
-    /// Its region. Empty if no member has one.
+    /// The member's region. Empty in a cluster without regions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub region: String,
 }
@@ -437,8 +436,8 @@ pub struct ScrubStatus {
     pub alarms: u64,
     /// How many ranges of rows could not be compared. The next pass tries them again.
     pub given_up: u64,
-    /// For how long, in milliseconds, at least one of its vnodes has not been found equal to all
-    /// other owners. Counted from the node's start if that has never happened.
+    /// The longest time, in milliseconds, since any local vnode was found equal to all other
+    /// replicas. Counted from startup for a vnode that has never been found equal.
     pub unagreed_ms: u64,
 }
 
@@ -447,19 +446,19 @@ pub struct ScrubStatus {
 pub struct VnodeStatus {
     /// The partition of the ring.
     pub ring_partition: u32,
-    /// The number of replicas of the keys in it.
+    /// The number of replicas of the vnode's keys.
     pub n: u8,
     /// The number of other owners.
     pub others: u8,
-    /// Whether it is catching up. It may then lack writes that it has acknowledged, and does not
+    /// Whether the vnode is catching up. Such a vnode may lack acknowledged writes, and does not
     /// count for reads.
     pub catching_up: bool,
-    /// Why it is in quarantine. Empty if it is not damaged.
+    /// The reason for the vnode's quarantine. Empty if the vnode is undamaged.
     pub damage: String,
-    /// How long ago, in milliseconds, all its rows were last found equal to those of all other
-    /// owners. `None` if that has not happened since the node started.
+    /// Milliseconds since all rows were last found equal on all owners. `None` if that has not
+    /// happened since the node started.
     pub agreed_ms_ago: Option<u64>,
-    /// Whether it does not vote on strong keys yet.
+    /// Whether the vnode is still recovering, and cannot vote on strong keys yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovers_votes: bool,
 }
@@ -471,7 +470,7 @@ pub struct HintStatus {
     pub node: u64,
     /// How many writes the owner may not have durably yet.
     pub events: u64,
-    /// About how many bytes they take, together with hints for other owners of the same keys.
+    /// The approximate size of the hints, including hints for other owners of the same keys.
     pub bytes: u64,
     /// The age of the oldest hint, in milliseconds.
     pub age_ms: u64,
@@ -488,7 +487,7 @@ pub struct Inspection {
     pub partition: u32,
     /// One entry for each owner, in the order of the preference list.
     pub replicas: Vec<ReplicaState>,
-    /// A sentence that says whether the replicas are equal, and if not, which one lacks what.
+    /// A sentence that says whether the replicas are equal, or how they differ.
     pub verdict: String,
     /// Whether all owners answered and are equal.
     pub equal: bool,
@@ -499,17 +498,17 @@ pub struct Inspection {
 pub struct ReplicaState {
     /// The owner.
     pub node: u64,
-    /// Its name.
+    /// The owner's name.
     pub name: String,
-    /// Why it did not answer. Empty if it did.
+    /// The reason why the owner did not answer. Empty on success.
     pub error: String,
-    /// Whether it is catching up, so that it does not count for reads.
+    /// Whether the replica is catching up, and so does not count for reads.
     pub catching_up: bool,
-    /// Its rows of the key.
+    /// The key's rows at this replica.
     pub rows: Vec<RowState>,
     /// The vnode's clock as text, with one entry for each actor.
     pub clock: Vec<String>,
-    /// The dots of this key that other replicas have seen but this one has not, as text.
+    /// The dots of this key that other replicas have seen but this replica has not, as text.
     pub lacks: Vec<String>,
 }
 
@@ -532,13 +531,13 @@ pub struct RowState {
 /// One version of a row.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct VersionState {
-    /// Its dot as text.
+    /// The version's dot as text.
     pub dot: String,
-    /// Its timestamp in milliseconds since the Unix epoch.
+    /// The version's timestamp in milliseconds since the Unix epoch.
     pub hlc_ms: u64,
-    /// The operation that wrote it, as text. Empty if unknown.
+    /// The operation that wrote the version, as text. Empty if unknown.
     pub operation: String,
-    /// Its expiry in milliseconds since the Unix epoch. `None` if it does not expire.
+    /// The version's expiry in milliseconds since the Unix epoch. `None` for no expiry.
     pub expires_ms: Option<u64>,
     /// The bytes of a value, register or item. For everything else its meaning as text.
     pub body: ByteBuf,

@@ -1,28 +1,28 @@
-//! What a restore asks of the nodes besides reads and writes.
+//! The requests that a restore needs in addition to reads and writes.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{Key, OperationId, Scope};
 
-/// A request of a restore. It always needs a majority of the owners.
+/// A request from a restore. The quorum is always a majority of the owners.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreRequest {
     /// The bucket's name.
     pub bucket: String,
-    /// What to do.
+    /// The operation to perform.
     pub action: RestoreAction,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
 }
 
-/// What a [`RestoreRequest`] does.
+/// The operation of a [`RestoreRequest`].
 ///
-/// The *notes* of a bucket are a set that no read, listing, watch or backup shows. Restores keep
-/// their progress in it, and exclude each other by it. An emptied bucket has no notes.
+/// A bucket's *notes* are a set that is hidden from reads, listings, watches and backups. Restores
+/// use notes for checkpoints and mutual exclusion. Emptying a bucket removes its notes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreAction {
-    /// Passes over the next rows of a key of any size, and continues this survey.
+    /// Scans the next rows of a key of any size, and adds the findings to the survey.
     Survey(Key, KeySurvey),
     /// Reads all notes.
     ReadNotes,
@@ -30,15 +30,15 @@ pub enum RestoreAction {
     WriteNotes(NotesChange),
 }
 
-/// What the rows of a key have shown so far. The default begins a survey.
+/// The accumulated result of scanning a key's rows. Start with the default value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySurvey {
-    /// A context that covers them.
+    /// A context that covers the rows scanned so far.
     pub context: ByteBuf,
-    /// Whether some belong to a remove-wins set or a bounded counter. Those remain when the key
-    /// looks empty.
+    /// Whether any row belongs to a remove-wins set or a bounded counter. Such rows remain even
+    /// when the key reads as empty.
     pub has_remains: bool,
-    /// Where the survey continues. `None` in an answer at its end.
+    /// The cursor for the next request. `None` in the final response.
     pub next: Option<ByteBuf>,
 }
 
@@ -47,11 +47,11 @@ pub struct KeySurvey {
 pub struct NotesChange {
     /// The notes to add.
     pub add: Vec<ByteBuf>,
-    /// Those to remove.
+    /// The notes to remove.
     pub remove: Vec<ByteBuf>,
-    /// When the added ones expire, in milliseconds from now.
+    /// The time to live of the added notes, in milliseconds.
     pub ttl_ms: u64,
-    /// The id that its retries repeat.
+    /// The operation's id, which stays the same across retries.
     pub operation: OperationId,
     /// The regions in which the majority is needed.
     pub scope: Scope,
@@ -72,7 +72,7 @@ impl RestoreRequest {
     /// The partition key whose owners keep the notes of a bucket.
     pub const NOTES_KEY: &[u8] = b"restore";
 
-    /// Returns the partition key whose owners serve it.
+    /// Returns the partition key by which the request is routed.
     #[must_use]
     pub fn partition_key(&self) -> &[u8] {
         match &self.action {

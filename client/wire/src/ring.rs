@@ -1,4 +1,4 @@
-//! Changing which nodes own data: what operators plan, and the nodes' progress.
+//! Messages for planning ownership changes and following their progress.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -14,18 +14,18 @@ pub enum RingRequest {
     Stage(Vec<RoleChange>),
     /// Discards the staged changes.
     Revert,
-    /// Applies the plan. The node refuses one that can lose acknowledged writes, or that lowers the
-    /// default w of a bucket.
+    /// Applies the plan. The node refuses a plan that can lose acknowledged writes, or that lowers
+    /// the default w of a bucket.
     Apply,
     /// Sets whether and how fast data moves to new owners.
     Transfers {
-        /// Whether to pause the change. `None` leaves it unchanged.
+        /// Whether to pause the change. `None` keeps the current setting.
         is_paused: Option<bool>,
         /// The maximum rate at which a node receives new vnodes, in bytes per second. 0 means no
-        /// limit, and `None` leaves it unchanged.
+        /// limit, and `None` keeps the current setting.
         bytes_per_second: Option<u64>,
     },
-    /// Applies the plan even if it does this harm. Older nodes do not know this request.
+    /// Applies the plan despite the accepted harm. Older nodes do not know this request.
     ApplyAccepting(AcceptedHarm),
     /// Lets strong keys continue in the partitions in which most owners have lost their data.
     /// Acknowledged writes may be lost there. Older nodes do not know this request.
@@ -48,9 +48,9 @@ pub enum RoleChange {
     Join {
         /// The node.
         node: u64,
-        /// Its weight. `None` for the one in its configuration.
+        /// The node's weight. `None` for the configured weight.
         weight: Option<u32>,
-        /// Its zone. `None` for the one in its configuration.
+        /// The node's zone. `None` for the configured zone.
         zone: Option<String>,
     },
     /// The node hands over its data. It stays in the cluster, and can be stopped afterwards.
@@ -58,8 +58,8 @@ pub enum RoleChange {
         /// The node.
         node: u64,
     },
-    /// The node is removed, and can never rejoin. If it still answers, it hands over its data
-    /// first. Otherwise the others restore its copies.
+    /// Removes the node permanently. A reachable node hands over its data first. Otherwise the
+    /// other owners rebuild the lost replicas.
     Remove {
         /// The node.
         node: u64,
@@ -75,7 +75,7 @@ pub enum RoleChange {
     Weight {
         /// The node.
         node: u64,
-        /// Its share, relative to those of the others.
+        /// The node's share, relative to the other nodes.
         weight: u32,
     },
     /// The node is in another zone (failure domain).
@@ -87,7 +87,7 @@ pub enum RoleChange {
     },
 }
 
-/// The ring, the plan for it, and the nodes' progress.
+/// The ring, the staged plan, and the nodes' progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingReport {
     /// The answering node.
@@ -98,7 +98,7 @@ pub struct RingReport {
     pub staged: ByteBuf,
     /// The numbers of replicas that buckets use.
     pub counts: Vec<u8>,
-    /// All nodes that the answering node knows, including removed ones.
+    /// All known nodes, including removed nodes.
     pub nodes: Vec<RingNode>,
     /// The last applied plans, newest first.
     pub applied: Vec<AppliedChange>,
@@ -114,30 +114,30 @@ pub struct RingReport {
     pub retiring: Vec<u64>,
 }
 
-/// A node as the answering node sees it.
+/// The answering node's view of a node in the ring.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingNode {
-    /// Its id.
+    /// The node's id.
     pub node: u64,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Whether it can be reached.
+    /// Whether the node is reachable.
     pub is_up: bool,
-    /// Its progress with the newest layout: 0 if it has not heard of it, 1 when it writes to the
-    /// new owners, 2 when its new vnodes have their data, 3 when it is done.
+    /// The node's progress with the newest layout: 0 = unaware, 1 = writing to the new owners, 2 =
+    /// new vnodes have their data, 3 = done.
     pub stage: u8,
 }
 
 /// A plan that was applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedChange {
-    /// When, in milliseconds since the Unix epoch.
+    /// When the plan was applied, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
     /// The node that was asked.
     pub by: u64,
     /// The roles, encoded as `MessagePack` by `ring`.
     pub roles: ByteBuf,
-    /// Who has applied it. `None` for a plan from before `starling upgrade finish`.
+    /// The operator who applied the plan. `None` for a plan from before `starling upgrade finish`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<Role>,
 }

@@ -54,7 +54,7 @@ impl SessionRequest {
     /// Checks the number and size of the tokens.
     ///
     /// # Errors
-    /// If there are more than [`MAX_SEEN`], or more than [`MAX_CONTEXT`] bytes of them.
+    /// If there are more than [`MAX_SEEN`] tokens, or their total size exceeds [`MAX_CONTEXT`].
     pub fn check(&self) -> Result<(), LimitError> {
         at_most(
             "the request has too many session tokens",

@@ -7,8 +7,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// What happens to values that are written concurrently. It applies
-/// to values, both as keys and as fields of maps; other kinds merge concurrent writes.
+/// The policy for concurrently written values. Applies to values, both as keys and as fields of
+/// maps; other kinds merge concurrent writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Siblings {
     /// All values are kept as siblings, up to this many; nodes may have a lower limit. A put that

@@ -10,7 +10,7 @@ use super::requests::{Key, OperationId};
 
 /// The shortest time to live of a lease, in milliseconds: a second.
 pub const MIN_LEASE_MS: u32 = 1_000;
-/// The longest one: an hour.
+/// The longest time to live of a lease, in milliseconds: an hour.
 pub const MAX_LEASE_MS: u32 = 3_600_000;
 /// The longest time to live of a strong key that all releases accept, in milliseconds: a day.
 pub const MAX_STRONG_TTL_MS: u32 = 86_400_000;
@@ -27,7 +27,7 @@ pub struct StrongRequest {
     pub bucket: String,
     /// The key, or the name of the lease. A key and a lease of one name are independent.
     pub key: Key,
-    /// What to do.
+    /// The operation to perform.
     pub action: StrongAction,
     /// The id of a write, the same in all retries. For a lease it names the acquisition.
     pub operation: OperationId,
@@ -37,7 +37,7 @@ pub struct StrongRequest {
     pub timeout_ms: u32,
 }
 
-/// What a [`StrongRequest`] does.
+/// The operation of a [`StrongRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StrongAction {
     /// Reads the key.
@@ -48,10 +48,11 @@ pub enum StrongAction {
         value: Option<ByteBuf>,
         /// The condition.
         condition: Precondition,
-        /// The time to live of the value, in milliseconds. Older nodes refuse it.
+        /// The time to live of the value, in milliseconds. Older nodes refuse this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl_ms: Option<u32>,
-        /// What `ttl_ms` cannot say. That is then only a placeholder. Older nodes refuse it.
+        /// An expiry that `ttl_ms` cannot express. If set, `ttl_ms` is only a placeholder. Older
+        /// nodes refuse this field.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         extended_ttl: Option<StrongTtl>,
     },
@@ -62,16 +63,16 @@ pub enum StrongAction {
 /// When the value of a write expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StrongTtl {
-    /// After so many milliseconds.
+    /// After this many milliseconds.
     After(u64),
-    /// When the value that it replaces would have, if at all.
+    /// Keeps the expiry of the replaced value, if any.
     Keep,
 }
 
-/// What must hold for a write to be applied.
+/// The condition under which a write is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Precondition {
-    /// Nothing.
+    /// The write is unconditional.
     None,
     /// The key has no value.
     Absent,
@@ -79,12 +80,12 @@ pub enum Precondition {
     Version(u64),
 }
 
-/// What is done with a lease.
+/// An operation on a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseAction {
-    /// Takes the lease if it is free. Sent again, it keeps the lease or the place in the queue.
+    /// Acquires the lease if free. Repeating the request keeps the lease or the place in the queue.
     Acquire {
-        /// For how long after this request, in milliseconds.
+        /// The lease's duration from this request, in milliseconds.
         ttl_ms: u32,
         /// A note about the holder, which other clients can see.
         note: String,
@@ -96,29 +97,29 @@ pub enum LeaseAction {
     Renew,
     /// Gives up the lease, or the place in the queue.
     Release,
-    /// Only reads who holds it.
+    /// Returns the current holder without changing the lease.
     Show,
 }
 
 /// The answer to a [`StrongRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StrongResponse {
-    /// What a key holds.
+    /// The result of reading a key.
     Entry {
-        /// Its value, if it has one.
+        /// The key's value, if any.
         value: Option<ByteBuf>,
-        /// The version of the value; 0 without one.
+        /// The value's version, or 0 if the key has no value.
         version: u64,
-        /// The milliseconds that the value has left, if it expires.
+        /// The value's remaining time to live in milliseconds, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl_ms: Option<u32>,
-        /// The same, if they do not fit into `ttl_ms`.
+        /// The remaining time to live, if too large for `ttl_ms`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         long_ttl_ms: Option<u64>,
     },
     /// The outcome of a write.
     Written {
-        /// Whether its condition held.
+        /// Whether the precondition held.
         is_applied: bool,
         /// The version of the key right afterwards; 0 without a value.
         version: u64,
@@ -127,9 +128,9 @@ pub enum StrongResponse {
     },
     /// Who holds a lease now.
     Lease {
-        /// `None` if nobody does.
+        /// The holder, or `None` if the lease is free.
         holder: Option<LeaseHolder>,
-        /// Whether it is the acquisition that has asked.
+        /// Whether the requesting acquisition holds the lease.
         is_own: bool,
     },
 }
@@ -137,9 +138,9 @@ pub enum StrongResponse {
 /// The holder of a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseHolder {
-    /// Its fencing token, which is greater than that of every earlier holder.
+    /// The holder's fencing token, which is greater than that of every earlier holder.
     pub fencing_token: u64,
-    /// What it has said about itself.
+    /// The note that the holder passed when acquiring the lease.
     pub note: String,
     /// How many clients wait for the lease.
     pub waiters: u32,
@@ -202,7 +203,7 @@ impl StrongAction {
         }
     }
 
-    /// Returns whether it changes nothing.
+    /// Returns whether the action is read-only.
     #[must_use]
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Get | Self::Lease(LeaseAction::Show))
@@ -217,7 +218,7 @@ impl StrongAction {
         }
     }
 
-    /// Returns what it does, in one word.
+    /// Returns a short label for the type of action.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -240,7 +241,7 @@ impl LeaseAction {
 }
 
 impl Precondition {
-    /// Returns whether it holds for a key with this version, which is 0 without a value.
+    /// Evaluates the precondition against a key's version, which is 0 if the key has no value.
     #[must_use]
     pub fn holds_for(self, version: u64) -> bool {
         match self {

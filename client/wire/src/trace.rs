@@ -1,4 +1,4 @@
-//! What travels beside a message for the sake of tracing.
+//! Tracing metadata that is sent in front of a message.
 //!
 //! ```text
 //!   request     0xfe | u8 explains | u128 trace | u64 span | the message    big endian; 0 for none
@@ -20,12 +20,12 @@ pub struct TraceParent {
     pub span: u64,
 }
 
-/// What the sender of a request wants traced. By default nothing, which takes no bytes.
+/// The tracing options of a request. The default traces nothing and adds no bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Envelope {
     /// The span to which the spans of the receiver belong.
     pub parent: Option<TraceParent>,
-    /// Whether the response is to say where the time went.
+    /// Whether the response should include a breakdown of its latency.
     pub explains: bool,
 }
 
@@ -57,7 +57,7 @@ impl fmt::Display for TraceParent {
 }
 
 impl Envelope {
-    /// Returns whether nothing is wanted.
+    /// Returns whether no tracing is requested.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self == Self::default()
@@ -76,7 +76,7 @@ impl Envelope {
         frame.into()
     }
 
-    /// Takes the envelope off a request, if it has one.
+    /// Strips the envelope from a request. Returns the default if there is no complete envelope.
     pub fn open(frame: &mut Bytes) -> Self {
         if frame.first() != Some(&MARKER) || frame.len() < LENGTH {
             return Self::default();
@@ -89,7 +89,7 @@ impl Envelope {
     }
 }
 
-/// Puts an explanation in front of a response. One of more than 64 KiB is left out.
+/// Prepends an explanation to a response. An explanation of 64 KiB or more is omitted.
 #[must_use]
 pub fn add_explanation(text: &str, response: Bytes) -> Bytes {
     match u16::try_from(text.len()) {
@@ -105,7 +105,7 @@ pub fn add_explanation(text: &str, response: Bytes) -> Bytes {
     }
 }
 
-/// Takes the explanation off a response, if it has one.
+/// Strips and returns a response's explanation, if present.
 pub fn take_explanation(frame: &mut Bytes) -> Option<String> {
     let (&[MARKER, high, low], rest) = frame.split_first_chunk()? else {
         return None;
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_comes_out_as_it_went_in_and_a_cut_envelope_is_none() {
+    fn envelopes_round_trip_and_truncated_envelopes_are_ignored() {
         let message = Bytes::from_static(b"\x01message");
         assert_eq!(Envelope::default().wrap(message.clone()), message);
         let envelope = Envelope {

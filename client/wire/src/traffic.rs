@@ -1,4 +1,5 @@
-//! Who has used a node in the last seconds, and which keys. Older nodes do not report this.
+//! A node's traffic in the last seconds, by bucket, client and key. Older nodes do not report
+//! traffic.
 
 use std::ops::AddAssign;
 
@@ -6,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::requests::Key;
 
-/// The requests that a node has answered recently, estimated from a sample of them. Each list has
-/// its busiest entries, the busiest first.
+/// A node's recent requests, estimated by sampling. Each list holds the busiest entries in
+/// descending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficReport {
     /// The time that the report covers, in milliseconds.
@@ -25,24 +26,24 @@ pub struct TrafficReport {
 /// A key that gets many requests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HotKey {
-    /// Its bucket.
+    /// The key's bucket.
     pub bucket: String,
     /// The key. `None` without the right to read the bucket.
     pub key: Option<Key>,
-    /// The client that has sent the most of its requests.
+    /// The client that sent the most requests for the key.
     pub client: String,
     /// The requests of all clients.
     pub usage: Usage,
 }
 
-/// An estimate of some requests.
+/// Estimated request counts and bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Those that change nothing.
+    /// The number of read-only requests.
     pub reads: u64,
-    /// The others.
+    /// The number of all other requests.
     pub writes: u64,
-    /// Those of both that were refused or have failed.
+    /// The number of reads and writes that were refused or failed.
     pub failures: u64,
     /// The bytes of the requests and of their responses.
     pub bytes: u64,

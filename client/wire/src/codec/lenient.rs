@@ -10,11 +10,11 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
-/// A deserializer, or an access to parts of a value, with this behaviour.
+/// Wraps a serde deserializer or accessor so that extra struct fields are skipped at any depth.
 #[derive(Debug)]
 pub struct Lenient<T>(pub T);
 
-/// Forwards what it visits, and wraps what contains other values.
+/// Forwards to `visitor`, wrapping each nested deserializer in [`Lenient`].
 struct LenientVisitor<V> {
     visitor: V,
     is_struct: bool,

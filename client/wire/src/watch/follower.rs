@@ -1,5 +1,6 @@
-//! What a watch decides for one partition of the ring: which owner it polls, what it delivers, and
-//! when it gives up its cursor. The client library and the simulator drive this machine.
+//! The client-side state machine of a watch on one ring partition. It chooses the owner to poll,
+//! delivers events, and resets a lost cursor. The client library and the simulator both drive this
+//! machine.
 
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use super::{MAX_WAIT_MS, ResetRule, WatchEvent, WatchResponse, WatchStart};
 use crate::mutants::{Mutant, is_active};
 use ring::NodeId;
 
-/// Follows one partition. It asks the owners in rounds, one after the other, until one continues
-/// the cursor.
+/// Follows one partition. Each round polls the owners in turn until an owner can continue from the
+/// cursor.
 #[derive(Debug, Clone)]
 pub struct WatchFollower {
     start: WatchStart,
@@ -27,17 +28,19 @@ struct Round {
     has_final_failure: bool,
 }
 
-/// What the driver of a [`WatchFollower`] does next.
+/// The next action for the driver of a [`WatchFollower`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FollowerStep {
     /// Polls this owner, and passes on the result.
     Poll(NodeId),
     /// Hands these events to the program with the cursor, and then begins a round.
     Deliver {
-        /// The events. There are none in the batch that announces a reset: its empty cursor must be
-        /// saved first, or a crash could leave an emptied copy with a cursor that is continued.
+        /// The events. Empty in the batch that announces a reset: the program must save the empty
+        /// cursor before clearing its copy, or a crash could leave an empty copy with an old cursor
+        /// that still works.
         events: Vec<WatchEvent>,
-        /// They begin a snapshot, so the program forgets the partition first.
+        /// Whether the events start a snapshot, so that the program must first clear its copy of
+        /// the partition.
         is_first: bool,
     },
     /// Begins a round at once.
@@ -51,7 +54,7 @@ pub enum FollowerStep {
 /// Why a poll has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PollFailure {
-    /// The watch cannot go on, unless another owner knows better.
+    /// A permanent error. The watch ends unless another owner continues from the cursor.
     Final,
     /// The owner has a page, which too few others have confirmed.
     Unconfirmed,
@@ -91,8 +94,8 @@ impl WatchFollower {
         self.rule.is_pending()
     }
 
-    /// Returns how long the next poll waits for a change. It renews the cursor long before that is
-    /// too old.
+    /// Returns the long-poll duration of the next request. An eighth of `keep` at most, so that the
+    /// cursor is renewed long before expiry.
     #[must_use]
     pub fn wait_ms(&self) -> u32 {
         let eighth = u32::try_from(self.keep.as_millis() / 8).unwrap_or(u32::MAX);
@@ -103,7 +106,7 @@ impl WatchFollower {
         }
     }
 
-    /// Begins a round over these owners, the best one first.
+    /// Starts a round over `owners`, which are in order of preference.
     pub fn begin_round(&mut self, now: Duration, owners: Vec<NodeId>) -> FollowerStep {
         self.round = Round {
             owners,
@@ -134,6 +137,7 @@ impl WatchFollower {
         self.ask_next(now)
     }
 
+    /// Polls the next owner. After the last owner, decides whether to fail, reset or pause.
     fn ask_next(&mut self, now: Duration) -> FollowerStep {
         let round = &mut self.round;
         if let Some(&owner) = round.owners.get(round.asked) {

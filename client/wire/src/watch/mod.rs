@@ -16,9 +16,9 @@ pub use reset::ResetRule;
 
 /// The longest that a poll waits for a change, in milliseconds.
 pub const MAX_WAIT_MS: u32 = 30_000;
-/// The shortest time for which a watch can have changes kept, in milliseconds: a second.
+/// The shortest retention of changes that a watch may request, in milliseconds: a second.
 pub const MIN_KEEP_MS: u64 = 1_000;
-/// The longest such time: a week.
+/// The longest retention of changes that a watch may request, in milliseconds: a week.
 pub const MAX_KEEP_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
 /// One poll of a watch.
@@ -30,24 +30,24 @@ pub struct WatchRequest {
     pub scope: WatchScope,
     /// Where to begin.
     pub start: WatchStart,
-    /// How many owners must hold what the answer shows. `None` for the bucket's default.
+    /// How many owners must hold the returned state. `None` for the bucket's default.
     pub r: Option<u8>,
     /// For how long the cursor of the answer must stay usable, in milliseconds.
     pub keep_ms: u64,
     /// How long to wait if nothing has changed, in milliseconds.
     pub wait_ms: u32,
-    /// How long the node may take beside that, in milliseconds.
+    /// How long the node may take in addition to `wait_ms`, in milliseconds.
     pub timeout_ms: u32,
 }
 
-/// The keys of a poll. They lie in one partition of the ring.
+/// The keys that a poll covers, all within one ring partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatchScope {
     /// All keys in this partition of the ring.
     Partition(u32),
     /// One key.
     Key(Key),
-    /// The keys from one on with the same partition key.
+    /// A range of sort keys under one partition key.
     Range {
         /// The first key.
         from: Key,
@@ -72,7 +72,7 @@ pub enum WatchStart {
 pub enum WatchResponse {
     /// The next events.
     Page(WatchPage),
-    /// The cluster has changed while the poll waited. Send it again.
+    /// The cluster changed during the wait. Repeat the poll.
     Interrupted,
     /// This owner cannot continue the cursor yet.
     Behind,
@@ -93,23 +93,23 @@ pub struct WatchPage {
     pub is_caught_up: bool,
 }
 
-/// What has become of a key.
+/// A change to a watched key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatchEvent {
-    /// It has this state.
+    /// The key has a new state.
     Changed {
         /// The key.
         key: Key,
-        /// Its state.
+        /// The key's state.
         state: State,
         /// The context token for a write that is based on this state.
         context: ByteBuf,
-        /// When all of it has expired, in milliseconds since the Unix epoch.
+        /// When the last of the key's contents expires, in milliseconds since the Unix epoch.
         expires_ms: Option<u64>,
     },
-    /// It was deleted, or has expired.
+    /// The key was deleted or has expired.
     Removed(Key),
-    /// It is large, and a part of it has changed.
+    /// A part of a large key has changed.
     Part {
         /// The key.
         key: Key,
@@ -121,15 +121,15 @@ pub enum WatchEvent {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_default: bool,
     },
-    /// It is large, and much of it was removed. The parts that remain follow.
+    /// Much of a large key was removed. The surviving parts follow as separate events.
     Cleared(Key),
-    /// It has changed, and cannot be read.
+    /// The key has changed, but cannot be read.
     Unreadable {
         /// The key.
         key: Key,
-        /// Why not.
+        /// The reason for the failure.
         message: String,
     },
-    /// It is a strong key that may have changed. Only a read tells which value was chosen.
+    /// A strong key may have changed. A strong read is needed to learn the chosen value.
     Candidate(Key),
 }

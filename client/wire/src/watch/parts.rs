@@ -1,4 +1,4 @@
-//! The parts in which a watch reports a large key, and how they add up to its state.
+//! A watch reports a large key in parts. This module reassembles the key's state from the parts.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -43,6 +43,8 @@ impl KeyPart {
         }
     }
 
+    /// Descends along `path` and replaces the part. Creates missing maps on the way, and removes
+    /// collections that become empty.
     fn apply_at(&self, path: &[ByteBuf], old: Option<State>, new: Option<State>) -> Option<State> {
         if let Some((name, rest)) = path.split_first() {
             let kind = if rest.is_empty() {

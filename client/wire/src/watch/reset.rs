@@ -1,7 +1,7 @@
 //! When a watch gives up its cursor and takes a new snapshot.
 //!
-//! It does so when all owners report a gap, or when none has continued the cursor for ten seconds.
-//! If most owners report a gap, three seconds are enough.
+//! The watch resets when all owners report a gap, or when no owner has continued from the cursor
+//! for ten seconds. If most owners report a gap, three seconds are enough.
 
 use std::time::Duration;
 
@@ -26,10 +26,11 @@ struct Round {
 }
 
 impl ResetRule {
-    /// How long the owners that are away or behind are waited for.
+    /// How long to wait for owners that are unreachable or behind.
     pub const PATIENCE: Duration = Duration::from_secs(10);
 
-    /// The same if most owners report a gap. The cursor has then most likely expired everywhere.
+    /// The shorter wait if most owners report a gap. The cursor has then most likely expired
+    /// everywhere.
     const PATIENCE_AFTER_GAPS: Duration = Duration::from_secs(3);
 
     /// Records the answer of an owner.
@@ -48,8 +49,8 @@ impl ResetRule {
         self.round.is_known = true;
     }
 
-    /// Ends a round in which all `owners` were asked. Returns whether the cursor is lost. With
-    /// fewer than `r` answers it is not: a snapshot would fail too.
+    /// Ends a round in which all `owners` were polled, and returns whether the cursor is lost. The
+    /// wait does not run out while fewer than `r` owners answer, since a snapshot would fail too.
     pub fn is_lost(&mut self, now: Duration, owners: usize, r: usize) -> bool {
         let round = std::mem::take(&mut self.round);
         let refused = round.gaps.saturating_add(round.behind);

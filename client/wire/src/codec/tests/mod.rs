@@ -267,13 +267,13 @@ fn any_state() -> impl Strategy<Value = State> {
 
 proptest! {
     #[test]
-    fn a_write_survives_its_bytes(write in any_write()) {
+    fn a_write_round_trips(write in any_write()) {
         let request = Request::Write(write);
         prop_assert_eq!(decode(&encoded(&request)), Ok(request));
     }
 
     #[test]
-    fn a_read_survives_its_bytes(
+    fn a_read_round_trips(
         state in any_state(),
         context in bytes(),
         answered in any::<u8>(),
