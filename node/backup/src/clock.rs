@@ -1,4 +1,4 @@
-//! The clocks. No other file of this crate reads one.
+//! The crate's only access to the system clocks.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

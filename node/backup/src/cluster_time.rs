@@ -6,7 +6,7 @@ use crate::clock::{self, millis};
 use crate::error::{Error, is_of_older_node, persist};
 use starling::Client;
 
-/// A clock that was set by the cluster's.
+/// The cluster's time, sampled once and then advanced by the local monotonic clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClusterTime {
     set_at: Instant,
@@ -14,7 +14,8 @@ pub(crate) struct ClusterTime {
 }
 
 impl ClusterTime {
-    /// Asks a node. One of version 0.1.0 does not tell, so this machine's clock counts then.
+    /// Fetches the time from a node. Falls back to the local wall clock for nodes of 0.1.0, which
+    /// do not support the request.
     pub(crate) async fn ask(client: &Client) -> Result<Self, Error> {
         let set_ms = match persist(|_| client.cluster_time()).await {
             Err(Error::Cluster(error)) if is_of_older_node(&error) => clock::wall_ms(),

@@ -1,4 +1,4 @@
-//! Why a backup, a restore or the care of a repository has failed, and what is retried.
+//! The crate's error type, and retries of cluster requests.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub enum Error {
         n: u8,
         /// The partition of the ring.
         partition: u32,
-        /// The region whose owners are meant, if there are several.
+        /// The region of the unavailable owners, in a multi-region cluster.
         region: Option<String>,
         /// The last error of an owner.
         source: Option<starling::Error>,
@@ -36,7 +36,7 @@ pub enum Error {
     /// An object of the repository does not exist.
     #[error("object {0} is missing")]
     Missing(String),
-    /// An object of the repository is not what was written.
+    /// An object of the repository is corrupt.
     #[error("object {0} is damaged")]
     Damaged(String),
     /// The request does not suit the repository or the cluster.
@@ -57,13 +57,13 @@ impl Error {
     }
 }
 
-/// Returns whether the node that was asked does not know a request yet.
+/// Returns whether a request failed because the node is too old to support it.
 pub(crate) fn is_of_older_node(error: &starling::Error) -> bool {
     error.code() == Some(&FailureCode::UNKNOWN_REQUEST)
 }
 
-/// Repeats a request for as long as a cluster may need to recover. `attempt` is told the
-/// [age](OuterRetries::age) of the operation.
+/// Retries a request for as long as a cluster may need to recover. `attempt` receives the
+/// operation's [age](OuterRetries::age).
 pub(crate) async fn persist<T, E, F>(attempt: impl Fn(Duration) -> F) -> Result<T, Error>
 where
     E: Into<Error>,

@@ -76,7 +76,7 @@ async fn use_backup(manifest: &[u8], chunk: &[u8]) {
     }
 }
 
-/// A restore into an empty key comes to an end.
+/// Checks that a restore into an empty key terminates.
 fn plan_restore(bucket: &BackupBucket, contents: Vec<Content>) {
     let bucket = Arc::new(bucket.clone());
     let rules = KeyRules::default();

@@ -1,15 +1,15 @@
 //! Backups of a running cluster, and restores.
 //!
-//! A backup is a watcher of all buckets whose copy lives in a [`Repository`]. For each partition of
-//! the ring it has a cursor and some *layers*: sorted entries, of which later layers override
-//! earlier ones. The next backup continues from the cursor, and adds a layer.
+//! A backup watches all buckets and stores its copy in a [`Repository`]. Each ring partition has a
+//! cursor and a stack of *layers*: sorted runs of entries, in which newer layers override older
+//! layers. The next backup continues from the cursor, and adds a layer.
 //!
 //! ```text
 //!   owners ── pages ──> create ── layers ──> repository ── merged ──> restore ── writes ──> owners
 //! ```
 //!
-//! A restore makes ordinary new writes. The old versions could not come back: the clocks of a live
-//! cluster have their dots, and would take them for deleted.
+//! A restore makes ordinary new writes. Reinserting the old versions would not work: a live
+//! cluster's clocks already contain their dots, so the versions would count as deleted.
 
 #![deny(clippy::expect_used)]
 

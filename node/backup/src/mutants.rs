@@ -14,15 +14,15 @@ pub enum Mutant {
     MergeDropsDeletes,
     /// A prune deletes the objects of a run that has not finished.
     PruneIgnoresRunning,
-    /// A prune takes one listing of the repository for complete.
+    /// A prune assumes that a single listing of the repository is complete.
     OneListingTrusted,
     /// A restore writes without renewing its claim.
     ClaimNotRenewed,
     /// A restore writes without the context of its read.
     RestoreWithoutContext,
-    /// A restore adds the saved value of a counter to the live one.
+    /// A restore adds the saved value of a counter to the live value.
     CounterAddedNotSet,
-    /// A resumed restore takes a key that it has half written for somebody else's.
+    /// A resumed restore mistakes its own half-written key for another client's write.
     BegunKeySkipped,
 }
 

@@ -13,25 +13,25 @@ use crate::repository::{BackupId, Chunk, Repository};
 pub struct Verified {
     /// The backups that were checked.
     pub backups: Vec<BackupId>,
-    /// The number of their objects.
+    /// The number of distinct chunks in these backups.
     pub objects: usize,
-    /// Their bytes.
+    /// The total size of the chunks.
     pub bytes: u64,
-    /// What is wrong.
+    /// The missing and damaged objects.
     pub damage: Vec<Damage>,
 }
 
 /// An object that is missing or damaged.
 #[derive(Debug)]
 pub struct Damage {
-    /// Which one, and how.
+    /// The error, which names the object.
     pub error: Error,
-    /// The backups that need it.
+    /// The backups that depend on the object.
     pub backups: BTreeSet<BackupId>,
 }
 
-/// Checks that the objects of one backup, or of all, exist with their sizes. With `reads`, it also
-/// reads them, checks their hashes, and decodes every entry.
+/// Checks that the objects of one backup, or of all, exist with their sizes. With `reads`, also
+/// downloads each object, checks its hash, and decodes every entry.
 ///
 /// # Errors
 /// If the repository cannot be read, has no backup, or needs another key.

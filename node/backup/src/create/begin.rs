@@ -1,21 +1,22 @@
-//! How a run begins: its name and rank, the manifest that it builds on, and whether the repository
-//! is that of this cluster.
+//! Starts a backup run: chooses its id, rank and parent manifest, and checks that the repository
+//! belongs to this cluster.
 
 use super::owners::Nodes;
 use super::{CreateOptions, Progress};
 use crate::error::Error;
 use crate::repository::{BackupId, Folder, Manifest, Repository, Summary};
 
-/// What a run has found in the repository.
+/// The backups that existed when the run started.
 pub(super) struct Earlier {
     pub(super) backups: Vec<Summary>,
     /// The newest backup that can be read.
     pub(super) previous: Option<Manifest>,
-    /// Whether that one was taken of this cluster.
+    /// Whether `previous` is a backup of this cluster.
     pub(super) is_own: bool,
 }
 
-/// Gives a manifest its rank and the partitions of its parent, and announces the run to `prune`.
+/// Sets the manifest's rank, inherits the parent's partitions, and writes the manifest to
+/// `running/` so that `prune` sees the run.
 pub(super) async fn begin(
     repository: &Repository,
     nodes: &Nodes<'_>,
@@ -31,6 +32,7 @@ pub(super) async fn begin(
     while is_backup(manifest.id) || runs.iter().any(|run| run.id == manifest.id) {
         manifest.id.0 += 1;
     }
+    // The rank must exceed all earlier ranks, even if the clock has gone backwards.
     let last = backups
         .iter()
         .chain(&runs)
@@ -52,6 +54,7 @@ pub(super) async fn begin(
             other.id
         )));
     }
+    // Prefer an unfinished run as the parent, if that run started after the newest backup.
     runs.retain(|run| backups.last().is_none_or(|newest| run > newest));
     let run = newest(repository, Folder::Running, &runs, report).await?;
     let parent = match is_of_cluster(run.as_ref(), manifest, nodes).await? {
@@ -89,7 +92,7 @@ async fn newest(
     Ok(None)
 }
 
-/// Returns whether there is a manifest, and it is of the same forming as `own`.
+/// Returns whether `found` comes from the same cluster and forming as `own`.
 async fn is_of_cluster(
     found: Option<&Manifest>,
     own: &Manifest,
@@ -101,7 +104,8 @@ async fn is_of_cluster(
     if let Some((its, ours)) = found.forming.zip(own.forming) {
         return Ok(its == ours);
     }
-    // Version 0.1.0 names no forming, but only the same one can open a cursor.
+    // Version 0.1.0 records no forming. Test a saved cursor instead, which only the original
+    // forming can open.
     let partitions = found.partitions.iter();
     let mut served =
         partitions.filter(|partition| own.buckets.iter().any(|bucket| bucket.n == partition.n));
@@ -115,7 +119,7 @@ async fn is_of_cluster(
     }
 }
 
-/// Takes over the partitions of a parent whose objects all exist.
+/// Inherits the partitions of `parent`, except for partitions with missing or damaged chunks.
 async fn build_on(
     repository: &Repository,
     manifest: &mut Manifest,
@@ -129,7 +133,8 @@ async fn build_on(
     manifest.partitions = parent.partitions.clone();
     manifest.term = parent.term;
     repository.put_manifest(Folder::Running, manifest).await?;
-    // A prune that removes the parent from now on sees this run. One that was earlier may not have.
+    // From now on, a prune sees this run and keeps the inherited chunks. An earlier prune may
+    // already have deleted the parent, so check again.
     match repository.manifest(folder, parent.id).await {
         Err(error) if error.is_damage() => manifest.partitions.clear(),
         found => drop(found?),

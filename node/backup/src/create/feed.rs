@@ -1,8 +1,10 @@
-//! What a backup decides for one partition: which owners it asks, and when it starts again with a
-//! scan. A backup and the simulator drive this machine.
+//! The state machine that reads one partition for a backup. It chooses the owners to ask, and
+//! decides when to fall back to a full scan. Real backups and the simulator both drive this
+//! machine.
 //!
-//! An attempt first collects the clocks of so many owners in each region that one of them has each
-//! write that was acknowledged there. Only an owner that covers them all then sends pages.
+//! An attempt first queries the clocks of at least half of the owners in each region. That set
+//! intersects every majority, so the clocks include every write acknowledged by a majority there.
+//! Pages are then read only from an owner that covers all these clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,23 +16,23 @@ use ring::mutant;
 use ring::{Layout, NodeId, PartitionId, Region, ReplicaCount};
 use starling::wire::{BackupPage, BackupRead, BackupResponse, WatchStart};
 
-/// The pages of one partition.
+/// Fetches the pages of one partition.
 #[derive(Debug)]
 pub struct Feed {
     read: BackupRead,
     attempts: usize,
     /// The regions whose clocks are still to be collected. `None` before an attempt has begun.
     pending: Option<Vec<Region>>,
-    /// The owners whose clocks are not among those that each page covers.
+    /// The owners that did not reply to the clock query. Pages need not cover their clocks.
     unheard: Vec<NodeId>,
-    /// The owner that answered last.
+    /// The owner that sent the last page, and is asked first for the next.
     preferred: Option<NodeId>,
     /// Whether the cursor is that of an earlier backup.
     is_resumed: bool,
     /// When the wait for the clocks or for the next page began.
     began: Option<Duration>,
     round: Round,
-    /// Counts the rounds, so that late answers are recognised.
+    /// The current round's number, used to discard late replies.
     number: u64,
 }
 
@@ -45,18 +47,18 @@ pub struct FeedMap<'a> {
     pub without: &'a BTreeSet<String>,
 }
 
-/// What the driver of a [`Feed`] does next.
+/// The next action for the driver of a [`Feed`].
 #[derive(Debug)]
 pub enum FeedStep {
-    /// Sends this request to these nodes, and passes on each result with the number.
+    /// Send the request to these nodes, and report each result with the round number.
     Ask(u64, Vec<NodeId>, BackupRead),
-    /// Waits for a result, or this long.
+    /// Wait for a result, for at most this long.
     Wait(Duration),
-    /// Fetches the map again.
+    /// Refresh the cluster map.
     Refresh,
-    /// Applies this page. The partition is complete if it is caught up.
+    /// Apply this page. A page with `is_caught_up` completes the partition.
     Page(BackupPage),
-    /// Forgets the pages so far. A scan follows.
+    /// Discard the pages received so far. A full scan follows.
     Restart,
 }
 
@@ -65,9 +67,10 @@ pub enum FeedStep {
 pub enum FeedError {
     /// Too few owners in this region have sent their clocks.
     Unheard(Region),
-    /// This region has left. The clocks of the others may be from before they got what it had.
+    /// This region left the cluster during the clock query. The other regions' clocks may predate
+    /// the handover of its writes.
     RegionLeft(Region),
-    /// No attempt has found an owner for all its pages.
+    /// Every attempt ran out of owners before the last page.
     Exhausted,
 }
 
@@ -87,10 +90,10 @@ enum Round {
     Answered(BackupPage),
 }
 
-/// Asks one owner after the other for a page.
+/// A round that asks the owners for a page in turn.
 #[derive(Debug, Default)]
 struct PageRound {
-    /// The best one last.
+    /// A stack of owners, with the most preferred on top.
     unasked: Vec<NodeId>,
     is_waiting: bool,
     gaps: usize,
@@ -98,7 +101,8 @@ struct PageRound {
 }
 
 impl Feed {
-    /// Returns a feed that continues the cursor of an earlier backup, or scans without one.
+    /// Creates a feed that continues from an earlier backup's cursor, or scans if `cursor` is
+    /// `None`.
     #[must_use]
     pub fn new(n: u8, partition: u32, keep_ms: u64, cursor: Option<ByteBuf>) -> Self {
         Self {
@@ -127,7 +131,7 @@ impl Feed {
         &self.unheard
     }
 
-    /// Gives up the attempt. The next one scans.
+    /// Abandons the current attempt. The next attempt does a full scan.
     pub fn restart(&mut self) {
         let read = &self.read;
         *self = Self {
@@ -137,7 +141,7 @@ impl Feed {
         };
     }
 
-    /// Returns what to do next. Times are readings of a steady clock.
+    /// Returns the next action. `now` comes from a monotonic clock.
     ///
     /// # Errors
     /// If the backup has to fail.
@@ -187,7 +191,7 @@ impl Feed {
         }
     }
 
-    /// Handles the result of a request: `None` if it has failed.
+    /// Handles a node's reply in round `number`. `answer` is `None` if the request failed.
     pub fn handle_result(
         &mut self,
         now: Duration,
@@ -225,6 +229,8 @@ impl Feed {
         }
     }
 
+    /// Starts a clock query for the pending regions, or a round of page requests if none is
+    /// pending.
     fn begin_round(
         &mut self,
         now: Duration,
@@ -241,7 +247,8 @@ impl Feed {
             .pending
             .get_or_insert_with(|| regions.iter().map(|region| region.0.clone()).collect());
         if pending.is_empty() {
-            // The pages come from one region, so that they cross no link if that can be avoided.
+            // All clocks are collected. Read pages from a single region, preferably the client's,
+            // to avoid cross-region traffic.
             let mut unasked = regions.into_iter().next().unwrap_or_default().1;
             unasked.sort_by_key(|node| (silent.contains(node), self.preferred != Some(*node)));
             unasked.reverse();
@@ -271,6 +278,8 @@ impl Feed {
         Ok(Some(step))
     }
 
+    /// Ends a clock query. Keeps the clocks of regions with enough replies, and schedules a retry
+    /// for the other regions.
     fn end_survey(
         &mut self,
         now: Duration,
@@ -298,12 +307,13 @@ impl Feed {
         Ok(())
     }
 
-    /// Demands of every page that it covers the clock in this cursor.
+    /// Requires every later page to cover the clock in `cursor`.
     fn demand(&mut self, cursor: ByteBuf) {
         mutant!(ClocksNotDemanded => return);
         self.read.covers.push(cursor);
     }
 
+    /// Asks the next owner for a page. When no owner is left, backs off or restarts with a scan.
     fn ask_next(
         &mut self,
         now: Duration,
@@ -314,6 +324,7 @@ impl Feed {
             self.round = Round::Pages(round);
             return Some(FeedStep::Wait(PAGE_PATIENCE));
         }
+        // Once any owner has replied, do not risk a timeout on an unresponsive owner.
         let has_answer = round.gaps + round.behind > 0;
         let next = round.unasked.pop();
         if let Some(node) = next.filter(|node| !(has_answer && silent.contains(node))) {
@@ -335,7 +346,8 @@ impl Feed {
         None
     }
 
-    /// Pauses before the next round. After a while the ring may have changed.
+    /// Backs off before the next round. A longer wait also refreshes the map, in case the ring has
+    /// changed.
     fn pause(&mut self, now: Duration) {
         let waited = self.waited(now);
         self.round = Round::Paused {
@@ -350,7 +362,7 @@ impl Feed {
 }
 
 impl FeedMap<'_> {
-    /// Returns the owners in each region, first those of the client's.
+    /// Returns the partition's owners by region, with the client's region first.
     fn owners(&self, read: &BackupRead) -> Vec<(Region, Vec<NodeId>)> {
         let Ok(n) = ReplicaCount::new(read.n) else {
             return Vec::new();

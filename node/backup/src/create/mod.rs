@@ -34,47 +34,47 @@ pub use survey::Silent;
 /// How to take a backup.
 #[derive(Debug, Clone, Default)]
 pub struct CreateOptions {
-    /// For how long the owners remember what changes, so that the next backup reads only that. It
-    /// is ten minutes at least, and a week at most.
+    /// How long the owners keep a journal of changes, which lets the next backup be incremental.
+    /// Clamped to between ten minutes and a week.
     pub keep_journal: Duration,
-    /// How many bytes to read from the cluster in a second.
+    /// The maximum read rate from the cluster, in bytes per second.
     pub rate: Option<u64>,
     /// Whether to share no object with earlier backups.
     pub is_full: bool,
-    /// Whether the backups so far may be of another cluster.
+    /// Whether to accept a repository whose earlier backups come from another cluster.
     pub is_new_cluster: bool,
     /// The regions whose latest writes the backup may lack.
     pub without_regions: BTreeSet<String>,
 }
 
-/// What a run reports while it works.
+/// A progress report from a running backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
-    /// It continues from the partitions that an interrupted run has finished.
+    /// The backup reuses the partitions that this interrupted run completed.
     Resumes(BackupId),
     /// The repository is empty.
     First,
-    /// It has read so many bytes in all.
+    /// The total number of bytes read so far.
     Read(u64),
-    /// It has finished a partition.
+    /// A partition is complete.
     Finished {
-        /// How many are finished.
+        /// The number of completed partitions.
         done: usize,
-        /// How many there are.
+        /// The total number of partitions.
         all: usize,
     },
-    /// Something is wrong, and it continues.
+    /// A problem that does not stop the backup.
     Warning(String),
 }
 
-/// What the partitions of a run share.
+/// The state of a backup run, shared by the tasks that read its partitions.
 struct Run<'a> {
     id: BackupId,
     repository: &'a Repository,
     nodes: &'a Nodes<'a>,
-    /// The partitions that are not finished are those of its parent.
+    /// The manifest so far. Unfinished partitions still have the parent's layers and cursor.
     manifest: RefCell<Manifest>,
-    /// When it is written again.
+    /// When the next checkpoint of the manifest is due. `None` while a checkpoint is being written.
     save_at: Cell<Option<Instant>>,
     earlier: Earlier,
     strong: StrongReads,
@@ -109,7 +109,7 @@ pub async fn create(
             Ok(Some(manifest)) => return Ok(manifest),
             Ok(None) => {}
             Err(error) => {
-                // What it has stored so far would keep the repository full.
+                // Free the failed run's chunks, or the repository would stay full.
                 if matches!(error, Error::Full(_)) {
                     discard(repository, run.id).await.ok();
                 }
@@ -157,7 +157,8 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Reads all partitions, and writes the manifest. `None` if a later backup has overtaken it.
+    /// Reads all partitions and publishes the manifest. Returns `None` if a backup that started
+    /// later finished first.
     async fn finish(&self) -> Result<Option<Manifest>, Error> {
         let counts: BTreeSet<u8> = self
             .manifest
@@ -217,7 +218,8 @@ impl<'a> Run<'a> {
             };
             let partition = partition::back_up(self, earlier.unwrap_or(new)).await?;
             self.manifest.borrow_mut().set_partition(partition);
-            // The other partitions go on meanwhile, or their owners would seem silent.
+            // Save inside this future, so that the other partitions are still polled. Otherwise
+            // their owners would appear unresponsive.
             self.save_if_due().await?;
             done.update(|count| count + 1);
             (self.report)(Progress::Finished {
@@ -230,7 +232,7 @@ impl<'a> Run<'a> {
         reads.try_collect().await
     }
 
-    /// Writes the manifest so far, from which the next run can continue.
+    /// Checkpoints the manifest when due, so that the next run can resume after an interruption.
     async fn save_if_due(&self) -> Result<(), Error> {
         let began = clock::now();
         if self.save_at.get().is_some_and(|due| due <= began) {
@@ -246,7 +248,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Counts a page, and waits for as long as the rate demands.
+    /// Records a page's size and term, then sleeps to enforce the rate limit.
     async fn handle_page(&self, page: &BackupPage) {
         let bytes = page.entries.iter().map(bytes_of).sum::<usize>() as u64;
         let term = self.manifest.borrow().term.max(page.term);
@@ -268,7 +270,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// A run needs the journal itself, for the changes during a scan.
+/// The minimum journal retention. Even a full backup needs the journal, for changes made during its
+/// scan.
 const MIN_KEEP_MS: u64 = 600_000;
 const RUNS: usize = 3;
 const PARTITIONS_AT_ONCE: usize = 4;

@@ -20,7 +20,7 @@ use starling::wire::{
 };
 use starling::{Client, ClusterMap, NodeInfo};
 
-/// The cluster, and what a run has learnt about its nodes.
+/// A run's access to the cluster, which remembers unresponsive nodes.
 pub(super) struct Nodes<'a> {
     pub(super) client: &'a Client,
     pub(super) keep_ms: u64,
@@ -41,7 +41,8 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Returns all buckets. Of two generations, the later one counts.
+    /// Merges the nodes' lists of buckets. If nodes disagree on a bucket's generation, the latest
+    /// wins.
     pub(super) async fn buckets(&self) -> Result<Vec<BackupBucket>, Error> {
         let map = self.client.topology();
         let is_omitted = |node| {
@@ -107,7 +108,8 @@ impl<'a> Nodes<'a> {
         Err(explain(FeedError::Exhausted, &map, (n, partition), source))
     }
 
-    /// Drives the feed of a partition until it has a page. `None` if it starts again with a scan.
+    /// Drives `feed` until the next page arrives. Returns `None` if the feed restarts with a full
+    /// scan.
     pub(super) async fn next_page(
         &self,
         feed: &mut Feed,
@@ -136,7 +138,7 @@ impl<'a> Nodes<'a> {
                         });
                     }
                 }
-                // If no node answers, the next round says so.
+                // Errors are ignored: the next round notices if no node answers.
                 Ok(FeedStep::Refresh) => drop(self.client.refresh().await),
                 Ok(FeedStep::Page(page)) => return Ok(Some(page)),
                 Ok(FeedStep::Restart) => return Ok(None),
@@ -164,13 +166,13 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// The number and the node of a request, and its result. A removed node has no answer.
+/// A request's round number and node, and the result. `Ok(None)` means that the node was removed.
 type Asked = (
     (u64, NodeId),
     Result<Option<BackupResponse>, starling::Error>,
 );
 
-/// Returns the answer, or `None` after an error that may pass, which is kept in `last`.
+/// Turns a transient error into `Ok(None)`, and saves the error in `last`.
 fn unless_transient(
     result: Result<Option<BackupResponse>, starling::Error>,
     last: &mut Option<starling::Error>,
@@ -214,7 +216,7 @@ fn home_region(map: &ClusterMap) -> Option<&Region> {
     map.all_regions().region_of(owner)
 }
 
-/// Refuses to omit a region that does not exist, or the one whose nodes would send the pages.
+/// Refuses to omit an unknown region, or the client's own region, which sends the pages.
 pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Result<(), Error> {
     let map = client.topology();
     let all = map.all_regions();

@@ -1,8 +1,9 @@
 //! Brings the layers of one partition up to date.
 //!
-//! If an owner continues the cursor, only what has changed arrives. Otherwise it scans all parts,
-//! which are compared with the layers: what the scan lacks was removed. The changes during the scan
-//! follow it, so the result is the state of one owner at one moment.
+//! If an owner can continue from the saved cursor, only changes are transferred. Otherwise the
+//! owner scans the partition, and the scan is compared with the stored layers to detect deletions.
+//! Changes made during the scan are sent afterwards, so the result is a point-in-time state of one
+//! owner.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use crate::repository::{Layer, Partition, Volume};
 use ring::mutant;
 use starling::wire::{BackupChange, BackupEntry, BackupPage};
 
-/// One attempt at a partition.
+/// One attempt to back up a partition.
 struct Attempt<'a> {
     run: &'a Run<'a>,
     feed: &'a mut Feed,
@@ -30,11 +31,12 @@ struct Attempt<'a> {
     unconfirmed: BTreeSet<ByteBuf>,
 }
 
-/// Returns a partition as it is now, on top of what an earlier backup has of it.
+/// Backs up a partition by adding layers to `earlier`, its state in the parent backup.
 pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Partition, Error> {
     let n = earlier.n;
     let number = earlier.number;
-    // A scan also finds damaged objects, and drops what expired or was emptied without an event.
+    // Force a weekly scan. A scan also finds damaged objects, and drops expired or emptied data,
+    // for which there are no events.
     if run.time.now_ms().abs_diff(earlier.scanned_ms) > WEEK_MS {
         earlier.cursor = None;
     }
@@ -65,7 +67,7 @@ pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Par
 }
 
 impl<'a> Attempt<'a> {
-    /// Reads until an owner has nothing more. `None` if no owner continues.
+    /// Stores pages until the owner has no more changes. Returns `None` if the feed restarts.
     async fn read(&mut self) -> Result<Option<()>, Error> {
         let first = match self.partition.cursor.take() {
             Some(_) => self.page().await?,
@@ -101,7 +103,8 @@ impl<'a> Attempt<'a> {
         overlay.add(entry);
     }
 
-    /// Gives the strong keys without a majority the state that they have in the backup before.
+    /// Copies unconfirmed strong keys from the previous backup, so that a missing majority does not
+    /// look like a deletion.
     async fn carry_over(&mut self, overlay: &mut Overlay) -> Result<(), Error> {
         let earlier = &self.run.earlier;
         let n = self.partition.n;
@@ -138,7 +141,8 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
-    /// Scans the partition, and stores how it differs. Returns the page after the scan.
+    /// Scans the partition and stores the difference from the existing layers as a new layer.
+    /// Returns the page to continue with, or `None` if the feed restarts.
     async fn scan(&mut self) -> Result<Option<BackupPage>, Error> {
         let mut stored = Merged::new(
             self.run.repository,
@@ -150,6 +154,7 @@ impl<'a> Attempt<'a> {
         let mut next = self.page().await?;
         let mut counted = Volume::default();
         while let Some(page) = next.as_mut().filter(|page| page.is_scanned) {
+            // Merge join on position: a stored entry that the scan skips has been deleted.
             for new in std::mem::take(&mut page.entries) {
                 while let Some(gone) = old.take_if(|old| old.position < new.position) {
                     self.remove(gone, &mut writer).await?;
@@ -196,7 +201,8 @@ impl<'a> Attempt<'a> {
         writer.add(&gone).await
     }
 
-    /// Returns a page whose entries are all contents or clears.
+    /// Fetches the next page, reads its strong keys, and turns unreadable parts into removals. Only
+    /// `Contents` and `Cleared` entries remain.
     async fn page(&mut self) -> Result<Option<BackupPage>, Error> {
         let run = self.run;
         let place = (self.partition.n, self.partition.number);
@@ -215,9 +221,11 @@ impl<'a> Attempt<'a> {
         Ok(Some(page))
     }
 
-    /// Replaces the candidates of a page by their contents. Those without a majority have none.
+    /// Resolves each `Candidate` entry with a strong read. A key without a majority gets empty
+    /// contents, and is added to `unconfirmed`.
     async fn read_strong(&mut self, page: &mut BackupPage) -> Result<(), Error> {
-        // All keys of a partition have the same voters, so one wait is enough.
+        // All keys of a partition have the same voters, so skip further reads after the first
+        // failure.
         let run = self.run;
         let has_failed = Cell::new(!self.unconfirmed.is_empty());
         let read = async |entry: &mut BackupEntry| {
@@ -269,7 +277,7 @@ impl<'a> Attempt<'a> {
         manifest.changes += self.changes;
         manifest.unreadable += self.unreadable;
         manifest.unconfirmed += self.unconfirmed.len() as u64;
-        // The next backup has to find again what this one lacks.
+        // If data is missing, drop the cursor, so that the next backup scans and finds that data.
         let lacks = self.unreadable > 0 || !self.unconfirmed.is_empty();
         self.partition.cursor.take_if(|_| lacks);
         self.partition

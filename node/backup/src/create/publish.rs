@@ -1,4 +1,4 @@
-//! How a run becomes a backup.
+//! Commits a completed run as a backup.
 
 use super::Progress;
 use crate::error::Error;
@@ -6,8 +6,8 @@ use crate::repository::{Folder, Manifest, Repository, Summary};
 
 /// Writes the final manifest of a run that began after the backups in `known`.
 ///
-/// Returns false if a later backup has overtaken it. `prune` takes such a run for abandoned, and
-/// may be deleting its objects.
+/// Returns false if a backup that started later has already finished. `prune` then considers this
+/// run abandoned, and may be deleting its objects.
 pub(super) async fn publish(
     repository: &Repository,
     manifest: &Manifest,
@@ -26,13 +26,14 @@ pub(super) async fn publish(
     manifest
         .chunks()
         .try_for_each(|chunk| inventory.check(chunk))?;
-    // After a failure, perhaps only the answer was lost.
+    // A failed put may have been applied, so try to read the manifest back.
     if let Err(error) = repository.put_manifest(Folder::Backups, manifest).await
         && repository.backup(manifest.id).await.is_err()
     {
         return Err(error);
     }
-    // The backup exists now, so no failure may say otherwise.
+    // A later backup may have finished during the put, so check again. The manifest is already
+    // published, so an error here is only a warning.
     match is_overtaken().await {
         Ok(true) => {
             repository
@@ -44,7 +45,7 @@ pub(super) async fn publish(
         Ok(false) => {}
         Err(error) => report(Progress::Warning(error.to_string())),
     }
-    // Without the right to delete, that is left to `prune`.
+    // If the credentials do not allow deletes, `prune` cleans up later.
     repository
         .delete(&Folder::Running.name_of(manifest.id))
         .await

@@ -1,4 +1,5 @@
-//! Reads the values of strong keys that were chosen: their rows also hold proposals that lose.
+//! Reads strong keys through consensus. Copying their rows would not work, because rows also hold
+//! proposals that were never chosen.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,11 +13,12 @@ use crate::cluster_time::ClusterTime;
 use crate::error::{Error, persist};
 use starling::wire::{BackupEntry, Content, Edit, Kind, Mutation};
 
-/// What the reads of a run have learnt.
+/// The state shared by a run's strong reads.
 pub(super) struct StrongReads {
-    /// The names of the buckets by their ids; `None` for those that were emptied or dropped.
+    /// A cache of bucket names by id. `None` for an emptied or dropped bucket.
     names: RefCell<BTreeMap<u64, Option<String>>>,
-    /// Whether a missing majority is to be expected, and not worth a long wait.
+    /// Whether to use a short timeout, because a region is omitted or a read has already found no
+    /// majority.
     is_impatient: Cell<bool>,
 }
 
@@ -28,7 +30,7 @@ impl StrongReads {
         }
     }
 
-    /// Returns the contents of the key of an entry. `None` if no majority confirms them.
+    /// Reads the strong key of `entry`. Returns `None` if no majority is available.
     pub(super) async fn read(
         &self,
         nodes: &Nodes<'_>,
@@ -58,7 +60,8 @@ impl StrongReads {
         Ok(Some(contents.into_iter().collect()))
     }
 
-    /// Returns the name of a strong bucket. A majority knows of it before it has any row.
+    /// Returns a strong bucket's name. A majority knows a bucket before its first row is written,
+    /// so an unknown id means that the bucket was emptied or dropped.
     async fn name_of(&self, nodes: &Nodes<'_>, id: u64) -> Result<Option<String>, Error> {
         if !self.names.borrow().contains_key(&id) {
             let buckets = nodes
@@ -74,5 +77,5 @@ impl StrongReads {
     }
 }
 
-/// It outlasts a takeover across regions.
+/// Long enough for a proposer failover across regions.
 const SHORT_WAIT: Duration = Duration::from_secs(3);

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use ring::NodeId;
 
-/// The nodes that did not answer their last request. Nobody waits for them while enough others do.
+/// The nodes that failed to answer their last request. Once enough other nodes have replied, these
+/// nodes get only a brief wait.
 pub type Silent = BTreeSet<NodeId>;
 
-/// One request to groups of nodes. It needs one answer from every majority of each group.
+/// Tracks a request sent to several groups of nodes. At least half of each group must reply, which
+/// intersects every majority.
 #[derive(Debug)]
 pub(super) struct Survey {
     groups: Vec<Vec<NodeId>>,
     awaited: BTreeSet<NodeId>,
     useful: BTreeSet<NodeId>,
-    /// When it began, or got its last result.
+    /// The time of the last result, or of the start if there is no result yet.
     since: Duration,
 }
 
@@ -28,14 +30,14 @@ impl Survey {
         }
     }
 
-    /// Handles the result of a node's request.
     pub(super) fn handle_result(&mut self, now: Duration, node: NodeId, is_useful: bool) {
         self.awaited.remove(&node);
         self.useful.extend(is_useful.then_some(node));
         self.since = now;
     }
 
-    /// Returns how much longer to wait. `None` at the end, when the missing nodes count as silent.
+    /// Returns the remaining wait. Once the wait is over, adds the outstanding nodes to `silent`
+    /// and returns `None`.
     pub(super) fn time_left(&self, now: Duration, silent: &mut Silent) -> Option<Duration> {
         let patience = if self.awaited.is_empty() {
             Duration::ZERO
@@ -54,7 +56,7 @@ impl Survey {
         Some(left)
     }
 
-    /// Returns whether the useful answers include one from every majority of these nodes.
+    /// Returns whether at least half of `group` has sent a usable reply.
     pub(super) fn has_heard(&self, group: &[NodeId]) -> bool {
         let heard = group.iter().filter(|node| self.useful.contains(node));
         heard.count() >= group.len().div_ceil(2).max(1)

@@ -1,7 +1,7 @@
-//! How much a backup would restore, and whether that is far less than the one before it.
+//! Estimates the live data in a backup, to detect a sharp drop since the previous backup.
 //!
-//! An exact count reads all layers. So it is repeated only when the changes since the last one
-//! could amount to an eighth.
+//! An exact count reads all layers, so a partition is recounted only when the accumulated changes
+//! could exceed an eighth of its size.
 
 use crate::clock::WEEK_MS;
 use crate::error::Error;
@@ -18,7 +18,7 @@ pub(super) fn add(volume: &mut Volume, entry: &BackupEntry) {
     }
 }
 
-/// Notes an entry that changes what was counted.
+/// Records a change since the last count. A clear can remove any amount, and so forces a recount.
 pub(super) fn note_change(volume: &mut Volume, entry: &BackupEntry) {
     volume.largest = volume.largest.max(bytes_of(entry) as u64);
     volume.changes = match entry.change {
@@ -27,6 +27,7 @@ pub(super) fn note_change(volume: &mut Volume, entry: &BackupEntry) {
     };
 }
 
+/// Returns whether the changes since the last count amount to at most an eighth of the size.
 pub(super) fn is_about_right(volume: &Volume, buckets: &[BackupBucket]) -> bool {
     volume.changes.saturating_mul(volume.largest) <= of_buckets(volume, buckets) / 8
 }
@@ -40,8 +41,8 @@ pub(super) async fn count(repository: &Repository, layers: &[Layer]) -> Result<V
     Ok(volume)
 }
 
-/// Notes in a manifest the larger backups that are to be kept. Returns a warning if `previous` is
-/// one of them.
+/// Protects `previous` from pruning for a week, and returns a warning, if the new backup has less
+/// than half its size. Also inherits the unexpired protections of earlier backups.
 pub(super) fn compare(manifest: &mut Manifest, previous: &Manifest) -> Option<String> {
     let held = previous
         .larger
@@ -73,7 +74,8 @@ fn of_backup(manifest: &Manifest) -> Option<u64> {
         })
 }
 
-/// The layers keep a bucket that was emptied or dropped until the next scan.
+/// Sums the sizes of `buckets` only, because the layers still hold emptied and dropped buckets
+/// until the next scan.
 fn of_buckets(volume: &Volume, buckets: &[BackupBucket]) -> u64 {
     let bytes = buckets
         .iter()

@@ -1,4 +1,4 @@
-//! Reads several layers as one.
+//! A k-way merge of layers.
 
 use std::io::Cursor;
 use std::vec;
@@ -9,21 +9,22 @@ use crate::error::Error;
 use crate::repository::{Chunk, Layer, Repository};
 use starling::wire::{BackupChange, BackupEntry};
 
-/// The entries of some layers that no later one overrides, in the order of their positions.
+/// Iterates over several layers in position order, skipping entries that a later layer overrides.
 pub(crate) struct Merged<'a> {
     repository: &'a Repository,
     readers: Vec<Reader>,
     removals: Removals,
-    /// The last clear, and its layer.
+    /// The position and layer index of the last clear. The clear hides entries under that prefix in
+    /// earlier layers.
     cleared: Option<(ByteBuf, usize)>,
 }
 
-/// What becomes of the entries that remove something.
+/// How a merge treats tombstones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Removals {
-    /// They are left out, because there is no layer below.
+    /// Drop tombstones. Only correct if the merge includes the base layer.
     Applied,
-    /// They are returned like all others.
+    /// Return tombstones, which may still hide entries in lower layers.
     Kept,
 }
 
@@ -74,7 +75,7 @@ impl<'a> Merged<'a> {
         }
     }
 
-    /// Takes the entries with the least position, and returns that of the latest layer.
+    /// Consumes the smallest position from all readers. Returns the newest layer's index and entry.
     fn take_first(&mut self) -> Option<(usize, BackupEntry)> {
         let heads = self.readers.iter().enumerate().rev();
         let heads =

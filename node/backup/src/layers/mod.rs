@@ -1,4 +1,5 @@
-//! Layers: entries in the order of their positions. A later layer overrides the earlier ones.
+//! A partition is stored as layers of entries sorted by position. As in an LSM tree, later layers
+//! override earlier layers.
 //!
 //! An entry without contents removes a part, and a clear removes a whole key from earlier layers.
 //! These are the only tombstones: the cluster has none.
@@ -19,7 +20,7 @@ use ring::mutant;
 use starling::wire::{BackupChange, BackupEntry};
 pub(crate) use writer::LayerWriter;
 
-/// Changes that arrive in any order, until they become a layer.
+/// An in-memory buffer that sorts incoming changes for the next layer.
 #[derive(Debug, Clone, Default)]
 pub struct Overlay {
     entries: BTreeMap<ByteBuf, BackupEntry>,
@@ -27,7 +28,8 @@ pub struct Overlay {
 }
 
 impl Overlay {
-    /// Adds a change, which overrides the earlier ones.
+    /// Adds a change, replacing any entry at the same position. A clear replaces all entries under
+    /// its prefix.
     pub fn add(&mut self, entry: BackupEntry) {
         if entry.change == BackupChange::Cleared {
             let later = self
@@ -55,7 +57,7 @@ impl Overlay {
         self.bytes >= OVERLAY_BYTES
     }
 
-    /// Writes the changes so far.
+    /// Writes the buffered changes as a layer, and empties the buffer.
     pub(crate) async fn flush(&mut self, mut writer: LayerWriter<'_>) -> Result<Layer, Error> {
         for entry in std::mem::take(self).entries.values() {
             writer.add(entry).await?;
@@ -64,8 +66,9 @@ impl Overlay {
     }
 }
 
-/// Adds a layer, and merges some if they have become many or large. So a reader has few objects
-/// open, and a backup takes at most half again as much space as a full one.
+/// Appends a layer, and compacts if the layers above the base are too many or too large. This
+/// bounds the objects that a reader holds open, and keeps a backup within 1.5 times the size of its
+/// base.
 pub(crate) async fn push(
     repository: &Repository,
     run: BackupId,
@@ -84,6 +87,8 @@ pub(crate) async fn push(
             .sum::<u64>()
     };
     let (base, others) = layers.split_at(1);
+    // Rewrite the base only if the upper layers are large. If merely numerous, merge just the upper
+    // layers.
     let first = if bytes(others) > bytes(base) / 2 {
         0
     } else if layers.len() > MAX_LAYERS {

@@ -1,4 +1,4 @@
-//! Layers against a map in memory.
+//! Tests layers against an in-memory model.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use crate::mutants::{Mutant, assert_catches};
 use crate::repository::{BackupId, Repository};
 use starling::wire::{BackupChange, BackupEntry, Content, Edit, Key, Kind, Mutation};
 
-/// A key, a part of it, and what happens: 0 clears the key, 1 removes the part, the others set it.
+/// A key, a part and an action: 0 clears the key, 1 removes the part, and any other number sets the
+/// part.
 type Step = (u8, u8, u8);
 
 fn entry((key, part, what): Step) -> BackupEntry {

@@ -4,7 +4,7 @@ use crate::error::Error;
 use crate::repository::{BackupId, Chunk, Layer, Repository};
 use starling::wire::BackupEntry;
 
-/// A layer in the making.
+/// Encodes sorted entries, and uploads each chunk when full.
 pub(crate) struct LayerWriter<'a> {
     repository: &'a Repository,
     run: BackupId,
@@ -25,7 +25,7 @@ impl<'a> LayerWriter<'a> {
         }
     }
 
-    /// Adds an entry whose position is greater than all before.
+    /// Appends an entry. Entries must be added in ascending order of position.
     pub(crate) async fn add(&mut self, entry: &BackupEntry) -> Result<(), Error> {
         if self.entries.is_empty() {
             self.first_token = entry.token();

@@ -1,9 +1,9 @@
-//! Deletes old backups, and the objects that no other needs.
+//! Applies the retention policy: deletes old backups and unreferenced objects.
 //!
-//! It takes no lock. A run writes its manifest in `running/` before it relies on an object, and
-//! deletes that only after it has written the final one. So a prune that reads `running/` first,
-//! and `backups/` then, sees every object that is in use. The exception is a run that a later
-//! backup has overtaken: that one never becomes a backup.
+//! Pruning takes no lock. A run writes its manifest to `running/` before relying on an object, and
+//! deletes that manifest only after publishing to `backups/`. So reading `running/` first and
+//! `backups/` second finds every object in use. The exception is a run that a later backup has
+//! overtaken, but such a run never becomes a backup.
 //!
 //! No decision depends on the clock of this machine.
 
@@ -20,27 +20,28 @@ use crate::repository::{BackupId, Folder, Inventory, Repository, Summary, run_of
 use crate::verify::verify;
 use ring::mutant;
 
-/// Which backups to keep. The newest one always stays, and so does the newest complete one.
+/// Which backups to keep. The newest backup and the newest complete backup are always kept.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Retention {
-    /// So many of the newest.
+    /// The number of most recent backups to keep.
     pub last: usize,
-    /// The last one of each of the latest so many days that have one, by UTC.
+    /// The number of days (UTC) whose last backup is kept. Days without a backup do not count.
     pub daily: usize,
-    /// Whether a backup may go within a week after the next one had less than half of its size.
+    /// Whether to waive the week of protection for a backup whose successor has less than half its
+    /// size.
     pub accepts_shrinkage: bool,
 }
 
-/// What was deleted, or would be.
+/// The result of a prune or a dry run.
 #[derive(Debug)]
 pub struct Pruned {
     /// The backups that were deleted.
     pub deleted: Vec<BackupId>,
-    /// Those that stay.
+    /// The backups that were kept.
     pub kept: BTreeSet<BackupId>,
-    /// The newest complete one, if it stays only for that reason.
+    /// The newest complete backup, if `last` and `daily` would not have kept it.
     pub complete: Option<BackupId>,
-    /// Those that stay only because the next one had less than half of their size.
+    /// The backups kept only because their successor has less than half their size.
     pub larger: Vec<BackupId>,
     /// The bytes of the objects that were deleted.
     pub bytes: u64,
@@ -59,7 +60,7 @@ impl Retention {
     }
 }
 
-/// Deletes the backups that are not to be kept. It can be interrupted at any time.
+/// Deletes the backups that `retention` does not keep. Safe to interrupt at any time.
 ///
 /// # Errors
 /// If the repository cannot be used, or a backup that is to stay is damaged.
@@ -85,12 +86,13 @@ pub async fn prune(
         .filter(|id| deleted.contains(id) && kept.insert(*id))
         .collect();
     deleted.retain(|id| !kept.contains(id));
-    // Objects that are written from now on are not in it, so they stay.
+    // Only objects in this listing can be deleted, so objects written later are safe.
     let mut unused = repository.inventory().await?;
     for &id in &kept {
         unused.remove(&repository.backup(id).await?);
     }
-    // The older backups may be the last good ones.
+    // Verify before deleting: if these backups are damaged, the older backups may be the only good
+    // copies.
     for id in BTreeSet::from_iter([newest.id].into_iter().chain(last_complete)) {
         if let Some(damage) = verify(repository, Some(id), true).await?.damage.pop() {
             return Err(damage.error);
@@ -121,7 +123,7 @@ pub async fn prune(
     })
 }
 
-/// Deletes a run that has failed, with those of its objects that no other run relies on.
+/// Deletes a failed run and its chunks, except for chunks that another manifest references.
 pub(crate) async fn discard(repository: &Repository, run: BackupId) -> Result<(), Error> {
     let mut unused = repository.inventory().await?;
     unused.0.retain(|name, _| run_of(name) == Some(run));
@@ -135,12 +137,12 @@ pub(crate) async fn discard(repository: &Repository, run: BackupId) -> Result<()
 /// Returns the runs that have finished, were overtaken, or have been silent for a week.
 async fn ended_runs(repository: &Repository, newest: Summary) -> Result<BTreeSet<BackupId>, Error> {
     let written = repository.manifests(Folder::Running).await?;
-    // The storage's own clock has made these times.
+    // Compare the storage's own timestamps, so that the local clock does not matter.
     let latest_ms = written.values().copied().max().unwrap_or(0);
     let is_silent = |id| written.get(&id).is_some_and(|ms| latest_ms - ms > WEEK_MS);
     let runs = repository.history(Folder::Running, |_| true).await?;
     let is_overtaken = |run: &Summary| {
-        // A damaged manifest does not tell its rank.
+        // A damaged manifest has no known rank, so its id must not be newer either.
         (run.rank, run.id) <= (newest.rank, newest.id)
             && (run.ended_ms.is_some() || run.id <= newest.id)
     };
@@ -150,7 +152,8 @@ async fn ended_runs(repository: &Repository, newest: Summary) -> Result<BTreeSet
     Ok(ended.map(|run| run.id).collect())
 }
 
-/// Removes from `unused` what the manifests need that are not known yet. Returns the runs.
+/// Removes from `unused` the chunks of active runs, and chunks referenced by any manifest that
+/// `is_known` rejects. Returns the active runs.
 async fn spare_used(
     repository: &Repository,
     unused: &mut Inventory,
@@ -167,7 +170,8 @@ async fn spare_used(
             match repository.manifest(folder, id).await {
                 Ok(manifest) => unused.remove(&manifest),
                 Err(Error::Missing(_)) => {}
-                // A run writes its manifest again, and checks its objects at the end.
+                // Safe to skip: a live run rewrites its manifest, and checks its chunks before
+                // publishing.
                 Err(Error::Damaged(_)) if folder == Folder::Running => {}
                 Err(error) => return Err(error),
             }

@@ -112,7 +112,7 @@ impl ObjectStore for Faulty {
     }
 }
 
-/// Writes a manifest with one new chunk, and the last one of its parent.
+/// Writes a manifest with a new chunk and the parent's last chunk.
 async fn add(
     repository: &Repository,
     folder: Folder,
@@ -145,8 +145,8 @@ async fn change(repository: &Repository, id: u64, edit: impl Fn(&mut Manifest)) 
         .unwrap();
 }
 
-/// Prunes beside a run. Returns whether all that has to stay is whole; `None` if the fault has met
-/// no call.
+/// Prunes during a backup run, injecting a fault at call `at`. Returns whether all retained data is
+/// intact, or `None` if the prune made too few calls to hit the fault.
 async fn survives(fault: Fault, at: usize) -> Option<bool> {
     let objects = Arc::new(InMemory::new());
     let sound = Repository::of(Arc::clone(&objects));
@@ -210,7 +210,7 @@ fn the_newest_and_the_last_of_each_day_stay() {
 }
 
 #[tokio::test]
-async fn a_name_from_the_future_ages_like_any_other() {
+async fn a_backup_dated_in_the_future_is_pruned_by_rank() {
     let repository = Repository::of(InMemory::new());
     let future = 400 * DAY_MS;
     add(&repository, Folder::Backups, future, None).await;
@@ -260,7 +260,7 @@ async fn the_newest_complete_backup_stays_and_an_overtaken_run_goes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_line_gets_more_time_and_a_broken_one_does_not_hang() {
+async fn storage_timeouts_grow_up_to_a_limit() {
     for (minutes, succeeds) in [(10, true), (30, false)] {
         let config = ThrottleConfig {
             wait_put_per_call: Duration::from_secs(60 * minutes),

@@ -1,4 +1,5 @@
-//! The settings that AWS's tools read: variables and profiles, below a file of one's own.
+//! Reads AWS settings from, in order of precedence, an explicit file, environment variables and the
+//! shared profile.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,17 +7,17 @@ use std::path::{Path, PathBuf};
 use super::seal::read_secret;
 use crate::error::Error;
 
-/// The sources of settings. The first one that has a setting decides.
+/// The sources of settings, in order of precedence.
 pub(super) struct AwsSettings {
     sources: [Section; 3],
     profile: String,
 }
 
-/// Settings by their names in lower case and without `aws_`. One that is nested under `s3 =` has
-/// the suffix `_s3`, like its variable.
+/// Settings by name, in lower case and without `aws_`. A setting nested under `s3 =` gets the
+/// suffix `_s3`, like its environment variable.
 type Section = BTreeMap<String, String>;
 
-/// Who signs the requests.
+/// The credentials for signing requests.
 #[derive(PartialEq, Eq)]
 pub(super) enum Identity<'a> {
     Keys {
@@ -88,7 +89,7 @@ impl AwsSettings {
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// Returns the address of S3 or STS, unless it is Amazon's usual one.
+    /// Returns the custom endpoint for S3 or STS, or `None` for Amazon's default.
     pub(super) fn endpoint(&self, service: &str) -> Option<&str> {
         let own = [
             format!("endpoint_url_{service}"),
@@ -98,7 +99,7 @@ impl AwsSettings {
         found.filter(|_| !self.is_on("ignore_configured_endpoint_urls"))
     }
 
-    /// Returns the identity in the first source that has one.
+    /// Returns the identity from the first source with credentials.
     pub(super) fn identity(&self) -> Result<Option<Identity<'_>>, Error> {
         for (at, source) in self.sources.iter().enumerate() {
             let has = |name: &str| source.contains_key(name);
@@ -137,7 +138,7 @@ fn first_of<'a>(sources: &'a [Section], names: &[&str]) -> Option<&'a str> {
     sources.iter().find_map(in_source).map(String::as_str)
 }
 
-/// Reads the only profile of a file, or the one with this name.
+/// Reads a file's only profile, or the named profile if there are several.
 fn read_own(file: &Path, profile: &str) -> Result<Section, Error> {
     let mut all = read_sections(file)?;
     if all.len() <= 1 {
@@ -163,7 +164,7 @@ fn read_sections(file: &Path) -> Result<BTreeMap<String, Section>, Error> {
     let text = String::from_utf8_lossy(&bytes);
     let mut all = BTreeMap::<_, Section>::new();
     let mut heading = "default".to_owned();
-    // The setting whose nested ones follow, and how far it is indented.
+    // The name and indentation of the enclosing setting, while reading nested settings.
     let mut parent: Option<(String, usize)> = None;
     for line in text
         .lines()
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_overrides_the_variables_and_those_the_profile() {
+    fn the_precedence_is_file_then_variables_then_profile() {
         let region = |variables, file| {
             let settings = read(variables, file).unwrap();
             settings

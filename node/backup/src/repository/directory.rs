@@ -1,4 +1,4 @@
-//! What a repository in a directory needs beyond its objects.
+//! File system housekeeping for a repository in a local directory.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -7,7 +7,7 @@ use std::path::{Path, absolute};
 
 use super::BackupId;
 
-/// Creates a directory for its owner alone, so that it survives a power failure.
+/// Creates a directory with mode 0700, and syncs its parents to survive a power failure.
 pub(super) fn create(path: &Path) -> io::Result<()> {
     let path = absolute(path)?;
     let new = path
@@ -22,8 +22,8 @@ pub(super) fn create(path: &Path) -> io::Result<()> {
     parents.try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
-/// Removes the half-written files and the empty directories of the runs that are over. Listings
-/// show neither. What cannot be removed stays for the next time.
+/// Removes the half-written files and empty directories of ended runs, which object listings do not
+/// show. Errors are ignored, since the next prune tries again.
 pub(super) fn tidy(root: &Path, is_over: impl Fn(BackupId) -> bool) {
     let entries = |folder: &Path| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -43,7 +43,7 @@ pub(super) fn tidy(root: &Path, is_over: impl Fn(BackupId) -> bool) {
     }
 }
 
-/// Returns the object that a file `NAME#NUMBER` was to become.
+/// Returns the object name for a temporary file `NAME#NUMBER`.
 fn staged_for(file: &str) -> Option<&str> {
     let (name, number) = file.split_once('#')?;
     number.parse::<u64>().is_ok().then_some(name)

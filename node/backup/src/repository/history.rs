@@ -1,19 +1,19 @@
 //! The order in which the backups of a repository were taken.
 //!
-//! A name is a time, and a clock may have been wrong. So the order is that of the manifests'
-//! ranks, and names only say when.
+//! A backup's id is a timestamp, which may come from a wrong clock. So backups are ordered by the
+//! rank in their manifests.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{BackupId, Folder, Manifest, Repository};
 use crate::error::Error;
 
-/// What is known of a manifest without keeping it in memory.
+/// The few fields of a manifest needed to order and select backups. Sorts by rank, then id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Summary {
     pub(crate) rank: BackupId,
     pub(crate) id: BackupId,
-    /// `None` if it is damaged.
+    /// `None` if the manifest is damaged.
     pub(crate) ended_ms: Option<u64>,
     pub(crate) is_complete: bool,
 }
@@ -39,8 +39,8 @@ impl Repository {
         Ok(all.into_iter().map(|backup| backup.id).collect())
     }
 
-    /// Returns how many milliseconds before this time the latest backup began. A name from the
-    /// future tells nothing. It needs no key.
+    /// Returns the milliseconds since the latest backup began, ignoring backups dated in the
+    /// future. Needs no encryption key.
     ///
     /// # Errors
     /// If the repository cannot be read.
@@ -50,7 +50,7 @@ impl Repository {
         Ok(newest.map(|id| now_ms.saturating_sub(id.0)))
     }
 
-    /// Returns the backup that was taken last, or last before another one.
+    /// Returns the latest backup, or the backup that precedes `before`.
     ///
     /// # Errors
     /// If there is none, or its manifest cannot be read.
@@ -87,7 +87,7 @@ impl Repository {
         }
     }
 
-    /// Returns some manifests of a folder in the order in which their runs began.
+    /// Summarises the wanted manifests in `folder`, in the order in which their runs began.
     pub(crate) async fn history(
         &self,
         folder: Folder,

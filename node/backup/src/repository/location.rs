@@ -1,4 +1,4 @@
-//! Where a repository is, and the credentials for it.
+//! Repository locations and sources of credentials.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,9 +13,9 @@ pub enum Location {
     Directory(PathBuf),
     /// In S3-compatible storage.
     S3 {
-        /// The bucket there.
+        /// The S3 bucket.
         bucket: String,
-        /// The beginning of the names of all objects.
+        /// The prefix of all object names.
         prefix: String,
     },
 }
@@ -33,10 +33,10 @@ pub enum Credentials {
 }
 
 impl Location {
-    /// Creates the directory, if it is one, for its owner alone.
+    /// Creates the repository's directory, accessible only to its owner. Does nothing for S3.
     ///
     /// # Errors
-    /// If it cannot be created.
+    /// If the directory cannot be created.
     pub fn prepare(&self) -> Result<(), Error> {
         let Self::Directory(path) = self else {
             return Ok(());
@@ -58,7 +58,7 @@ impl FromStr for Location {
                     .all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
         };
         let location = match text.split_once("://").unwrap_or(("file", text)) {
-            // One slash too few must not fill a local directory.
+            // Do not mistake the typo `s3:/bucket` for a local directory.
             ("file", path) => {
                 (!path.is_empty() && !path.starts_with("s3:")).then(|| Self::Directory(path.into()))
             }

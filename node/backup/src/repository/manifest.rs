@@ -16,67 +16,69 @@ use starling::wire::BackupBucket;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupId(pub(crate) u64);
 
-/// What a backup consists of.
+/// A backup's metadata and the list of its chunks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Its name.
+    /// The backup's name.
     pub id: BackupId,
-    /// When it ended, in milliseconds since the Unix epoch.
+    /// When the backup ended, in milliseconds since the Unix epoch.
     pub ended_ms: u64,
-    /// The cluster that it was taken of.
+    /// The source cluster.
     pub cluster: ClusterId,
     pub(crate) partition_bits: u8,
-    /// The buckets at its end.
+    /// The buckets that existed when the backup ended.
     pub buckets: Vec<BackupBucket>,
     /// The owners that did not answer, whose writes with w = 1 may be missing.
     pub unheard: BTreeSet<String>,
     /// How many parts of keys could not be read, and are missing.
     pub unreadable: u64,
-    /// How many parts of keys were written or removed since the backup before it.
+    /// How many parts of keys were written or removed since the previous backup.
     pub changes: u64,
-    /// The bytes of the objects that it added.
+    /// The total size of the objects that this backup added.
     pub added_bytes: u64,
     /// The greatest term of strong keys.
     pub(crate) term: u32,
-    /// In the order of n and number.
+    /// Sorted by n, then partition number.
     pub(crate) partitions: Vec<Partition>,
     /// The regions that were not asked, whose latest writes may be missing.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub omitted_regions: BTreeSet<String>,
-    /// The forming of its cluster. Version 0.1.0 names none.
+    /// The source cluster's forming. `None` in manifests of version 0.1.0.
     #[serde(default)]
     pub forming: Option<FormingId>,
-    /// Its place in the order of the backups, if its name does not come after all earlier ones.
+    /// Replaces `id` for ordering, if `id` would not sort after all earlier backups.
     #[serde(default)]
     pub(crate) rank: Option<BackupId>,
-    /// How many strong keys had no majority, and are as in the backup before it.
+    /// The number of strong keys that had no majority, and keep their state from the previous
+    /// backup.
     #[serde(default)]
     pub unconfirmed: u64,
-    /// The backups after which the size has fallen below half, and until when `prune` keeps them.
+    /// Earlier backups whose successor had less than half their size, each with the time until
+    /// which `prune` keeps the backup.
     #[serde(default)]
     pub(crate) larger: Vec<(BackupId, u64)>,
 }
 
-/// The buckets with one n in one partition of the ring.
+/// The saved data of one ring partition, for all buckets with `n` replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) n: u8,
     pub(crate) number: u32,
-    /// Where the next backup continues. `None` if that has to scan.
+    /// Where the next backup continues. `None` forces a full scan.
     pub(crate) cursor: Option<ByteBuf>,
     /// When the layers were last compared with a scan.
     pub(crate) scanned_ms: u64,
-    /// The oldest one first.
+    /// Ordered from oldest to newest.
     pub(crate) layers: Vec<Layer>,
-    /// Version 0.1.0 has none.
+    /// `None` in manifests of version 0.1.0.
     #[serde(default)]
     pub(crate) volume: Option<Volume>,
 }
 
-/// How much the layers of a partition would restore. Their objects also hold what was removed.
+/// The amount of live data in a partition. Chunk sizes would also include removed data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Volume {
-    /// The bytes of each bucket when they were last counted.
+    /// The size of each bucket at the last count, by bucket id.
     pub(crate) bytes: BTreeMap<u64, u64>,
     /// The bytes of the largest entry.
     pub(crate) largest: u64,
@@ -126,13 +128,13 @@ impl Manifest {
         }
     }
 
-    /// Returns the bytes of all objects that it needs. Other backups share most of them.
+    /// Returns the total size of the backup's objects, including objects shared with other backups.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.chunks().map(|chunk| chunk.bytes).sum()
     }
 
-    /// Returns what it lacks or may lack. Nothing if it is complete.
+    /// Describes the data that may be missing. Empty for a complete backup.
     #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let regions = self.omitted_regions.iter();
@@ -148,14 +150,14 @@ impl Manifest {
             .collect()
     }
 
-    /// Returns whether it has every write that a majority acknowledged before it began.
+    /// Returns whether the backup has every write that a majority acknowledged before its start.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.unreadable == 0 && self.unconfirmed == 0 && self.omitted_regions.is_empty()
     }
 
-    /// Returns the earlier backups that `prune` keeps, because the next one had less than half of
-    /// their size.
+    /// Returns the earlier backups that `prune` keeps, because their successor had less than half
+    /// of their size.
     pub fn larger_backups(&self) -> impl Iterator<Item = BackupId> {
         self.larger.iter().map(|&(id, _)| id)
     }
@@ -179,7 +181,8 @@ impl Manifest {
         self.buckets.iter().find(|bucket| bucket.name == name)
     }
 
-    /// Returns whether keys have the same positions in both.
+    /// Returns whether both backups have the same cluster id and partition count, so that key
+    /// positions are comparable.
     pub(crate) fn has_ring_of(&self, other: &Self) -> bool {
         (self.cluster, self.partition_bits) == (other.cluster, other.partition_bits)
     }

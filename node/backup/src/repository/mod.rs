@@ -36,7 +36,7 @@ pub struct Repository {
     key: Option<EncryptionKey>,
 }
 
-/// Whether a manifest is that of a backup, or of a run so far.
+/// The folder of a manifest, which distinguishes finished backups from runs in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Folder {
     Backups,
@@ -119,7 +119,7 @@ impl Repository {
     /// Returns the manifest of a backup.
     ///
     /// # Errors
-    /// If it is missing or damaged, or needs another key.
+    /// If the manifest is missing or damaged, or needs another key.
     pub async fn backup(&self, id: BackupId) -> Result<Manifest, Error> {
         self.manifest(Folder::Backups, id).await
     }
@@ -162,7 +162,7 @@ impl Repository {
             .map(drop)
     }
 
-    /// Returns all chunks. Other objects beside them are none of its business.
+    /// Lists all chunks, ignoring unrelated objects under `data/`.
     pub(crate) async fn inventory(&self) -> Result<Inventory, Error> {
         let all = self.storage.list("data").await?.into_iter();
         let all = all.filter(|(name, _)| run_of(name).is_some());
@@ -184,7 +184,7 @@ impl Repository {
         self.put(&name, entries).await.map(|bytes| (name, bytes))
     }
 
-    /// Reads an object. It counts as missing or damaged only if a second answer says so too.
+    /// Reads and unseals an object. Retries once before reporting the object as missing or damaged.
     pub(crate) async fn get(&self, name: &str) -> Result<Vec<u8>, Error> {
         let get = async || seal::open(name, &self.storage.get(name).await?, self.key.as_ref());
         match get().await {
@@ -203,7 +203,7 @@ impl Repository {
         self.storage.put(name, object).await.map(|()| bytes)
     }
 
-    /// Removes what the runs that are over have left in a directory besides objects.
+    /// Removes the temporary files and empty directories of ended runs. Does nothing for S3.
     pub(crate) fn tidy(&self, is_over: impl Fn(BackupId) -> bool) {
         if let Some(root) = &self.storage.directory {
             directory::tidy(root, is_over);

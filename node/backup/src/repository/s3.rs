@@ -16,7 +16,7 @@ use super::location::Credentials;
 use super::storage::Storage;
 use crate::error::Error;
 
-/// Settings as the library names them.
+/// Settings under the keys that `object_store` uses.
 type Config<'a> = Vec<(Key, &'a str)>;
 
 /// Opens the objects below a prefix.
@@ -79,7 +79,8 @@ pub(super) async fn open(
     choose_prefix(prefix, below).await
 }
 
-/// Uses the prefix as it is, unless only its escaped form has backups: version 0.1.0 wrote there.
+/// Uses the literal prefix, unless backups exist only under the escaped prefix, where version 0.1.0
+/// wrote.
 async fn choose_prefix(prefix: &str, below: impl Fn(Path) -> Storage) -> Result<Storage, Error> {
     let plain = Path::parse(prefix).ok();
     let escaped = Path::from(prefix);
@@ -103,7 +104,7 @@ fn client(settings: &AwsSettings) -> Result<AmazonS3Builder, Error> {
     let is_plain = settings
         .endpoint("s3")
         .is_some_and(|endpoint| endpoint.starts_with("http://"));
-    // The storage times its calls itself.
+    // `Storage` applies its own timeouts.
     let mut options = ClientOptions::new()
         .with_timeout_disabled()
         .with_allow_http(is_plain);

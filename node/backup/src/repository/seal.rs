@@ -20,7 +20,7 @@ use crate::error::Error;
 pub struct EncryptionKey(Vec<u8>);
 
 impl EncryptionKey {
-    /// Reads the secret from a file. White space around it does not count.
+    /// Reads the secret from a file, trimming surrounding white space.
     ///
     /// # Errors
     /// If the file cannot be read, or has fewer than 32 bytes.
@@ -36,7 +36,8 @@ impl EncryptionKey {
         Ok(Self(secret))
     }
 
-    /// Each key encrypts one object, so its nonce can be constant.
+    /// Derives an object's key from its salt. Each key encrypts a single object, so the nonce can
+    /// be constant.
     fn of_object(&self, salt: &[u8]) -> Option<(LessSafeKey, Nonce)> {
         let extracted = Salt::new(HKDF_SHA256, salt).extract(&self.0);
         let key = UnboundKey::from(extracted.expand(&[b"starling backup"], &AES_256_GCM).ok()?);
@@ -127,7 +128,7 @@ pub(super) fn open(
 pub(crate) fn decompress(body: &[u8]) -> Option<Vec<u8>> {
     let (&size, compressed) = body.split_first_chunk()?;
     let size = usize::try_from(u32::from_le_bytes(size)).ok()?;
-    // That much is allocated at once, and a byte of LZ4 stands for at most 255.
+    // Check the claimed size before allocating. A byte of LZ4 expands to at most 255 bytes.
     let is_possible = size <= MAX_BYTES.min(compressed.len().saturating_mul(255));
     is_possible.then(|| lz4_flex::block::decompress(compressed, size).ok())?
 }

@@ -1,4 +1,4 @@
-//! Calls of an object store, which no single failed, short or stale answer misleads.
+//! Wraps an object store so that a single failed, truncated or stale response does no harm.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,9 +18,9 @@ use ring::mutant;
 pub(super) struct Storage {
     pub(super) name: String,
     objects: Box<dyn ObjectStore>,
-    /// The texts that no message may show.
+    /// Credentials to redact from error messages.
     pub(super) secrets: Vec<String>,
-    /// Where the objects are, if they are files.
+    /// The root directory of a local repository.
     pub(super) directory: Option<PathBuf>,
     /// How many of the [`TIMEOUTS`] have proved too short.
     slowness: AtomicUsize,
@@ -39,8 +39,8 @@ impl Storage {
 
     /// Returns the objects in a folder by their names, and perhaps some that were just deleted.
     ///
-    /// It lists them twice: a listing may leave one out without an error, such as a file whose
-    /// `stat` has failed.
+    /// Returns the union of two listings, because a listing can silently omit an object, such as a
+    /// file whose `stat` failed.
     pub(super) async fn list(&self, folder: &str) -> Result<BTreeMap<String, ObjectMeta>, Error> {
         let folder = Path::from(folder);
         let mut all = BTreeMap::new();
@@ -85,8 +85,8 @@ impl Storage {
 
     /// Makes a call. `None` if there is no such object.
     ///
-    /// A slow line cannot be told from a broken one. So a call that takes too long begins again
-    /// with more time, which the later calls get too.
+    /// A slow connection looks the same as a broken connection. So a call that times out is retried
+    /// with a longer timeout, which later calls also use.
     async fn call<T, F>(&self, call: impl Fn() -> F) -> Result<Option<T>, Error>
     where
         F: Future<Output = object_store::Result<T>>,
@@ -109,7 +109,7 @@ impl Storage {
         )))
     }
 
-    /// Returns an error that names the causes of this one, and no secret.
+    /// Converts a storage error, including its causes and redacting secrets.
     pub(super) fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Error {
         let causes = iter::successors(Some(error), |cause| cause.source());
         let mut text = error.to_string();
@@ -118,7 +118,8 @@ impl Storage {
                 text = format!("{text}: {cause}");
             }
         }
-        // The answer to a wrong signature repeats the request, with its key and token.
+        // Keep only the code and message: S3's response to a bad signature echoes the request,
+        // including key and token.
         let element = |name| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
         if let Some((code, message)) = element("Code").zip(element("Message")) {
             text = format!("{message} ({code})");
@@ -142,7 +143,7 @@ impl fmt::Debug for Storage {
     }
 }
 
-/// The first one outlasts the retries of a request to S3.
+/// Escalating timeouts. Even the shortest outlasts the S3 client's own retries.
 const TIMEOUTS: [Duration; 3] = [
     Duration::from_secs(90),
     Duration::from_secs(300),

@@ -1,9 +1,10 @@
-//! One restore at a time writes a bucket: two would each add to its counters and lists.
+//! Mutual exclusion between restores of a bucket. Two concurrent restores would both add to the
+//! same counters and lists.
 //!
-//! A restore adds a claim to the notes, and then reads them, both at a majority. Of two that do so,
-//! at least one sees the other, and withdraws. The holder renews its claim before it writes. One
-//! that is not renewed for a while may be removed, which its holder sees at the next renewal. Only
-//! steady clocks count.
+//! A restore adds a *claim* to the bucket's notes and then reads the notes, both at a majority. If
+//! two restores race, at least one sees the other's claim and withdraws. The holder renews its
+//! claim before writing. Another restore may remove a claim that is no longer renewed, which the
+//! holder notices at its next renewal. Only monotonic clocks are used.
 //!
 //! The parts of one restore write different keys, so their claims do not exclude each other.
 
@@ -24,7 +25,7 @@ use ring::mutant;
 pub(super) struct Claim {
     bucket: String,
     holder: u128,
-    /// How often it was renewed, and when the last renewal began.
+    /// The number of renewals, and the start time of the last renewal.
     renewed: Mutex<(u32, Instant)>,
 }
 
@@ -41,13 +42,16 @@ impl ClaimScope {
         Self(part_id.map_or(0, |(id, number)| (id >> 80 << 16) | u128::from(number)))
     }
 
+    /// Returns whether the claim of `holder` conflicts with this scope. Only different parts of the
+    /// same restore are compatible.
     fn excludes(self, holder: u128) -> bool {
         let other = holder >> 64;
         other == self.0 || other >> 16 != self.0 >> 16
     }
 }
 
-/// Claims all these buckets or none. Waits while a restore that has one may have been interrupted.
+/// Claims all `buckets` or none. On a conflict, waits to see whether the other restore is still
+/// running, and takes over abandoned claims.
 pub(super) async fn acquire(
     notes: &Notes<'_>,
     buckets: &[&str],
@@ -82,7 +86,8 @@ pub(super) async fn acquire(
     }
 }
 
-/// Waits until the other claims are gone, or returns those that were abandoned.
+/// Waits until the other claims are released or abandoned, and returns the abandoned claims. Fails
+/// if a claim is renewed meanwhile.
 async fn await_end<'a>(
     notes: &Notes<'_>,
     buckets: &[&'a str],
@@ -91,7 +96,7 @@ async fn await_end<'a>(
 ) -> Result<Others<'a>, Error> {
     let mut since = clock::now();
     loop {
-        // Two that have withdrawn must not meet again.
+        // Jitter keeps two restores that both withdrew from colliding again.
         sleep(Duration::from_millis(50 + random()? % 400)).await;
         let asked_at = clock::now();
         let others = read(notes, buckets, scope).await?;
@@ -112,20 +117,20 @@ async fn await_end<'a>(
 }
 
 impl Claim {
-    /// Makes sure that the claim outlasts a write which is sent now.
+    /// Renews the claim if necessary, so that the claim outlasts a write sent now.
     pub(super) async fn renew_if_due(&self, notes: &Notes<'_>) -> Result<(), Error> {
         mutant!(ClaimNotRenewed => return Ok(()));
         let mut renewed = self.renewed.lock().await;
         let mut oldest = RENEW_EVERY;
         while renewed.1.elapsed() >= oldest {
             *renewed = self.renew(notes, renewed.0).await?;
-            // A renewal that was slower still leaves too little time.
+            // Renew again only if the renewal itself was so slow that too little time is left.
             oldest = 2 * RENEW_EVERY;
         }
         Ok(())
     }
 
-    /// Makes sure that the claim still stands.
+    /// Renews the claim unconditionally. Fails if the claim was lost.
     pub(super) async fn renew_now(&self, notes: &Notes<'_>) -> Result<(), Error> {
         let mut renewed = self.renewed.lock().await;
         *renewed = self.renew(notes, renewed.0).await?;
@@ -139,7 +144,8 @@ impl Claim {
         notes
             .write(&self.bucket, &[note(count + 1)], &older)
             .await?;
-        // A restore that takes over removes the last note first, and then looks for a new one.
+        // A takeover removes our previous note and then looks for a newer note. We write and then
+        // read too, so at least one side sees the conflict.
         if notes
             .read(&self.bucket)
             .await?
@@ -155,7 +161,7 @@ impl Claim {
         Ok((count + 1, began))
     }
 
-    /// Ends the claim, and removes some other notes with it.
+    /// Releases the claim, and removes the notes in `others` in the same write.
     pub(super) async fn release(&self, notes: &Notes<'_>, others: &[Note]) -> Result<(), Error> {
         let count = self.renewed.lock().await.0;
         let own = (count.saturating_sub(1)..=count).map(|number| Note::Claim(self.holder, number));
@@ -193,6 +199,7 @@ fn random() -> Result<u64, Error> {
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 /// How long a write may take.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The last write under a claim has long ended by then.
+/// A claim counts as abandoned after this long without renewal. The holder's last write has timed
+/// out by then.
 const ABANDONED_AFTER: Duration = Duration::from_secs(12);
 const WAITING: &str = "another restore has claimed a bucket; waiting to see whether it still runs";

@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use starling::Kind;
 use starling::wire::{Content, Edit, Expiry, Mutation};
 
-/// The pieces of each field. A key that is no map has one field, with an empty path.
+/// A key's contents by field. A key that is not a map has a single field with an empty path.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Fields {
     pub(super) all: BTreeMap<Field, Vec<Piece>>,
@@ -25,7 +25,7 @@ pub(super) struct Piece {
 }
 
 impl Fields {
-    /// Returns what a reader sees of some contents at a time.
+    /// Normalises `contents` to the state that a reader would see at `now_ms`.
     pub(super) fn of(
         contents: Vec<Content>,
         of_key: Kind,
@@ -34,7 +34,8 @@ impl Fields {
     ) -> Self {
         let mut fields = Self::default();
         for Content { edit, expires_ms } in contents {
-            // Each part of a key has its expiry, and they differ only until its next extension.
+            // Each saved part carries the key's expiry. The copies differ only until the next
+            // extension, and the latest expiry wins.
             if let Some(expiry) = edit.expiry() {
                 let time_ms = if let Expiry::At(time_ms) = expiry {
                     time_ms
@@ -49,7 +50,7 @@ impl Fields {
                 kind,
                 mutation,
             } = edit;
-            // Rows of another kind are what a displaced bucket has left behind.
+            // Rows of another kind are leftovers from a displaced bucket.
             let is_foreign = of_key != if path.is_empty() { kind } else { Kind::Map };
             if is_foreign || expires_ms.is_some_and(|at_ms| at_ms <= now_ms) {
                 continue;
@@ -90,7 +91,7 @@ impl Fields {
         }))
     }
 
-    /// Returns contents that equal no others.
+    /// Returns a placeholder for contents too large to read, which differs from all real contents.
     pub(super) fn unknown(kind: Kind) -> Self {
         let piece = Piece {
             mutation: Mutation::Delete,
@@ -102,8 +103,8 @@ impl Fields {
         }
     }
 
-    /// Returns whether each piece is also in one of two others, as in a key on its way between
-    /// them.
+    /// Returns whether every piece also occurs in `one` or `other`, as in a key that was partly
+    /// rewritten from either to the other.
     pub(super) fn is_between(&self, one: &Self, other: &Self) -> bool {
         self.all.iter().all(|(field, own)| {
             let known = one.pieces(field).iter().chain(other.pieces(field));
@@ -135,7 +136,8 @@ impl Fields {
 }
 
 impl Piece {
-    /// A write has a time to live and no time of expiry, so a restored piece is a little off.
+    /// Compares two pieces, with a tolerance for expiry. Writes carry a relative time to live, so a
+    /// restored piece expires at a slightly different time.
     pub(super) fn equals(&self, other: &Self) -> bool {
         let expire_together = match (self.expires_ms, other.expires_ms) {
             (Some(a), Some(b)) => a.abs_diff(b) <= EXPIRY_TOLERANCE_MS,
@@ -144,7 +146,7 @@ impl Piece {
         expire_together && self.mutation == other.mutation
     }
 
-    /// Returns its value, element or item.
+    /// Returns the piece's value, element or item.
     pub(super) fn bytes(&self) -> &[u8] {
         match &self.mutation {
             Mutation::Put(value) => value,
@@ -155,7 +157,7 @@ impl Piece {
         }
     }
 
-    /// Returns what tells it from the other pieces of its field.
+    /// Returns the piece's identity within its field, ignoring expiry.
     fn content(&self) -> (&[u8], Option<i64>) {
         let number = match self.mutation {
             Mutation::Increment(number) | Mutation::Offer(number) => Some(number),

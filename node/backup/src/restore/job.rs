@@ -24,11 +24,11 @@ pub(super) struct Job<'a> {
     pub(super) machine: KeyRestore,
 }
 
-/// What the reads of a job have found for its writes.
+/// The read results on which a job's writes are based.
 #[derive(Default)]
 struct Seen {
     context: ByteBuf,
-    /// That of a strong key.
+    /// The version of a strong key.
     version: Option<u64>,
 }
 

@@ -1,7 +1,7 @@
-//! What a restore decides for one key: it reads the key, compares, and writes the difference. A
-//! restore and the simulator drive this machine.
+//! The state machine that restores one key: read the live key, compare with the backup, and write
+//! the difference. Real restores and the simulator both drive this machine.
 //!
-//! The writes have the context of a read, so a write that this read has not seen survives them.
+//! The writes carry the context of a read, so concurrent writes that the read did not see survive.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,27 +18,30 @@ use starling::{BucketSetting, Kind, Siblings};
 pub struct KeyRestore {
     bucket: Arc<BackupBucket>,
     saved: Fields,
-    /// What it must equal to be written: its contents in the other backup of `--undo` or `--since`.
-    /// Otherwise they are empty.
+    /// The key's contents in the other backup of `--undo` or `--since`, which the live key must
+    /// match to be written. Empty in other modes.
     expected: Fields,
     rules: KeyRules,
     steps: VecDeque<RestoreStep>,
-    /// Whether the key has a context. `None` until that was read.
+    /// Whether a context is available for the writes. `None` before any attempt to read the
+    /// context.
     has_context: Option<bool>,
-    /// Whether a key that looks empty has rows that remain. `None` until that was read.
+    /// Whether a key that reads as empty still has rows, as a remove-wins set or a sold-out bounded
+    /// counter does. `None` until known.
     has_remains: Option<bool>,
 }
 
-/// What the options of a restore mean for a key.
+/// The restore's options as applied to a single key.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyRules {
     /// Which keys may be written.
     pub overwrites: Overwrites,
-    /// What an interrupted restore has done with it.
+    /// How far an interrupted restore got with the key.
     pub progress: KeyProgress,
-    /// Its bucket had no keys. So it is not read, and its first write demands that it is missing.
+    /// The bucket was empty, so the read is skipped and the first write requires the key to be
+    /// absent.
     pub is_new: bool,
-    /// The backup is incomplete, so it says nothing about a key that it lacks.
+    /// The backup is incomplete, so a key's absence from the backup does not justify a delete.
     pub may_be_lacking: bool,
     /// A live bounded counter may be raised.
     pub allows_oversell: bool,
@@ -49,37 +52,38 @@ pub struct KeyRules {
 /// Which keys may be written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Overwrites {
-    /// Those that differ.
+    /// Keys that differ from the backup.
     #[default]
     Any,
-    /// Those that equal the other backup.
+    /// Keys that match the other backup.
     Expected,
-    /// Those that were never written.
+    /// Keys that were never written.
     Unwritten,
-    /// Those that were never written or were deleted. A flag that is off is neither.
+    /// Keys that were never written or were deleted. A disabled flag counts as neither.
     Missing,
 }
 
-/// What an interrupted restore has done with a key.
+/// How far an interrupted restore got with the key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum KeyProgress {
-    /// Nothing that is known.
+    /// No progress was recorded.
     #[default]
     Unknown,
-    /// It may have written a part.
+    /// The key may be partly written.
     Begun,
-    /// It has written all, so any difference is the work of others.
+    /// The key was fully restored, so any difference comes from another writer.
     Finished,
 }
 
-/// What the driver of a [`KeyRestore`] does next. Reads and writes use a majority.
+/// The next action for the driver of a [`KeyRestore`]. Reads and writes use a majority.
 #[derive(Debug, Clone)]
 pub enum RestoreStep {
-    /// Reads the contents of the key, and passes them on.
+    /// Reads the key's contents for [`KeyRestore::handle_contents`].
     ReadContents,
     /// Reads the whole key, and keeps its context for the writes.
     ReadContext,
-    /// Surveys the key, keeps its context for the writes, and passes on whether it has remains.
+    /// Scans the key's rows, keeps the context for the writes, and calls
+    /// [`KeyRestore::handle_survey`].
     Survey,
     /// Records durably that the key may be half written.
     Begin,
@@ -92,20 +96,21 @@ pub enum RestoreStep {
 /// One write of a restore.
 #[derive(Debug, Clone)]
 pub struct RestoreWrite {
-    /// Its changes.
+    /// The edits to apply atomically.
     pub edits: Vec<Edit>,
-    /// When they expire, in milliseconds since the Unix epoch.
+    /// When the written data expires, in milliseconds since the Unix epoch.
     pub expires_ms: Option<u64>,
-    /// Whether it has the context that was read.
+    /// Whether to send the context that was read.
     pub has_context: bool,
-    /// Whether it is to be refused if the key exists.
+    /// Whether the write must fail if the key exists.
     pub only_if_missing: bool,
-    /// Whether the first change inserts behind the items that the list has by now.
+    /// Whether the driver must move the first edit's insertion to the current end of the list.
     pub continues_list: bool,
 }
 
 impl KeyRestore {
-    /// Returns the restore of a key from its contents in a backup, and in the other one.
+    /// Starts restoring a key to `saved`. `expected` is the key's contents in the other backup of
+    /// `--undo` or `--since`, and otherwise empty.
     #[must_use]
     pub fn new(
         bucket: &Arc<BackupBucket>,
@@ -143,7 +148,7 @@ impl KeyRestore {
         steps.pop().filter(|_| steps.is_empty())
     }
 
-    /// Returns what to do next, once the step before is done.
+    /// Returns the next step. Call only after completing the previous step.
     pub fn next_step(&mut self) -> RestoreStep {
         if self.steps.is_empty() && self.rules.is_new {
             self.plan(&Fields::default());
@@ -171,14 +176,15 @@ impl KeyRestore {
         }
     }
 
-    /// Handles a survey that cannot be made.
+    /// Handles a survey that is unsupported or too large. A bounded counter is then assumed to be
+    /// sold out, which is the safe choice.
     pub fn handle_no_survey(&mut self) {
         let may_be_sold_out = self.bucket.kind == Kind::BoundedCounter;
         self.has_context = Some(false);
         self.has_remains = Some(may_be_sold_out);
     }
 
-    /// Handles the refusal of a write because the key exists. It begins again with a read.
+    /// Handles a write that was refused because the key exists, by starting over with a read.
     pub fn handle_existing(&mut self) {
         self.rules.is_new = false;
         self.has_remains = None;
@@ -187,7 +193,8 @@ impl KeyRestore {
 
     fn handle_live(&mut self, live: &Fields) {
         let writes = self.decide(live).writes() && !self.bucket.is_strong;
-        // The context must not cover more than the contents that decide, so those are read again.
+        // After fetching a context, the queue is empty and `next_step` rereads the contents. That
+        // order keeps the context from covering writes that the comparison has not seen.
         if writes && self.has_remains.is_none() && live.is_empty() && self.may_have_remains() {
             self.steps.push_back(RestoreStep::Survey);
         } else if writes && self.needs_context() {
@@ -208,7 +215,7 @@ impl KeyRestore {
         kinds.any(|kind| matches!(kind, Kind::RemoveSet | Kind::BoundedCounter))
     }
 
-    /// Returns what is to become of the key.
+    /// Chooses the key's outcome by comparing the live and saved contents.
     fn decide(&self, live: &Fields) -> Outcome {
         if live.equals(&self.saved) {
             Outcome::Equal
@@ -228,9 +235,10 @@ impl KeyRestore {
         }
     }
 
+    /// Returns why the rules forbid overwriting the live key, or `None` if writing is allowed.
     fn reason_to_keep(&self, live: &Fields) -> Option<Reason> {
         let rules = self.rules;
-        // A counter that is sold out may be raised on demand.
+        // With `--allow-oversell`, a sold-out counter counts as missing.
         let is_raised = self.bucket.kind == Kind::BoundedCounter && rules.allows_oversell;
         let has_remains = self.has_remains == Some(true) && !is_raised;
         let is_flag = !rules.is_new && self.saved.kinds().all(|kind| kind == Kind::Flag);
@@ -245,6 +253,7 @@ impl KeyRestore {
         has_changed.then_some(Reason::Changed)
     }
 
+    /// Queues the key's writes, if any, followed by the outcome.
     fn plan(&mut self, live: &Fields) {
         let mut outcome = self.decide(live);
         let rules = self.rules;
@@ -265,6 +274,8 @@ impl KeyRestore {
     }
 
     fn add_writes(&mut self, steps: Vec<Step>) {
+        // Several writes are not atomic. Mark the key first, so that a resumed restore does not
+        // mistake the partial result for another client's write.
         if steps.len() > 1 && self.rules.overwrites != Overwrites::Any {
             self.steps.push_back(RestoreStep::Begin);
         }

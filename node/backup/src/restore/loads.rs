@@ -1,4 +1,4 @@
-//! Collects the small keys of empty buckets, and writes many of them at once.
+//! Batches the small keys of empty buckets into bulk writes, called loads.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{Edit, LoadRequest, NO_TTL, WriteItem, WriteRequest};
 use starling::{ErrorKind, Key, Scope};
 
-/// The loads in the making, by target, by partition of the live ring, and by whether they expire.
+/// The loads being filled, grouped by target, live ring partition, and whether the keys expire.
 #[derive(Default)]
 pub(super) struct Loads<'a> {
     open: BTreeMap<(TargetIndex, u32, bool), Load<'a>>,
@@ -34,12 +34,12 @@ pub(super) struct Load<'a> {
 }
 
 impl<'a> Loads<'a> {
-    /// Returns whether a key with this one write can share a load.
+    /// Returns whether a key's write is small enough to be batched.
     pub(super) fn takes(step: &Step) -> bool {
         step.pieces <= MAX_PIECES && step.bytes <= MAX_BYTES
     }
 
-    /// Adds a key. Returns a load that is to be sent.
+    /// Adds a key to its load. Returns the load for sending if a size limit is reached.
     pub(super) fn add(&mut self, partition: u32, job: Job<'a>, step: Step) -> Option<Load<'a>> {
         let place = (job.index, partition, step.expires_ms.is_some());
         let key = &job.key;
@@ -95,7 +95,8 @@ impl Load<'_> {
             .load(*index, key, item, others, &self.expires_ms)
             .await
         {
-            // A program has written one of the keys, or the node takes only one time to live.
+            // A key already exists, or the node is too old for per-key times to live. Fall back to
+            // restoring each key separately.
             Err(Error::Cluster(error))
                 if error.kind() == ErrorKind::NotCurrent || is_of_older_node(&error) =>
             {
@@ -112,7 +113,8 @@ impl Load<'_> {
 }
 
 impl Restore<'_> {
-    /// Writes one key of a target, and perhaps others with it.
+    /// Writes `key` and `others` as a single operation, with retries. `expires_ms` is empty or has
+    /// an entry for each key, starting with `key`.
     pub(super) async fn load(
         &self,
         index: TargetIndex,

@@ -1,8 +1,8 @@
-//! Restores a backup, or a part of it, by ordinary writes.
+//! Restores all or part of a backup through ordinary writes.
 //!
-//! It compares the contents of each key with the live ones (`key`). Into an empty bucket it sends
-//! *loads*: one operation for many keys of a vnode. Restores exclude each other (`claims`) and
-//! record their progress by *notes*, a set in reserved rows beside each bucket.
+//! Each saved key is compared with the live key (`key`). An empty bucket is instead filled by
+//! *loads*, which write many keys of a vnode in one operation. Restores exclude each other
+//! (`claims`) and record their progress through *notes*, a set in reserved rows beside each bucket.
 
 mod claims;
 mod fields;
@@ -38,7 +38,7 @@ pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, Restor
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
 pub use parts::{Part, PartsReport};
 
-/// What the keys of a restore share.
+/// The state of a restore, shared by the jobs for all keys.
 struct Restore<'a> {
     repository: &'a Repository,
     client: &'a Client,
@@ -48,28 +48,30 @@ struct Restore<'a> {
     time: ClusterTime,
     notes: Notes<'a>,
     targets: Vec<Target>,
-    /// One for each target, except in a dry run.
+    /// The claims, in the order of `targets`. Empty in a dry run.
     claims: Vec<Claim>,
     load_turns: Semaphore,
     /// A key has failed, or a damaged object was skipped.
     has_left_out_keys: Cell<bool>,
 }
 
-/// How much of its buckets a restore has written when it ends.
+/// How a restore ended, which determines the progress notes to remove.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
-    /// All, so the next restore has nothing to continue, and finds buckets that have keys.
+    /// The buckets are fully restored. Nothing is left to resume, so the next restore treats the
+    /// buckets as non-empty.
     Filled,
     /// One part has finished. The other parts still need the notes of their progress.
     Part,
     Partial,
 }
 
-/// Restores a backup. It is not atomic, and the same call continues after an interruption.
+/// Restores a backup. A restore is not atomic: repeat the call to resume after an interruption.
 ///
 /// # Errors
-/// If the options do not suit the buckets, another restore writes one of them, an object is missing
-/// or damaged, or the cluster takes no writes. A key that alone cannot be written is only reported.
+/// If the options do not suit the buckets, another restore is writing a target bucket, an object is
+/// missing or damaged, or the cluster refuses writes. A failure that affects a single key is only
+/// reported to `observer`.
 pub async fn restore(
     repository: &Repository,
     client: &Client,
@@ -110,7 +112,7 @@ pub async fn restore(
     if !options.is_dry_run {
         restore.begin().await?;
     }
-    // After a failure the claims stay, so that the next restore outwaits the writes in flight.
+    // On failure, keep the claims, so that the next restore waits for the writes in flight to end.
     restore.write_all().await?;
     if options.is_dry_run {
         return Ok(());
@@ -152,7 +154,7 @@ impl Restore<'_> {
             self.observer,
         )
         .await?;
-        // Another restore may have come and gone since the first look.
+        // Another restore may have run between the first read of the notes and the claim.
         if let Err(error) = self.read_notes(|_| true).await {
             self.release(Ending::Partial).await.ok();
             return Err(error);
@@ -164,7 +166,7 @@ impl Restore<'_> {
             return Ok(());
         };
         let note_filling = async |target: &Target| {
-            // The count of partitions is not true of a bucket that begins now.
+            // An old checkpoint is invalid if any bucket is starting from scratch.
             let is_void = |note: &Note| {
                 matches!(*note, Note::Finished(id, _) if id == self.id()) && !self.is_continued()
             };
@@ -190,14 +192,14 @@ impl Restore<'_> {
         checks.buffered(BUCKETS_AT_ONCE).try_collect().await
     }
 
-    /// Returns the targets, except those in which an earlier run has finished this part.
+    /// Returns the targets in which no earlier run has finished this part.
     fn unfinished(&self) -> impl Iterator<Item = &Target> {
         self.targets
             .iter()
             .filter(|target| !self.has_finished(target))
     }
 
-    /// Ends the claims.
+    /// Releases the claims, and removes the progress notes that `ending` makes obsolete.
     async fn release(&self, ending: Ending) -> Result<(), Error> {
         let release = async |claim: &Claim, name| {
             let mut outdated = Vec::new();
@@ -229,12 +231,13 @@ impl Restore<'_> {
         self.claims[index.0].renew_if_due(&self.notes).await
     }
 
-    /// Returns the note of a restore without a mode. The same command has the same one.
+    /// Returns the note that marks a [`Mode::Empty`] restore as in progress. Rerunning the command
+    /// gives the same note.
     fn filling(&self) -> Option<Note> {
         (self.options.mode == Mode::Empty).then(|| Note::Filling(self.id()))
     }
 
-    /// Returns whether it continues a restore without a mode in all its buckets.
+    /// Returns whether this run resumes an interrupted [`Mode::Empty`] restore in every target.
     fn is_continued(&self) -> bool {
         let has = |note| {
             self.targets
@@ -277,7 +280,7 @@ impl Restore<'_> {
         u8::try_from(owners.iter().count() / 2 + 1).unwrap_or(u8::MAX)
     }
 
-    /// Returns a hash of a key that no other backup or bucket gives it.
+    /// Hashes a key together with the backup's id and the bucket's name.
     fn hash(&self, index: TargetIndex, key: &Key) -> u128 {
         hash_of(&(self.backup.id, &self.target(index).saved.name, key))
     }

@@ -1,5 +1,5 @@
-//! The notes that restores leave in the cluster, beside each bucket: who is writing it, and what an
-//! interrupted restore has done. So the same command continues on any machine.
+//! Notes are metadata that restores store beside each bucket: claims and progress checkpoints.
+//! Because notes live in the cluster, an interrupted restore can resume on any machine.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -12,16 +12,17 @@ use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{NotesChange, RestoreAction, RestoreResponse};
 use starling::{Client, Scope};
 
-/// One note. On the wire it is a letter, a number of 16 bytes and one of 4.
+/// A note, encoded as a tag letter, a 16-byte id and a 4-byte count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Note {
-    /// A restore with this random number writes the bucket, and has renewed its claim so often.
+    /// A claim on the bucket: the holder's random id and the number of renewals.
     Claim(u128, u32),
     /// The restore with this hash has found the bucket empty, and has not ended.
     Filling(u128),
-    /// It has finished so many partitions. Only its first bucket has this note.
+    /// A checkpoint: the restore's hash and the number of completed partitions. Stored only in the
+    /// first target bucket.
     Finished(u128, u32),
-    /// The restore with this hash has so many parts, and some have not finished.
+    /// An unfinished restore in parts: its hash and the number of parts.
     Shared(u128, u32),
     /// The restore with this hash has put off the size limit until all parts have finished.
     LimitDue(u128),
@@ -37,7 +38,7 @@ pub(super) enum Note {
 pub(super) struct Notes<'a> {
     client: &'a Client,
     observer: &'a dyn Fn(Event<'_>),
-    /// Whether no node of version 0.1.0 has been met. Those keep no notes.
+    /// False after meeting a node of version 0.1.0, which does not support notes.
     are_kept: Cell<bool>,
     scope: Cell<Scope>,
 }
@@ -119,7 +120,8 @@ impl<'a> Notes<'a> {
         })
     }
 
-    /// Adds and removes notes at once, in every region that can be reached.
+    /// Atomically adds and removes notes. Requires a majority in every region until the first
+    /// transient failure, and only in the local region afterwards.
     pub(super) async fn write(
         &self,
         bucket: &str,

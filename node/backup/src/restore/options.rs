@@ -1,4 +1,4 @@
-//! What a restore is asked to do, and what it reports.
+//! The options, progress events and outcomes of a restore.
 
 use super::parts::{Part, PartsReport};
 use crate::error::Error;
@@ -14,7 +14,7 @@ pub struct RestoreOptions {
     pub mode: Mode,
     /// Whether a live bounded counter may be raised.
     pub allows_oversell: bool,
-    /// Whether to leave out what missing and damaged objects hold, instead of stopping.
+    /// Whether to skip missing and damaged objects instead of failing.
     pub skips_damage: bool,
     /// Whether to report what would change, and write nothing.
     pub is_dry_run: bool,
@@ -36,32 +36,34 @@ impl RestoreOptions {
 /// One bucket of a backup, or some of its keys.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
-    /// Its name in the backup.
+    /// The bucket's name in the backup.
     pub bucket: String,
-    /// Its name in the cluster, if that is another one.
+    /// The destination bucket's name, if different.
     pub into: Option<String>,
     /// Only the keys with this partition key.
     pub key: Option<Vec<u8>>,
-    /// Only those with this sort key.
+    /// Only the keys with this sort key.
     pub sort: Option<Vec<u8>>,
 }
 
 /// Which keys a restore writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// All, into buckets that had none. What programs have written since stays.
+    /// All keys, into empty buckets. Keys that applications write in the meantime are kept.
     #[default]
     Empty,
-    /// Those that do not exist.
+    /// Keys that do not exist in the cluster.
     Missing,
-    /// Those that differ.
+    /// Keys that differ from the backup.
     Replace {
         /// Whether to delete the keys that the backup lacks.
         deletes_extra: bool,
     },
-    /// Those that changed between the backup and this later one, and have not changed since.
+    /// Keys that changed between the restored backup and this later backup, and have not changed
+    /// since.
     Undo(Box<Manifest>),
-    /// Those that changed between this earlier backup and the backup, and still equal the earlier.
+    /// Keys that changed between this earlier backup and the restored backup, and still match the
+    /// earlier backup.
     Since(Box<Manifest>),
 }
 
@@ -75,48 +77,48 @@ impl Mode {
     }
 }
 
-/// What a restore reports while it works.
+/// A progress report from a running restore.
 #[derive(Debug, Clone, Copy)]
 pub enum Event<'a> {
-    /// The restore creates a bucket or an index, or changes a bucket's defaults, or would.
+    /// Describes a planned creation of a bucket or an index, or a planned change of defaults.
     Bucket(&'a str),
-    /// The operator should know this.
+    /// A message for the operator.
     Notice(&'a str),
-    /// It has read so many of so many partitions.
+    /// The number of partitions read, and the total number.
     Read(usize, usize),
-    /// It leaves out the rest of a partition, because of this object.
+    /// The rest of a partition is skipped because of this missing or damaged object.
     Skipped(&'a Error),
     /// A part has ended, and all parts are in this state.
     Parts(&'a PartsReport),
-    /// It is about to send a write.
+    /// A write is about to be sent.
     Writing,
-    /// It is done with a key of a bucket.
+    /// A key has been processed: the bucket's name, the key and the outcome.
     Key(&'a str, &'a Key, &'a Outcome),
 }
 
-/// What has become of a key, or would.
+/// The result of restoring a key, or the predicted result in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// It did not exist.
+    /// The key did not exist.
     Created,
-    /// It had other contents.
+    /// The key had different contents.
     Replaced,
-    /// The backup does not have it.
+    /// The key is not in the backup.
     Deleted,
-    /// It was as in the backup already.
+    /// The key already matched the backup.
     Equal,
-    /// It differs, and the mode leaves it alone.
+    /// The key differs, but the mode forbids overwriting.
     Kept(Reason),
-    /// It still differs, for this reason.
+    /// The key could not be restored, for the given reason.
     Failed(String),
 }
 
 /// Why a key is left alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// Somebody has written it.
+    /// Another client has written the key.
     Changed,
-    /// It is a flag that is off, which cannot be told from a deleted one.
+    /// The key is a flag that is either disabled or deleted. The two are indistinguishable.
     Flag,
 }
 

@@ -7,8 +7,8 @@
 //!   all are done      sets the size limit   removes `Shared`
 //! ```
 //!
-//! Of two parts that end together, at least one sees the note of the other, and the last step can
-//! be repeated. `PartDone` stays, so a part that is run again brings back no deleted key.
+//! If two parts end concurrently, at least one sees the other's note, and the last step is
+//! idempotent. `PartDone` is kept, so rerunning a part cannot resurrect deleted keys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,7 +27,7 @@ pub struct Part {
     count: u32,
 }
 
-/// The state of all parts, when one of them has ended.
+/// The state of all parts, reported whenever a part ends.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PartsReport {
     /// The numbers of the parts that have not finished.
@@ -37,7 +37,7 @@ pub struct PartsReport {
 }
 
 impl Part {
-    /// Returns the partitions of this part, among those of the whole restore.
+    /// Selects this part's share of the restore's partitions.
     pub(super) fn select<T>(self, all: Vec<T>) -> Vec<T> {
         all.into_iter()
             .skip(self.number as usize - 1)
@@ -89,7 +89,8 @@ impl Restore<'_> {
             .is_some_and(|(id, number)| target.notes.contains(&Note::PartDone(id, number)))
     }
 
-    /// Refuses parts that could not be kept apart, and buckets that wait for other parts.
+    /// Refuses `--part` if the mode or the nodes do not support parts, and refuses buckets that
+    /// belong to a different unfinished restore in parts.
     pub(super) fn check_parts(&self) -> Result<(), Error> {
         let options = self.options;
         let may_split =
@@ -131,7 +132,7 @@ impl Restore<'_> {
         self.notes.write(&target.name, &added, &replaced).await
     }
 
-    /// Sets the size limit that parts have put off, also if those parts were given up.
+    /// Applies a size limit that a restore in parts deferred, even if that restore was abandoned.
     pub(super) async fn set_due_limit(
         &self,
         target: &Target,
@@ -147,7 +148,7 @@ impl Restore<'_> {
         self.notes.write(&target.name, &[], &due).await
     }
 
-    /// Returns the note that this part has left out keys, if it has.
+    /// Returns a `PartIncomplete` note if this part has skipped any keys.
     pub(super) fn incomplete_note(&self) -> Option<Note> {
         let (id, number) = self.part_id().filter(|_| self.has_left_out_keys.get())?;
         Some(Note::PartIncomplete(id, number))

@@ -1,4 +1,4 @@
-//! The writes that turn the live contents of a key into the saved ones.
+//! Plans the writes that turn a key's live contents into its saved contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,11 @@ use starling::wire::{Edit, MAX_EDITS, MAX_ELEMENTS, MAX_VALUE, Mutation};
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
-    /// A bounded counter gets back what was spent.
+    /// Whether the plan increases a bounded counter, which could undo spending.
     pub(super) raises_stock: bool,
     /// A grow-only set has elements that the backup lacks.
     pub(super) leaves_elements: bool,
-    /// Without one, a put replaces no value.
+    /// Whether the writes have a context. A put without a context only adds a sibling.
     has_context: bool,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Plan {
 pub(super) struct Step {
     pub(super) edits: Vec<Edit>,
     pub(super) expires_ms: Option<u64>,
-    /// It must not have the context of the read.
+    /// Whether the write must be sent without the context of the read.
     pub(super) is_blind: bool,
     pub(super) pieces: usize,
     pub(super) bytes: usize,
@@ -45,7 +45,8 @@ impl Plan {
             has_context,
             ..Self::default()
         };
-        // Counters are reset one by one, and one write takes only so many.
+        // Delete a whole map in a single edit only if its counters fit into a write, since each
+        // counter is reset separately.
         let counters = live.kinds().filter(|&kind| kind == Kind::Counter);
         if kind == Kind::Map && saved.is_empty() && counters.count() * SHARES <= MAX_ELEMENTS {
             plan.delete(&(Vec::new(), kind), &[]);
@@ -67,7 +68,8 @@ impl Plan {
             if plan.steps.is_empty() {
                 plan.steps.push(Step::default());
             }
-            // Each write has it, so that an interrupted restore leaves no key that never expires.
+            // Set the expiry in every write, so that an interruption cannot leave a key that never
+            // expires.
             plan.steps
                 .iter_mut()
                 .for_each(|step| step.edits.push(expiry.clone()));
@@ -87,7 +89,8 @@ impl Plan {
                     self.delete(field, live);
                 }
                 for (at, piece) in saved.iter().enumerate() {
-                    // A write with the context replaces the live value. The others are siblings.
+                    // The first put replaces the live value. Later puts are blind, and so become
+                    // siblings.
                     let writing = if at == 0 {
                         Writing::WithContext
                     } else {
@@ -96,7 +99,7 @@ impl Plan {
                     self.add(field, piece.mutation.clone(), piece.expires_ms, writing);
                 }
             }
-            // These cannot be lowered or reordered in place.
+            // These kinds cannot be lowered or reordered in place, so delete and recreate.
             Kind::List | Kind::Max | Kind::Min | Kind::Sketch | Kind::Map => {
                 if !live.is_empty() {
                     self.delete(field, live);
@@ -123,13 +126,14 @@ impl Plan {
         });
         let mut missing = value(saved) - value(live);
         if field.1 == Kind::BoundedCounter {
-            // Nodes refuse a change by 0, and a counter that is sold out reads like a missing one.
+            // Nodes refuse a change by 0, and a sold-out counter reads the same as a missing
+            // counter.
             if missing == 0 {
                 return;
             }
             self.raises_stock |= missing > 0;
         }
-        // The difference of two values may need 65 bits.
+        // The difference may need 65 bits, and so several increments.
         loop {
             let amount =
                 i64::try_from(missing).unwrap_or(if missing < 0 { i64::MIN } else { i64::MAX });
@@ -176,7 +180,7 @@ impl Plan {
     }
 
     fn delete(&mut self, field: &Field, live: &[Piece]) {
-        // A counter is reset by what its coordinator sees.
+        // A counter reset is based on the coordinator's state, not on a context.
         let is_counter = field.1 == Kind::Counter;
         let writing = if is_counter {
             Writing::Blind
@@ -189,7 +193,7 @@ impl Plan {
         }
     }
 
-    /// Adds a change to the last step, or to a new one.
+    /// Appends an edit to the last step if compatible, and otherwise starts a new step.
     fn add(
         &mut self,
         (path, kind): &Field,
@@ -229,7 +233,7 @@ impl Step {
                 last.is_of_same_field(edit) && matches!(edit.kind, Kind::Value | Kind::Counter);
             is_again || deletes(last, edit) || deletes(edit, last)
         });
-        // One more edit may say when the key expires.
+        // Reserve room for the edit that sets the key's expiry.
         !collides
             && self.edits.len() + 1 < MAX_EDITS
             && self.pieces < MAX_ELEMENTS
@@ -248,5 +252,5 @@ impl Step {
     }
 }
 
-/// How many rows a counter is taken to have.
+/// The assumed number of rows in a counter, for sizing writes.
 const SHARES: usize = 10;

@@ -17,11 +17,11 @@ pub(super) type TargetsById = BTreeMap<u64, TargetIndex>;
 pub(super) struct SavedKeys<'a> {
     entries: Merged<'a>,
     targets: &'a TargetsById,
-    /// The first entry that is not taken, and its target.
+    /// The next unconsumed entry and its target.
     head: Option<(TargetIndex, BackupEntry)>,
 }
 
-/// A key with its contents in the backup, and in the other one.
+/// A key's contents in the restored backup, and in the other backup of `--undo` or `--since`.
 pub(super) struct SavedKey {
     pub(super) target: TargetIndex,
     pub(super) key: Key,
@@ -30,7 +30,7 @@ pub(super) struct SavedKey {
 }
 
 impl<'a> SavedKeys<'a> {
-    /// With a token, it skips the chunks that have no key with it.
+    /// Creates a reader. If `token` is given, skips the chunks that cannot contain that token.
     pub(super) fn new(
         repository: &'a Repository,
         layers: &[Layer],

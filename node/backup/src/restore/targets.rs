@@ -1,4 +1,4 @@
-//! The buckets that a restore writes: checks them, and creates or adjusts them.
+//! Validates, creates and configures the destination buckets of a restore.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,26 +15,26 @@ use starling::{
     BucketDetails, BucketSetting, Client, ErrorKind, Key, KeyExpiry, NewBucket, Siblings,
 };
 
-/// A bucket of the backup, and the live one that it goes into.
+/// A saved bucket and its destination in the live cluster.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) saved: Arc<BackupBucket>,
     pub(super) name: String,
     /// The live bucket had no keys at the start, so none has to be read.
     pub(super) is_empty: bool,
-    /// It has only the settings that a Redis front stores when it starts. Those of the backup
-    /// replace them, because they tell where the restored keys are.
+    /// The live bucket holds only the settings that a Redis front stores at startup. The saved
+    /// settings must replace these, since the front needs them to locate the restored keys.
     pub(super) has_front_settings: bool,
-    /// What earlier restores have noted.
+    /// The notes left by earlier restores.
     pub(super) notes: BTreeSet<Note>,
     pub(super) indexes: MissingIndexes,
-    /// `None` if it has to be created.
+    /// `None` if the bucket has to be created.
     live: Option<BucketDetails>,
-    /// The defaults that it gets.
+    /// The settings to apply to the live bucket.
     settings: Vec<BucketSetting>,
 }
 
-/// Which of the targets of a restore is meant.
+/// An index into a restore's targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TargetIndex(pub(super) usize);
 
@@ -97,7 +97,7 @@ pub(super) async fn check(
 }
 
 impl Target {
-    /// Checks that the two backups of an undo, or of the changes since one, can be compared.
+    /// Checks that the two backups of `--undo` or `--since` are comparable and in the right order.
     fn check_backups(&self, backup: &Manifest, mode: &Mode) -> Result<(), Error> {
         let (other, [earlier, later], advice) = match mode {
             Mode::Undo(other) => (other, [backup, other], UNDO_ADVICE),
@@ -130,7 +130,7 @@ impl Target {
         }
     }
 
-    /// Checks that a time to live means the same in the live bucket as in the saved one.
+    /// Checks that the live and saved buckets agree on whether keys expire as a whole.
     fn check_key_expiry(&self, live: Option<KeyExpiry>) -> Result<(), Error> {
         let has = match (self.saved.key_expiry, live) {
             (Some(_), None) => "without",
@@ -177,7 +177,8 @@ impl Target {
         let latest = BucketSetting::Siblings(Siblings::Latest);
         let is_changed = |setting: &BucketSetting| matches!(setting, BucketSetting::Siblings(_));
         if has(live, latest) && !self.settings.iter().any(is_changed) {
-            // Its keys will show one of their saved siblings.
+            // The live bucket shows only the latest sibling, so compare the saved keys the same
+            // way.
             Arc::make_mut(&mut self.saved).settings.push(latest);
         }
         Ok(())
@@ -248,7 +249,8 @@ impl Target {
         self.settings.iter().any(is_limit)
     }
 
-    /// Sets the saved size limit. That comes last: a bucket that was full would refuse its keys.
+    /// Sets the saved size limit. Must run after the keys are written, because a full bucket would
+    /// refuse the writes.
     pub(super) async fn limit_size(&self, client: &Client) -> Result<(), Error> {
         if let Some(&limit) = self.saved.settings.iter().find(|setting| is_limit(setting)) {
             persist(|_| client.set_bucket(&self.name, &[limit])).await?;

@@ -1,4 +1,4 @@
-//! What a restore decides for one key.
+//! Tests of the decisions in restoring a single key.
 
 use std::sync::Arc;
 
@@ -72,7 +72,7 @@ fn stock_of_zero_is_restored_without_a_write() {
 }
 
 #[test]
-fn stock_comes_back_without_consent_only_if_none_was_sold() {
+fn only_an_unspent_bounded_counter_is_restored_without_allow_oversell() {
     let kind = Kind::BoundedCounter;
     let contents = || [vec![content(kind, Mutation::Increment(5))], Vec::new()];
     for is_new in [false, true] {

@@ -23,12 +23,12 @@ use starling::Key;
 
 type Work<'a> = LocalBoxFuture<'a, Result<(), Error>>;
 
-/// How far a restore has come.
+/// A restore's progress through the partitions.
 struct Walk<'a> {
     partitions: Vec<PartitionLayers<'a>>,
-    /// How many of them it has read.
+    /// The number of partitions read so far.
     done: usize,
-    /// How many of them an interrupted restore has finished.
+    /// The number of partitions that an interrupted run completed.
     finished_before: usize,
     /// The hashes of the keys of the backup, if all others are to be deleted.
     seen: Option<RefCell<BTreeSet<u128>>>,
@@ -38,12 +38,12 @@ struct Walk<'a> {
 #[derive(Clone, Copy)]
 struct PartitionLayers<'a> {
     saved: &'a [Layer],
-    /// Those in the other backup of `--undo` or `--since`.
+    /// The layers in the other backup of `--undo` or `--since`.
     other: &'a [Layer],
 }
 
 impl Restore<'_> {
-    /// Checks that the objects exist, unless the damaged ones are to be skipped.
+    /// Checks that all required chunks exist, unless `skips_damage` is set.
     pub(super) async fn check_objects(&self) -> Result<(), Error> {
         if self.options.skips_damage {
             return Ok(());
@@ -57,7 +57,8 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Restores all keys. Now and then it lets the work end, and notes how far it has come.
+    /// Restores all keys. Periodically waits for the writes in flight, so that a checkpoint covers
+    /// only completed partitions.
     pub(super) async fn write_all(&self) -> Result<(), Error> {
         let notes = self.targets.iter().take(1).flat_map(|target| &target.notes);
         let finished = notes.filter_map(|note| match *note {
@@ -124,7 +125,7 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns the targets by the ids that their buckets have in a backup.
+    /// Maps the bucket ids in `backup` to the unfinished targets.
     fn targets_in(&self, backup: &Manifest) -> TargetsById {
         let mut by_id = TargetsById::new();
         for (index, target) in self.indexed_targets() {
@@ -137,7 +138,7 @@ impl Restore<'_> {
         by_id
     }
 
-    /// Reads the next partitions, and sends the work for their keys.
+    /// Reads partitions until the next checkpoint is due, and queues the work for their keys.
     async fn read_some<'a>(
         &'a self,
         walk: &mut Walk<'_>,
@@ -146,7 +147,7 @@ impl Restore<'_> {
         let loads = RefCell::default();
         let began = clock::now();
         while walk.done < walk.partitions.len() && began.elapsed() < NOTE_EVERY {
-            // The keys of one partition would keep only its owners busy.
+            // Read several partitions at once, to spread the writes over more owners.
             let end = walk.partitions.len().min(walk.done + PARTITIONS_AT_ONCE);
             let reads = (walk.done..end).map(|at| self.read_partition(walk, at, &loads, &work));
             try_join_all(reads).await?;
@@ -201,6 +202,7 @@ impl Restore<'_> {
         Ok(())
     }
 
+    /// Queues a delete for each selected live key whose hash is not in `seen`.
     async fn delete_extra<'a>(
         &'a self,
         seen: &BTreeSet<u128>,
@@ -235,7 +237,7 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns the job for a key. `progress` is what an earlier restore has done with its
+    /// Creates the job for a key. `progress` says how far an earlier run got with the key's
     /// partition.
     fn job(&self, saved: SavedKey, progress: KeyProgress) -> Job<'_> {
         let SavedKey {
@@ -246,7 +248,7 @@ impl Restore<'_> {
         } = saved;
         let target = self.target(index);
         let options = self.options;
-        // Most restores find no such note, and need not compute the hash.
+        // `Begun` notes sort last. Most restores have none, and can skip hashing the key.
         let has_begun = matches!(target.notes.last(), Some(Note::Begun(_)));
         let is_begun = || {
             mutant!(BegunKeySkipped => return false);
@@ -278,8 +280,8 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns whether a copy of a bucket follows its original. Stock that equals the earlier
-    /// backup has not been sold there.
+    /// Returns whether `--since` is updating a copy in another bucket or cluster. A bounded counter
+    /// that matches the earlier backup has not been spent in the copy, and is safe to raise.
     fn follows_elsewhere(&self, index: TargetIndex) -> bool {
         matches!(self.options.mode, Mode::Since(_)) && {
             let map = self.client.topology();
@@ -291,7 +293,8 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns the work for a key: its own, a load that it has filled, or none yet.
+    /// Batches the key if possible. Returns the key's own job, a full load, or `None` while the
+    /// load has room.
     fn work<'a>(&self, job: Job<'a>, loads: &mut Loads<'a>) -> Option<Work<'a>> {
         let Some(step) = job.machine.only_write().filter(Loads::takes) else {
             return Some(Box::pin(job.run()));
@@ -325,7 +328,7 @@ impl Restore<'_> {
     }
 }
 
-/// Does all the work that `find` sends, while that goes on.
+/// Runs the producer `find` concurrently with the work that it queues, until both are done.
 async fn run<'a>(
     find: impl AsyncFnOnce(mpsc::Sender<Work<'a>>) -> Result<(), Error>,
 ) -> Result<(), Error> {
