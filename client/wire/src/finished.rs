@@ -88,6 +88,10 @@ impl FinishedTracker {
         if self.later.len() <= index {
             self.later.resize(index.saturating_add(1), None);
         }
+        debug_assert!(
+            self.later.len() as u64 <= MOST_UNDER_WAY,
+            "too many operations are tracked"
+        );
         if let Some(state) = self.later.get_mut(index) {
             *state = Some(ending.is_finished());
         }

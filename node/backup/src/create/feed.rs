@@ -287,6 +287,11 @@ impl Feed {
         regions: Vec<(Region, Vec<NodeId>)>,
         mut cursors: BTreeMap<NodeId, ByteBuf>,
     ) -> Result<(), FeedError> {
+        debug_assert_eq!(
+            self.pending.as_ref().map(Vec::is_empty),
+            Some(false),
+            "a clock query ran without a pending region"
+        );
         let (heard, pending): (Vec<_>, Vec<_>) = regions
             .into_iter()
             .partition(|(_, owners)| survey.has_heard(owners));
@@ -320,6 +325,10 @@ impl Feed {
         mut round: PageRound,
         silent: &Silent,
     ) -> Option<FeedStep> {
+        debug_assert!(
+            self.pending.as_ref().is_some_and(Vec::is_empty),
+            "pages are requested before the clock query has ended"
+        );
         if round.is_waiting {
             self.round = Round::Pages(round);
             return Some(FeedStep::Wait(PAGE_PATIENCE));

@@ -217,6 +217,12 @@ impl<'a> Attempt<'a> {
             }
         }
         self.read_strong(&mut page).await?;
+        debug_assert!(
+            page.entries
+                .iter()
+                .all(|entry| entry.change != BackupChange::Candidate),
+            "a strong key was not resolved"
+        );
         run.handle_page(&page).await;
         Ok(Some(page))
     }

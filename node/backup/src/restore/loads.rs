@@ -49,6 +49,10 @@ impl<'a> Loads<'a> {
         load.jobs.push(job);
         load.edits.push(step.edits);
         load.expires_ms.extend(step.expires_ms);
+        debug_assert!(
+            load.expires_ms.is_empty() || load.expires_ms.len() == load.jobs.len(),
+            "a load mixes expiring and permanent keys"
+        );
         load.pieces += step.pieces;
         load.bytes += bytes;
         self.bytes += bytes;
@@ -60,6 +64,11 @@ impl<'a> Loads<'a> {
     }
 
     pub(super) fn into_rest(self) -> impl Iterator<Item = Load<'a>> {
+        debug_assert_eq!(
+            self.bytes,
+            self.open.values().map(|load| load.bytes).sum::<usize>(),
+            "the size of the open loads is miscounted"
+        );
         self.open.into_values()
     }
 }
@@ -123,6 +132,11 @@ impl Restore<'_> {
         others: Vec<(Key, Vec<Edit>)>,
         expires_ms: &[u64],
     ) -> Result<(), Error> {
+        debug_assert!(!self.options.is_dry_run, "a dry run must not write");
+        debug_assert!(
+            expires_ms.is_empty() || expires_ms.len() == others.len() + 1,
+            "the expiry times do not match the keys"
+        );
         let now_ms = self.time.now_ms();
         let mut ttls_ms = expires_ms
             .iter()

@@ -228,6 +228,11 @@ impl Restore<'_> {
     }
 
     async fn renew_claim(&self, index: TargetIndex) -> Result<(), Error> {
+        debug_assert_eq!(
+            self.claims.len(),
+            self.targets.len(),
+            "all targets must be claimed before a write"
+        );
         self.claims[index.0].renew_if_due(&self.notes).await
     }
 

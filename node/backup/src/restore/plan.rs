@@ -219,6 +219,10 @@ impl Plan {
                 ..Step::default()
             });
         step.add(edit);
+        debug_assert!(
+            step.edits.len() < MAX_EDITS,
+            "no room is left for the key's expiry"
+        );
         self.steps.push(step);
     }
 }
