@@ -1,15 +1,15 @@
-//! How the owners of a vnode become equal again, whatever they have missed or lost.
+//! Repair: the mechanisms by which the owners of a vnode converge after missing or losing data.
 //!
-//! | module | what it repairs |
+//! | module | repairs |
 //! |---|---|
-//! | `anti_entropy` | events that an owner has missed: it compares clocks and pulls |
-//! | `ring_change` | vnodes that change their owners: it reports when the data has moved |
+//! | `anti_entropy` | events that an owner has missed, by comparing clocks and pulling |
+//! | `ring_change` | vnodes that change owners; reports when the data has moved |
 //! | [`scrub`] | rows that an owner has lost without an error |
 //! | [`hints`] | writes that owners could not get: a stand-in keeps and delivers them |
-//! | `surveys` | counters that restarts have left with many shares: it lets vnodes fold them |
+//! | `surveys` | counters that restarts have left with many shares, by letting vnodes fold them |
 //!
-//! Each has a state of its own, and borrows from the [`Replica`](crate::node::replica::Replica)
-//! only the other parts that it needs.
+//! Each module has its own state, and borrows only the necessary parts of the
+//! [`Replica`](crate::node::replica::Replica).
 
 pub(crate) mod anti_entropy;
 pub mod hints;

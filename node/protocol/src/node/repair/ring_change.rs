@@ -1,14 +1,14 @@
-//! What a change of the ring asks of the vnodes ([`ring::change`]).
+//! The vnodes' work in each phase of a ring change ([`ring::change`]).
 //!
 //! ```text
-//!   Fill    a vnode that this node is given hears every other owner, and pulls what that had seen
-//!   Leave   what a vnode had seen that this node leaves becomes durable at all new owners
+//!   Fill    a newly assigned vnode gets every other owner's clock, and pulls those events
+//!   Leave   the events of a vnode that this node gives up become durable at all new owners
 //!   then    no live layout names this node any more: the vnode is dropped (`lifecycle/deletion`)
 //! ```
 //!
-//! Filling is stricter than catching up: an owner that is away is waited for, since it may be the
-//! only one that holds some write. Only comparisons count that were begun after the phase. Before
-//! that an owner may have answered from a time at which nobody wrote to this node.
+//! Filling is stricter than catching up: the vnode waits even for an unreachable owner, which may
+//! hold the only copy of some write. Only comparisons started during the phase count. An earlier
+//! reply may date from before writes were sent to this node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,20 +22,20 @@ use crdt::Clock;
 use ring::change::Phase;
 use ring::{NodeId, VnodeId};
 
-/// How far this node's vnodes are with the present phase.
+/// The progress of this node's vnodes in the current phase.
 #[derive(Debug, Default)]
 pub(crate) struct RingWork {
     phase: Phase,
     is_reported: bool,
-    /// What the vnodes had seen that this node leaves, when the phase began or when they came into
-    /// use.
+    /// The clock of each vnode that this node gives up, taken when the phase began or when the
+    /// vnode came into use.
     left: BTreeMap<VnodeId, Clock>,
     next_look: Time,
     sync: FinalSync,
 }
 
-/// What the vnodes were filled with has to be on the disk before that is reported: the nodes that
-/// leave them wait for that. No write waits for this sync.
+/// The disk sync that ends a fill. The data must be durable before the phase is reported, because
+/// the departing owners rely on that report. No client write waits for this sync.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum FinalSync {
     /// The vnodes are not filled yet.
@@ -47,25 +47,25 @@ enum FinalSync {
 }
 
 impl RingWork {
-    /// Handles a failed batch: a report in it was not sent, and the vnodes have restarted.
+    /// Handles a failed batch: any report in the batch was lost, and the vnodes have restarted.
     pub(crate) fn handle_failure(&mut self) {
         self.is_reported = false;
         self.sync = FinalSync::NotNeeded;
     }
 
-    /// Does the report of the phase wait for a sync?
+    /// Returns true if a disk sync must start before the phase can be reported.
     pub(crate) fn needs_sync(&self) -> bool {
         self.sync == FinalSync::Due
     }
 
-    /// Notes that a sync of all that is written begins.
+    /// Notes the start of a disk sync that covers all earlier writes.
     pub(crate) fn begin_sync(&mut self) {
         if self.sync == FinalSync::Due {
             self.sync = FinalSync::UnderWay;
         }
     }
 
-    /// Notes that this sync has ended, and looks at the phase at once.
+    /// Notes the end of that sync, and schedules an immediate check of the phase.
     pub(crate) fn end_sync(&mut self, is_done: bool) {
         if self.sync == FinalSync::UnderWay {
             self.sync = if is_done {
@@ -105,8 +105,8 @@ impl RingWork {
         self.check(vnodes, peers, batch);
     }
 
-    /// Checks whether the work of the phase is done. Otherwise it hurries the comparisons for which
-    /// vnodes wait.
+    /// Reports the phase if its work is done. Otherwise starts the comparisons that vnodes are
+    /// waiting for, ahead of schedule.
     pub(crate) fn check(&mut self, vnodes: &mut Vnodes, peers: &mut Peers, batch: &mut Batch<'_>) {
         let now = batch.now.time;
         if self.poll_timeout().is_none_or(|next| now < next) {
@@ -150,9 +150,9 @@ impl RingWork {
         batch.outputs.push(Output::PhaseDone(phase));
     }
 
-    /// Notes what the vnodes had seen that this node leaves.
+    /// Records, once per phase, the clock of each vnode that this node gives up.
     fn note_left(&mut self, vnodes: &Vnodes) {
-        // A vnode that was out of use when the phase began is here by now, or later.
+        // Runs on every check, since a vnode may have been out of use when the phase began.
         for vnode in vnodes.values() {
             if vnodes.topology.is_leaving(vnode.id()) {
                 let left = self.left.entry(vnode.id());
@@ -161,8 +161,8 @@ impl RingWork {
         }
     }
 
-    /// Returns the owners with which a vnode compares clocks in the present phase; `None` if it has
-    /// done what the phase asks.
+    /// Returns `None` if the vnode has finished the current phase. Otherwise returns the owners to
+    /// compare clocks with, which is an empty list if a comparison would not help.
     fn awaited_by(&self, id: VnodeId, vnodes: &Vnodes) -> Option<Vec<NodeId>> {
         let vnode = vnodes.get(&id);
         if vnodes.topology.is_filling(id) {
@@ -176,7 +176,7 @@ impl RingWork {
                 // nobody to copy the journals from.
                 return (vnodes.recovers_votes(vnode) || vnode.copies_journals()).then(Vec::new);
             }
-            // While it has something to pull, a second comparison would not speed it up.
+            // A second comparison would not speed up a vnode that still has events to pull.
             let pulling = vnode.filling().filter(|_| vnode.may_pull());
             let is_asked =
                 |owner: &NodeId| pulling.is_some_and(|filling| filling.has_asked(*owner));
@@ -195,8 +195,8 @@ impl RingWork {
     }
 }
 
-/// Lets the filled vnodes count for reads, which come to them next. Left alone, one would catch
-/// up only when it covers the latest clock of each owner, at some later comparison.
+/// Lets the filled vnodes count for reads, which are routed here next. Otherwise a vnode would
+/// finish catching up only at some later comparison, on covering every owner's latest clock.
 fn end_catch_ups(vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
     vnodes.visit_awake(|vnode| {
         if vnode.is_filled() && vnode.end_catch_up() {
@@ -205,7 +205,7 @@ fn end_catch_ups(vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
     });
 }
 
-/// The time between two looks at a phase that is under way.
+/// The interval between progress checks during a phase.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! The barriers between the steps by which a first owner folds counters (`partition/vnode/folds`).
 //!
-//! It asks every node of the ring. An owner tells its actor and its clocks, and any other node that
-//! it has nothing of the vnode. A node refuses if it keeps a hint, or knows of another first owner.
-//! The barrier is passed when the vnode has all that the owners have told.
+//! The first owner surveys every node of the ring. An owner replies with its actor and clocks; any
+//! other node confirms having no data of the vnode. A node refuses if it may hold a hint, or knows
+//! of a different first owner. The barrier is passed once the local vnode has all events that the
+//! owners reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,25 +19,25 @@ use crdt::Actor;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 
-/// The surveys of a replica.
+/// The surveys of the vnode manager.
 #[derive(Debug, Default)]
 pub(crate) struct Surveys {
     under_way: BTreeMap<VnodeId, Survey>,
-    /// When each vnode may begin its next one.
+    /// The earliest start of each vnode's next survey.
     next: BTreeMap<VnodeId, Time>,
 }
 
 #[derive(Debug)]
 struct Survey {
     begun: Time,
-    /// The vnode's actor, and its events, at that time.
+    /// The vnode's actor and events when the survey began.
     actor: Actor,
     events: DotSet,
     unanswered: BTreeSet<NodeId>,
     answers: BTreeMap<NodeId, Option<Box<Holdings>>>,
 }
 
-/// The parts of a replica that make and answer surveys.
+/// The parts of the vnode manager that run and answer surveys.
 pub(crate) struct Surveyor<'a> {
     pub(crate) surveys: &'a mut Surveys,
     pub(crate) hints: &'a Hints,
@@ -44,7 +45,8 @@ pub(crate) struct Surveyor<'a> {
 }
 
 impl Surveys {
-    /// Handles a node's answer to the survey that began at this time.
+    /// Records a node's reply to the survey that started at `begun`. After a refusal or a failed
+    /// call, the survey can only time out.
     pub(crate) fn handle_reply(
         &mut self,
         id: VnodeId,
@@ -68,7 +70,8 @@ impl Surveys {
 }
 
 impl Survey {
-    /// Returns the barrier, if it is passed. `removed` are the nodes that nobody listens to.
+    /// Returns the barrier once all nodes have replied and `vnode` covers every owner's clock.
+    /// `removed` nodes count as having replied, since their messages are ignored.
     fn barrier(&self, vnode: &Vnode, removed: &BTreeSet<NodeId>) -> Option<Barrier> {
         let is_complete = self.unanswered.is_empty() && vnode.actor() == self.actor;
         let own = is_complete.then(|| vnode.holdings())??;
@@ -102,7 +105,7 @@ impl Survey {
 }
 
 impl Surveyor<'_> {
-    /// Answers the survey of a node that takes itself for the first owner of a vnode.
+    /// Answers a survey from a node that believes itself to be the vnode's first owner.
     pub(crate) fn answer(&self, from: NodeId, id: VnodeId) -> PeerReply {
         let vnodes = &self.replication.vnodes;
         let holdings = vnodes.get(&id).and_then(Vnode::holdings);
@@ -150,7 +153,7 @@ impl Surveyor<'_> {
             {
                 vnode.pass_barrier(barrier);
             }
-            // What was sent before this survey has arrived by the next one.
+            // Wait long enough for messages sent before this survey to arrive before the next.
             self.surveys
                 .next
                 .insert(*id, now.after(2 * config.call_timeout));
@@ -199,7 +202,7 @@ impl Surveyor<'_> {
     fn fold(&mut self, limits: &Limits, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let due = self.replication.vnodes.values();
         let due = due.filter(|vnode| vnode.has_folds_due() && vnode.may_be_compared());
-        // Each row that is read may become an event, which costs more than to read it.
+        // Each row read may produce an event, which costs more than the read.
         let mut rows_left = limits.rows_at_once.div_ceil(4);
         for id in Vec::from_iter(due.map(Vnode::id)) {
             if rows_left == 0 {

@@ -6,19 +6,19 @@
 //!   events trimmed there:      SyncRun(cursor)        ->  Run(pages of rows), ...
 //! ```
 //!
-//! So replicas become equal without anybody remembering what was sent to whom. Events that every
-//! owner holds durably are trimmed from the event log (`vnode/trim.rs`).
+//! Replicas therefore converge without tracking which events were sent to which peer. Events that
+//! every owner holds durably are trimmed from the event log (`vnode/trim.rs`).
 //!
-//! A comparison leaves out the vnodes that agree with the peer (`lifecycle/quiet.rs`), except for a
-//! few that take turns. These find what a peer cannot tell: that its vnode is out of use, or that
-//! it cannot call this node.
+//! A comparison skips the vnodes that already agree with the peer (`lifecycle/quiet.rs`), except
+//! for a rotating sample. The sample detects faults that the peer cannot report: its vnode is out
+//! of use, or its calls do not reach this node.
 //!
-//! A backlog crosses the link between two regions once. The first reachable owner in a region pulls
-//! it, and the others pull it from that one. They cross the link themselves only when it has
-//! brought nothing across for five seconds.
+//! A backlog crosses the link between two regions once. The first reachable owner in a region acts
+//! as the relay: it pulls the backlog, and the region's other owners pull from the relay. They pull
+//! across the link only if the relay has fetched nothing for five seconds.
 //!
-//! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
-//! node. A call that fails is forgotten: the next comparison starts over.
+//! At most one comparison per peer, one pull per vnode and a few pulls per node are in flight. A
+//! failed call is not retried: the next comparison starts over.
 //!
 //! All owners still compare clocks across the link, because trimming needs all of them.
 
@@ -51,10 +51,10 @@ use ring::{NodeId, VnodeId};
 use sender::WantedRun;
 use wire::Durability;
 
-/// What anti-entropy remembers between batches.
+/// Anti-entropy state that persists between batches.
 #[derive(Debug)]
 pub(crate) struct Pulls {
-    /// Some vnode may lack what another owner has.
+    /// Some vnode may lack events that another owner has.
     may_pull: bool,
     order: PullOrder,
     /// Pages that wait to be stored.
@@ -81,17 +81,17 @@ impl Pulls {
         }
     }
 
-    /// May some vnode lack what another owner has?
+    /// Returns true if some vnode may lack events that another owner has.
     pub(crate) fn may_be_due(&self) -> bool {
         self.may_pull
     }
 
-    /// Does a page wait to be read or stored?
+    /// Returns true if a page is waiting to be read or stored.
     pub(crate) fn has_pages(&self) -> bool {
         !self.received.is_empty() || !self.wanted.is_empty()
     }
 
-    /// Drops all pages after a failed batch, and adds the peers that wait for some to `pending`.
+    /// Drops all pages after a failed batch, and adds the queued page requests to `pending`.
     pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
         self.received.clear();
         for wanted in self.wanted.drain(..) {
@@ -100,7 +100,7 @@ impl Pulls {
     }
 }
 
-/// The parts of a replica that compare clocks and pull.
+/// The parts of the vnode manager that compare clocks and pull.
 pub(crate) struct AntiEntropy<'a> {
     pub(crate) pulls: &'a mut Pulls,
     pub(crate) pace: &'a mut Pace,
@@ -113,7 +113,7 @@ pub(crate) struct AntiEntropy<'a> {
 }
 
 impl AntiEntropy<'_> {
-    /// Asks the peers to compare clocks for which it is time.
+    /// Starts a clock comparison with each peer whose timer has expired.
     pub(crate) fn compare(&mut self, batch: &mut Batch<'_>) {
         let now = batch.now.time;
         let due: Vec<NodeId> = self
@@ -146,7 +146,8 @@ impl AntiEntropy<'_> {
         self.peers.compare_hurried(self.vnodes, batch);
     }
 
-    /// Judges whether a peer keeps up, and tells the coordinator when that changes.
+    /// Updates the verdict on whether `peer` lags, and tells the coordinator if the verdict
+    /// changed.
     fn review(&mut self, peer: NodeId, batch: &mut Batch<'_>) {
         self.peers.review(peer, self.vnodes, batch.now.time);
         let lags = self.peers.lags(peer) == Some(true);
@@ -188,7 +189,7 @@ impl AntiEntropy<'_> {
         self.pace.handle_page(now, rest);
     }
 
-    /// Starts the pulls and the requests for pages that are due, as many as may be under way.
+    /// Starts the pulls and page requests that are due, up to the concurrency limits.
     pub(crate) fn pull(&mut self, batch: &mut Batch<'_>) {
         self.pace.begin_look();
         if !self.pulls.may_pull || !self.vnodes.takes_growth() {
@@ -206,6 +207,8 @@ impl AntiEntropy<'_> {
         self.ask_for_pages(vnodes, batch);
     }
 
+    /// Starts pulls in the order of `vnodes`. Vnodes that a ring change is filling have an
+    /// additional concurrency limit, which follows from the operator's rate limit.
     fn pull_events(&mut self, vnodes: &[Candidate], batch: &mut Batch<'_>) {
         let mut busy = self.peers.pulling();
         let under_way = vnodes
@@ -232,7 +235,8 @@ impl AntiEntropy<'_> {
         }
     }
 
-    /// Returns the pull that is due for a vnode.
+    /// Chooses the peer that `vnode` should pull from now, preferring the local region, and builds
+    /// the request. `busy` maps each vnode with a pull in flight to its source.
     fn next_pull(
         &mut self,
         vnode: Candidate,
@@ -244,7 +248,8 @@ impl AntiEntropy<'_> {
         }
         let id = vnode.id;
         let relay = self.relay_of(vnode.id);
-        // Beside clients, a peer sends one backlog at a time, and is free while a part is stored.
+        // While clients are active, pull only one backlog from a peer at a time. The peer is then
+        // free while this node stores each part.
         let is_taken = |(&other, &peer): (&VnodeId, &NodeId)| {
             self.has_backlog(id, peer) && self.has_backlog(other, peer)
         };
@@ -261,12 +266,13 @@ impl AntiEntropy<'_> {
         let peers = vnode.peers().map(|(peer, view)| (peer, view.is_distant));
         let mut peers: Vec<(NodeId, bool)> = peers.collect();
         if !peers.is_empty() {
-            // Each vnode begins with another owner, so that all of them send.
+            // Each vnode starts with a different owner, which spreads the load over the owners.
             let first = usize::try_from(id.partition.0).unwrap_or(0) % peers.len();
             peers.rotate_left(first);
         }
         peers.sort_by_key(|&(_, is_distant)| is_distant);
         peers.into_iter().find_map(|(peer, is_distant)| {
+            // Leave cross-region pulls to the relay for as long as the relay makes progress.
             if let Some(relay) = relay.filter(|_| is_distant && source != Some(peer)) {
                 let since = vnode
                     .missing_since(peer)?
@@ -280,7 +286,7 @@ impl AntiEntropy<'_> {
         })
     }
 
-    /// Does a vnode lack more of a peer's logged events than one pull brings?
+    /// Returns true if the vnode lacks more of `peer`'s logged events than fit in one pull.
     fn has_backlog(&self, id: VnodeId, peer: NodeId) -> bool {
         let view = self
             .vnodes
@@ -289,8 +295,8 @@ impl AntiEntropy<'_> {
         view.is_some_and(PeerView::has_backlog)
     }
 
-    /// Returns the neighbour that pulls a vnode's events from other regions; `None` if this node
-    /// does.
+    /// Returns the owner in this region that pulls the vnode's events from other regions; `None` if
+    /// that is this node, or if there is no other region.
     fn relay_of(&self, id: VnodeId) -> Option<NodeId> {
         mutant!(EveryOwnerPullsFromAfar => return None);
         let topology = &self.vnodes.topology;
@@ -305,7 +311,7 @@ impl AntiEntropy<'_> {
         first.filter(|&owner| owner != here)
     }
 
-    /// Handles the answer to a comparison. Vnodes that it does not mention have equal clocks.
+    /// Handles the reply to a comparison. Compared vnodes that the reply omits have equal clocks.
     pub(crate) fn handle_differences(
         &mut self,
         from: NodeId,
@@ -332,7 +338,7 @@ impl AntiEntropy<'_> {
         peer.silent_since = None;
         peer.cut_since = None;
         let mut equal = std::mem::take(&mut peer.compared);
-        // A vnode that has restarted since has not asked.
+        // The reply does not apply to a vnode that has restarted since the request.
         equal.retain(|id, nonce| self.has_asked(*id, *nonce));
         for id in differences.unknown {
             let has_asked = equal.remove(&id).is_some();
@@ -364,7 +370,7 @@ impl AntiEntropy<'_> {
         self.peers.compare_hurried(self.vnodes, batch);
     }
 
-    /// Was a vnode, in use or in quarantine, compared under this incarnation?
+    /// Returns true if the vnode, in use or in quarantine, still has the incarnation `nonce`.
     fn has_asked(&self, id: VnodeId, nonce: u64) -> bool {
         let vnode = self.vnodes.get(&id);
         vnode.is_some_and(|vnode| vnode.actor().nonce == nonce) || self.vnodes.has_asked(id, nonce)
@@ -421,15 +427,15 @@ impl AntiEntropy<'_> {
         Ok(())
     }
 
-    /// Reports the phase of a ring change if this vnode was the last one that had to be filled.
+    /// Checks whether the ring change's phase is complete, once vnode `id` is filled.
     fn report_phase_after(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
         if self.vnodes.get(&id).is_some_and(Vnode::is_filled) {
             self.ring_work.report(self.vnodes, batch);
         }
     }
 
-    /// Notes data that another owner has sent in answer to a call. If that fills
-    /// a new vnode, it goes to the log at once, so that a kill of this process costs none of it.
+    /// Accounts for `bytes` received from another owner. Data that fills a new vnode counts towards
+    /// the rate limit, and goes to the write-ahead log at once so as to survive a process kill.
     fn note_received(&mut self, id: VnodeId, bytes: usize, call: &Call, batch: &mut Batch<'_>) {
         let is_distant = self.vnodes.topology.is_distant(call.peer);
         if bytes > 0 && is_distant {
@@ -448,10 +454,11 @@ impl AntiEntropy<'_> {
         }
     }
 
-    /// Handles a comparison that a peer did not answer. When the peer has been unreachable for
-    /// long, vnodes that are catching up no longer wait for it. A peer that is merely slow is
-    /// waited for much longer: it may be the only one that holds some event, and most likely so
-    /// while it is busy.
+    /// Handles a comparison that `peer` did not answer.
+    ///
+    /// Vnodes that are catching up stop waiting for an unreachable peer after `patience`. A peer
+    /// that is merely slow gets `long_patience`, because a busy peer is especially likely to hold
+    /// the only copy of some event.
     pub(crate) fn handle_no_comparison(&mut self, peer: NodeId, unanswered: Unanswered, now: Time) {
         let ReplicaConfig {
             patience,
@@ -482,8 +489,8 @@ impl AntiEntropy<'_> {
         }
     }
 
-    /// Handles the clocks that a peer has told. If the set of vnodes in which it is far behind has
-    /// changed, an output says so.
+    /// Updates the set of vnodes in which `peer` is far behind, given the peer's reported clocks.
+    /// The coordinator is told of a change, unless it already avoids the peer altogether.
     fn update_far_behind(&mut self, peer: NodeId, differing: &[Difference], batch: &mut Batch<'_>) {
         let is_far_behind = |difference: &&Difference| {
             self.vnodes.get(&difference.vnode).is_some_and(|vnode| {
@@ -496,7 +503,7 @@ impl AntiEntropy<'_> {
         let far_behind = differing.iter().filter(is_far_behind);
         let mut vnodes: BTreeSet<VnodeId> = far_behind.map(|difference| difference.vnode).collect();
         if let Some(state) = self.peers.get_mut(&peer) {
-            // Vnodes that were not compared this time stay as they were.
+            // Vnodes that were not in this comparison keep their status.
             let others = state.behind.iter();
             vnodes.extend(others.filter(|id| !state.compared.contains_key(*id)));
             if state.behind != vnodes {

@@ -1,8 +1,8 @@
-//! In which order vnodes pull, since only a few may do so at a time.
+//! The order in which vnodes pull, since only a few may pull at a time.
 //!
-//! On a node that lags behind, a vnode has something to pull again and again. It must not keep the
-//! others waiting. So vnodes that are being filled come first, one after the other: that ends. All
-//! other vnodes take turns.
+//! On a lagging node, a vnode always has more to pull, and must not starve the other vnodes. So
+//! vnodes pull round-robin. Vnodes that are being filled have priority and go one after the other,
+//! which is safe because filling is finite.
 
 use ring::VnodeId;
 
@@ -13,7 +13,7 @@ pub(super) struct Candidate {
     pub(super) is_being_filled: bool,
 }
 
-/// Whose turn it is.
+/// The round-robin position.
 #[derive(Debug, Default)]
 pub(super) struct PullOrder {
     /// The vnode that had the last turn.
@@ -21,7 +21,7 @@ pub(super) struct PullOrder {
 }
 
 impl PullOrder {
-    /// Sorts vnodes: the first one pulls first.
+    /// Sorts `vnodes` by priority, highest first.
     pub(super) fn sort(&self, vnodes: &mut [Candidate]) {
         vnodes.sort_by_key(|vnode| {
             let had_turn = !vnode.is_being_filled && Some(vnode.id) <= self.last;

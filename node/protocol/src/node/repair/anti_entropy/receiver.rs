@@ -37,14 +37,15 @@ impl AntiEntropy<'_> {
         let mut limited = vnodes.iter().filter(is_limited).count();
         let has_runs = self.vnodes.conditions.gate.has(Feature::PageRuns);
         let is_paused = self.vnodes.conditions.policies.is_ring_paused;
-        // Lost copies come first. Vnodes finish one after the other, and then count for reads.
+        // Replace lost copies before filling new vnodes. The fixed order finishes vnodes one after
+        // the other, so each counts for reads early.
         vnodes.sort_unstable_by_key(|vnode| (vnode.is_being_filled, vnode.id));
         for Candidate {
             id,
             is_being_filled,
         } in vnodes
         {
-            // A vnode pulls nothing until it has its first page, so that page never waits long.
+            // A vnode cannot pull before its first page arrives, so that page gets a higher limit.
             let is_first = self.vnodes.get(&id).is_some_and(Vnode::awaits_first_page);
             let most = match (is_first, has_runs) {
                 (true, _) => self.config.pulls + RUNS,
@@ -193,5 +194,6 @@ impl AntiEntropy<'_> {
 /// Runs that are queued or asked for at a time. More would only take memory, because one thread
 /// stores them.
 const RUNS: usize = 3;
-/// A limited transfer moves in at least so many steps, so that a new limit or a pause acts soon.
+/// A rate-limited transfer uses at least this many runs per second, so that a new limit or a pause
+/// takes effect quickly.
 const RUNS_PER_SECOND: usize = 4;

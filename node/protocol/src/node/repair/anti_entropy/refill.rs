@@ -15,7 +15,7 @@ pub(crate) struct RefillMeter {
     /// The totals of the last seconds. Empty between two refills.
     samples: VecDeque<Sample>,
     next_sample: Time,
-    /// Since when rows have been due, and none have arrived.
+    /// When the current wait for rows began; `None` if rows have just arrived or none are due.
     waits_since: Option<Time>,
 }
 
@@ -28,7 +28,7 @@ struct Sample {
 }
 
 impl RefillMeter {
-    /// Notes rows that have arrived, and how many parts of their vnode they are.
+    /// Counts received rows. `parts` is the share of their vnode that the rows cover.
     pub(super) fn advance(&mut self, now: Time, rows: usize, parts: u64) {
         self.total.at = now;
         if self.samples.is_empty() {

@@ -1,5 +1,5 @@
-//! The source of a refill. It reads one page in each batch, so that no write waits long, and
-//! answers with a run of pages.
+//! The sender of a full sync. Each batch reads only one page, so that no write waits long. The
+//! reply is a run: several consecutive pages.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) struct WantedRun {
 }
 
 impl WantedRun {
-    /// Has the request refused if the current batch fails.
+    /// Adds the request to `pending`, so that the peer gets a refusal if the current batch fails.
     pub(super) fn add_to(&self, pending: &mut Vec<Pending>) {
         let request = Pending::Request(self.peer, self.call);
         if !pending.contains(&request) {
@@ -156,9 +156,9 @@ impl AntiEntropy<'_> {
     }
 }
 
-/// The bytes of a run that has more than one page.
+/// The size limit for a run of more than one page.
 const MOST_BYTES: usize = wire::MAX_MESSAGE / 2;
-/// Requests that wait at a time. Only the oldest holds pages.
+/// The maximum number of queued requests. Only the oldest request holds pages.
 const MOST_WANTED: usize = 64;
 /// A busy source ends a run this long after its request, well before the call times out.
 const LONGEST_RUN: Duration = Duration::from_millis(250);

@@ -1,5 +1,5 @@
-//! Delivering hints: owners tell how far they are, and get what they lack under the dots that it
-//! has. What every owner holds durably is deleted.
+//! Hint delivery. Owners report their clocks, and receive the missing events under their original
+//! dots. A hint store is deleted once every owner holds all its events durably.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,8 +24,8 @@ impl Hints {
         (!self.is_empty()).then_some(self.next_compare)
     }
 
-    /// Returns the owners to ask now how far they are, and what to ask them. The next time is
-    /// `every` later.
+    /// Returns the clock comparisons that are due, at most one in flight per owner, and schedules
+    /// the next round after `every`.
     pub(super) fn compare(
         &mut self,
         now: Time,
@@ -52,7 +52,7 @@ impl Hints {
         questions
     }
 
-    /// Takes the answer of an owner that was asked how far it is.
+    /// Handles an owner's reply to a comparison, and queues deliveries where the clocks differ.
     pub(super) fn handle_differences(&mut self, now: Time, from: NodeId, differences: Differences) {
         let mut equal = self.asked.remove(&from).unwrap_or_default();
         equal.retain(|id| !differences.unknown.contains(id));
@@ -82,7 +82,8 @@ impl Hints {
         self.asked.remove(&from);
     }
 
-    /// Returns the next delivery and its owner, if one may be sent now.
+    /// Returns the next delivery and its recipient; `None` if nothing is due or too many deliveries
+    /// are in flight.
     pub(super) fn next_delivery(
         &mut self,
         limits: &Limits,
@@ -124,8 +125,7 @@ impl Hints {
         None
     }
 
-    /// Returns the kept rows behind dots that a peer lacks; `None` if nothing is kept for the
-    /// vnode.
+    /// Answers a pull from the vnode's hint store; `None` if there is no such store.
     pub(crate) fn answer_pull(
         &mut self,
         pull: &Pull,
@@ -137,7 +137,7 @@ impl Hints {
         })
     }
 
-    /// Returns what a peer lacks of one kept key; `None` if nothing is kept for the vnode.
+    /// Answers a pull of one key from the vnode's hint store; `None` if there is no such store.
     pub(crate) fn answer_pull_key(
         &mut self,
         pull: &PullKey,
@@ -204,7 +204,7 @@ impl Hints {
 }
 
 impl HintStore {
-    /// Does every owner hold all events of this store durably?
+    /// Returns true if every owner holds all events of this store durably.
     fn is_delivered(&self) -> bool {
         mutant!(HintDroppedEarly => return !self.in_flight.is_empty());
         mutant!(HintForOneOwner => return self.vnode.lacking().any(|(_, events)| events == 0));
@@ -219,7 +219,7 @@ impl HintStore {
         Some(self.waiting.remove(at))
     }
 
-    /// Returns what an owner lacks of this store, as much as one message holds.
+    /// Builds one message of events that `owner` lacks, and marks those events as in flight.
     fn delivery(
         &mut self,
         owner: NodeId,
@@ -258,14 +258,14 @@ impl HintStore {
         self.in_flight.insert(owner, dots);
         Ok(Some(Absorb {
             vnode: self.vnode.id(),
-            // The next comparison of clocks tells what has become durable.
+            // The next clock comparison reveals which events have become durable.
             durability: Durability::Memory,
             bundle: sent(pulled.bundle),
         }))
     }
 }
 
-/// Returns the rows of a delivery: they keep the dots under which they were written.
+/// Returns `bundle` unchanged: delivered rows must keep their original dots.
 fn sent(bundle: Bundle) -> Bundle {
     mutant!(HintUnderNewDot => return crate::partition::vnode::wrong::with_new_dots(bundle));
     bundle

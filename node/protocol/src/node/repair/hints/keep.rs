@@ -1,4 +1,4 @@
-//! Keeping writes for owners: what a stand-in accepts, and what it refuses.
+//! Storing hints, and the limits beyond which a stand-in refuses writes.
 
 use crate::base::messages::{
     Again, Bundle, Change, Kept, PeerRequest, Pull, PullKey, Pulled, Refusal, Replicate,
@@ -13,19 +13,19 @@ use crdt::Hlc;
 use crdt::kinds::Leaf;
 use ring::VnodeId;
 
-/// What came of a request to keep something.
+/// The result of a request to store a hint.
 #[derive(Debug)]
 pub(super) enum KeepResult {
-    /// It is stored. These are events that the hint store made because of it.
+    /// The hint is stored. Holds the events that the hint store generated in response.
     Kept(Vec<Change>),
-    /// The sender has something that is missing here: ask it for this.
+    /// The hint store lacks events, which this request pulls from the sender.
     Lacks(PeerRequest),
     /// Nothing has changed.
     Refused(Refusal),
 }
 
 impl Hints {
-    /// Keeps what a coordinator has sent.
+    /// Stores a coordinator's write as a hint. Rights of bounded counters are refused.
     pub(super) fn keep(
         &mut self,
         hlc: Hlc,
@@ -93,8 +93,8 @@ impl Hints {
         }
     }
 
-    /// Stores the coordinator's answer to [`KeepResult::Lacks`]. An answer that does not hold
-    /// everything is refused: its rows would sum up increments that are still missing.
+    /// Stores the coordinator's reply to [`KeepResult::Lacks`]. A partial reply is refused, because
+    /// the totals in its rows would include increments that are still missing.
     pub(super) fn complete(
         &mut self,
         hlc: Hlc,
@@ -118,7 +118,7 @@ impl Hints {
     /// Accepts a client's write for which no owner can be reached, under the store's own actor.
     ///
     /// # Errors
-    /// The write was refused, and nothing of it is staged.
+    /// The write was refused, and nothing is staged.
     pub(super) fn write(
         &mut self,
         hlc: Hlc,
@@ -141,7 +141,8 @@ impl Hints {
         let written = self.changed(id, written).map_err(WriteError::Refused)?;
         let written = written.ok_or(WriteError::Refused(Refusal::Storage))?;
         let written = written.map_err(WriteError::Rejected)?;
-        // The coordinator counts this store as a copy, also if the write is a retry.
+        // The coordinator counts this store as a copy, so a retry succeeds only if the original
+        // events are logged here.
         let is_kept = match &written.sending {
             Sending::Again(dots) => self.holds(id, dots.iter()),
             Sending::Held(_) => false,
@@ -153,7 +154,8 @@ impl Hints {
         Ok(written)
     }
 
-    /// May this node keep so many more events now?
+    /// Checks that the vnode's hint store is usable, and that `events` more events are within the
+    /// limits on count, size and age.
     fn check_limits(&self, id: VnodeId, events: usize, now: Hlc) -> Result<(), Refusal> {
         if self.stores.contains(id) && self.stores.get(&id).is_none() {
             return Err(Refusal::Storage);
@@ -175,8 +177,8 @@ impl Hints {
         Ok(())
     }
 
-    /// Returns the hint store of a vnode, and creates it if there is none; `None` if it is out of
-    /// use. A store that was not found when the node started is found here.
+    /// Returns the vnode's hint store, creating one if necessary; `None` if the store is out of
+    /// use. Also loads a store that exists on disk but was missed at startup.
     fn open(
         &mut self,
         hlc: Hlc,

@@ -1,13 +1,12 @@
-//! Loading hint stores, and what read errors cost: the hints of one vnode, and nothing else.
+//! Loading hint stores, and handling read errors. An error affects only the hints of one vnode.
 //!
-//! Owners get these writes from each other, so no owner has to wait for a hint store. A damaged one
-//! is out of use: its bytes stay, nothing is added to it and nothing of it is delivered, until the
-//! node starts again.
+//! Owners also get these writes from each other, so no owner has to wait for a hint store. A
+//! damaged store stays on disk, but neither accepts nor delivers hints until the node restarts.
 //!
-//! Other read errors may pass. A delivery that meets one is retried after the next comparison. A
-//! hint store is out of use once the error is permanent, or if it happened in the middle of a
-//! change, since the store remembers half of that. Housekeeping loads it again, forever, after
-//! longer and longer pauses ([`Backoff`]).
+//! Other read errors may be transient. A failed delivery is retried after the next comparison. A
+//! hint store is taken out of use once the error is permanent, or if the error interrupted a
+//! change, which leaves the in-memory state half updated. Housekeeping then retries loading the
+//! store indefinitely, with growing pauses ([`Backoff`]).
 
 use crate::base::messages::Refusal;
 use crate::base::storage::{Source, SourceError};
@@ -24,27 +23,26 @@ pub(super) struct ListError {
 }
 
 impl Hints {
-    /// Returns the damaged hint stores, each with what is damaged.
+    /// Returns the damaged hint stores, each with a description of the damage.
     pub fn damaged(&self) -> impl Iterator<Item = (VnodeId, &str)> {
         let damaged = self.stores.damaged();
         damaged.map(|(id, reason)| (id, reason.as_str()))
     }
 
-    /// Returns the hint stores that are out of use until they can be read, each with the error.
+    /// Returns the hint stores that are out of use because of a read error, each with the error.
     pub fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &str)> {
         let unreadable = self.stores.unreadable();
         unreadable.map(|(id, unreadable)| (id, unreadable.reason()))
     }
 
-    /// Returns why some hint stores may not have been found. Their hints are not delivered until
-    /// they are found; all others are, and new hints are kept for every owner whose store can be
-    /// read.
+    /// Returns the error that may have hidden some hint stores during loading. Hints in a hidden
+    /// store are not delivered until the store is found. All readable stores work as usual.
     #[must_use]
     pub fn list_error(&self) -> Option<&str> {
         self.list_error.as_ref().map(|error| &*error.reason)
     }
 
-    /// Forgets everything and loads the hint stores that are in the table of hints.
+    /// Discards the in-memory state, and loads all hint stores from the hints table.
     pub(super) fn load(
         &mut self,
         source: &dyn Source,
@@ -57,7 +55,7 @@ impl Hints {
         self.load_new(source, setup);
     }
 
-    /// Loads what could not be read, if it is time to try that again.
+    /// Retries the failed loads whose backoff has expired.
     pub(super) fn retry(
         &mut self,
         source: &dyn Source,
@@ -125,7 +123,7 @@ impl Hints {
         }
     }
 
-    /// Notes that a hint store could be read.
+    /// Resets a hint store's backoff after a successful read.
     pub(super) fn handle_read(&mut self, id: VnodeId) {
         if let Some(backoff) = self.stores.backoff(id) {
             *backoff = Backoff::default();
@@ -145,8 +143,8 @@ impl Hints {
         self.take_out_of_use(id, error);
     }
 
-    /// Turns an error in the middle of a change into a refusal. Nothing was staged, and the hint
-    /// store may remember half of the change: it is out of use until it is loaded again.
+    /// Turns an error in the middle of a change into a refusal. Nothing was staged, but the
+    /// in-memory state may be half updated, so the hint store is out of use until reloaded.
     pub(super) fn changed<T>(
         &mut self,
         id: VnodeId,

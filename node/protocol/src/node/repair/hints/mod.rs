@@ -1,21 +1,20 @@
 //! Hints: the writes that this node keeps, as a stand-in, for owners that were unreachable.
 //!
-//! For each vnode that it stands in for, a stand-in has a **hint store**: a vnode of its own, which
-//! starts like that of an owner with a new disk, in a table of its own. Events that other nodes ask
-//! it to keep are stored under the dots that they have. A write that it coordinates itself, because
-//! no owner can be reached, gets a dot of the store's own actor. So a hint store needs no rules
-//! that owners do not need: it knows retries, takes spans whole, and removes only what a context
-//! covers.
+//! A stand-in keeps a **hint store** for each vnode concerned. A hint store is itself a vnode, in a
+//! separate table, and starts like the vnode of an owner with a new disk. Events from other nodes
+//! keep their dots. If no owner is reachable, the stand-in coordinates the write, which gets a dot
+//! of the store's own actor. So a hint store follows the same rules as an owner: it recognises
+//! retries, stores spans atomically, and removes only the versions that a context covers.
 //!
 //! ```text
 //!   Keep(deltas or rows)            stored, in the batch of the acknowledgement
-//!   Compare(fingerprints)           every second: how far are the owners?
+//!   Compare(fingerprints)           every second, to learn the owners' clocks
 //!   Absorb(rows behind the dots)    to an owner that lacks them; the next comparison tells more
 //!   held durably by every owner     the hint store is deleted, in one batch
 //! ```
 //!
-//! Bounded counters are never kept: a node's rights must not reach an owner by a way on which they
-//! could outlive the node's disk (`counters/rights`).
+//! Bounded counters are never hinted: a node's rights must not travel by a path on which they could
+//! outlive the node's disk (`counters/rights`).
 //!
 //! Owners pull from each other, so convergence never depends on hints: a hint adds a copy.
 //!
@@ -50,7 +49,7 @@ pub struct Hints {
     config: HintConfig,
     /// The vnodes for which hints are kept here.
     shard: Shard,
-    /// The hint store of each vnode that this node stands in for. A damaged one has its reason.
+    /// The hint store of each vnode that this node stands in for, or a description of its damage.
     stores: Slots<HintStore, String>,
     /// The hint stores in the table of hints were loaded.
     are_loaded: bool,
@@ -58,25 +57,25 @@ pub struct Hints {
     list_error: Option<ListError>,
     /// The time of the current batch.
     now: Time,
-    /// Owners that have been asked how far they are, and about which vnodes.
+    /// The comparisons in flight: the vnodes that each owner was asked about.
     asked: BTreeMap<NodeId, Vec<VnodeId>>,
     next_compare: Time,
     delivered: u64,
 }
 
-/// What a node keeps for one owner.
+/// Statistics of the hints that a node keeps for one owner.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct KeptFor {
     /// Events that the owner is not known to hold durably.
     pub events: u64,
-    /// Bytes of the hint stores that hold them. Other owners may share these.
+    /// The size of the hint stores with these events. A store may count for several owners.
     pub bytes: u64,
     /// When the oldest of those hint stores was created, in milliseconds since the Unix epoch.
     pub since_ms: u64,
 }
 
 impl Hints {
-    /// Creates a node without hints.
+    /// Creates an empty set of hints, with this shard's share of the node's limits.
     pub(crate) fn new(config: &HintConfig, shard: Shard) -> Self {
         Self {
             config: HintConfig {
@@ -95,7 +94,7 @@ impl Hints {
         }
     }
 
-    /// Were the hint stores loaded since the start of the node?
+    /// Returns true if the hint stores have been loaded since the node started.
     pub(crate) fn are_loaded(&self) -> bool {
         self.are_loaded
     }
@@ -118,21 +117,21 @@ impl Hints {
         self.stores.values_mut().map(|store| &mut store.vnode)
     }
 
-    /// May there be a hint for a vnode, perhaps one that cannot be read?
+    /// Returns true if hints for the vnode may exist, including unreadable or unloaded hints.
     pub(crate) fn may_keep(&self, id: VnodeId) -> bool {
         mutant!(FoldedDespiteHints => return false);
         !self.are_loaded || self.list_error.is_some() || self.stores.contains(id)
     }
 
-    /// Does the hint store of a vnode hold all of these events? An event that its sender had
-    /// already trimmed does not count: a row may show it, but no delivery brings it to an owner.
+    /// Returns true if the vnode's hint store has all `dots` in its event log. An event that the
+    /// sender had already trimmed does not count: it may show in a row, but is never delivered.
     #[must_use]
     pub fn holds(&self, id: VnodeId, mut dots: impl Iterator<Item = Dot>) -> bool {
         let store = self.stores.get(&id);
         store.is_some_and(|store| dots.all(|dot| store.vnode.is_logged(dot)))
     }
 
-    /// Returns what is kept, by owner.
+    /// Returns hint statistics for each owner that lacks events.
     #[must_use]
     pub fn kept(&self) -> BTreeMap<NodeId, KeptFor> {
         let mut kept: BTreeMap<NodeId, KeptFor> = BTreeMap::new();
@@ -165,7 +164,7 @@ impl Hints {
         self.delivered
     }
 
-    /// Is there no hint to deliver?
+    /// Returns true if there is no hint to deliver.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.stores.values().next().is_none()

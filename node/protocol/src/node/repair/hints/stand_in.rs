@@ -1,4 +1,4 @@
-//! Standing in: what other nodes ask this node to keep, and calls to the owners.
+//! The stand-in's side of hinted handoff: requests to store hints, and calls to the owners.
 
 use crate::base::messages::{Kept, PeerReply, PeerRequest, Pulled, Refusal};
 use crate::base::storage::{Source, SourceError};
@@ -15,7 +15,7 @@ use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// The parts of a replica that keep hints and deliver them.
+/// The parts of the vnode manager that store and deliver hints.
 pub(crate) struct StandIn<'a> {
     pub(crate) hints: &'a mut Hints,
     pub(crate) config: &'a ReplicaConfig,
@@ -25,19 +25,20 @@ pub(crate) struct StandIn<'a> {
 }
 
 impl StandIn<'_> {
-    /// Loads the hint stores from the store, and tells them who owns their vnodes now.
+    /// Loads the hint stores from disk, each with the current owners of its vnode.
     pub(crate) fn load_hints(&mut self, source: &dyn Source) {
         let vnodes = &mut *self.vnodes;
         self.hints.load(source, &mut |id| setup(id, vnodes));
     }
 
-    /// Loads the hint stores that could not be read, if it is time to try that again.
+    /// Retries loading the unreadable hint stores whose backoff has expired.
     pub(crate) fn retry_hints(&mut self, batch: &Batch<'_>) {
         let vnodes = &mut *self.vnodes;
         self.hints.retry(&batch.stage, &mut |id| setup(id, vnodes));
     }
 
-    /// Keeps something for the owners. Returns `None` if the answer comes later.
+    /// Handles a coordinator's request to store a hint. Returns `None` if the reply is deferred
+    /// until missing events have been pulled.
     pub(crate) fn keep(
         &mut self,
         from: NodeId,
@@ -140,7 +141,8 @@ impl StandIn<'_> {
         ))
     }
 
-    /// Asks owners how far they are, sends them what they lack, and deletes what all hold durably.
+    /// Compares clocks with the owners, deletes fully delivered hint stores, and sends missing
+    /// events.
     pub(crate) fn deliver_hints(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         if self.hints.is_empty() {
             return Ok(());
@@ -148,6 +150,7 @@ impl StandIn<'_> {
         let every = self.config.compare_every;
         let here = self.vnodes.topology.node();
         for (owner, prints) in self.hints.compare(batch.now.time, every) {
+            // This node has become an owner since storing the hints, so no call is needed.
             if owner == here {
                 let differences = self
                     .replication()
@@ -166,7 +169,7 @@ impl StandIn<'_> {
         self.send_hints(batch)
     }
 
-    /// Takes the answer to a call about hints.
+    /// Handles the reply to a call about hints, and then sends the next deliveries.
     pub(crate) fn handle_hint_reply(
         &mut self,
         from: NodeId,
@@ -204,8 +207,8 @@ impl StandIn<'_> {
         }
     }
 
-    /// Stores what the coordinator of an increment has sent of the counter, and answers its
-    /// request.
+    /// Stores the events pulled from a coordinator, such as a counter's earlier increments, and
+    /// answers the coordinator's waiting request.
     fn complete(&mut self, waiting: &WaitingRequest, pulled: &Pulled, batch: &mut Batch<'_>) {
         if let Err(refusal) = self.may_stand_in(waiting.vnode) {
             return waiting.answer(PeerReply::Refused(refusal), batch);
@@ -247,18 +250,18 @@ impl StandIn<'_> {
         Ok(())
     }
 
-    /// May this node keep writes for the owners of a vnode?
+    /// Checks that this node may store hints for the vnode.
     fn may_stand_in(&self, id: VnodeId) -> Result<(), Refusal> {
         if !self.vnodes.topology.is_known() {
             return Err(Refusal::Starting);
         }
         let refusal = self.vnodes.refusal(id);
         if self.vnodes.get(&id).is_none() && refusal != Refusal::NotOwner {
-            // This node is an owner whose vnode is out of use: it gets the write from the others.
+            // This node is an owner whose vnode is out of use, and will pull the write later.
             return Err(refusal);
         }
         if self.vnodes.other_owners(id).is_empty() {
-            // All of them were removed, and the next layout has yet to name new ones.
+            // All owners were removed, and the next layout has yet to name their successors.
             return Err(Refusal::NotOwner);
         }
         if !self.vnodes.takes_growth() {
@@ -277,8 +280,8 @@ impl StandIn<'_> {
     }
 }
 
-/// Returns what the hint store of a vnode starts with. It may lack what the owners have, so it
-/// never counts for reads. This node itself is among the owners if it has become one since.
+/// Returns the setup of a vnode's hint store. The store may lack the owners' data, so it never
+/// counts for reads. The owners include this node if it has gained the partition since.
 fn setup(id: VnodeId, vnodes: &mut Vnodes) -> StoreSetup {
     StoreSetup {
         id,

@@ -17,15 +17,15 @@ use ring::{NodeId, VnodeId};
 #[derive(Debug)]
 pub(super) struct Comparison {
     pub(super) id: ComparisonId,
-    /// What is found equal has been equal since then.
+    /// The start of the comparison. Ranges found equal were checked no earlier than this.
     pub(super) began: Time,
-    /// The first key behind the current range; `None` before the first one.
+    /// The exclusive end of the current range; `None` before the first range.
     pub(super) next_row: Option<Vec<u8>>,
-    /// The current range is the last one.
+    /// The current range is the vnode's last.
     pub(super) is_last: bool,
     /// All owners were equal so far.
     pub(super) agrees: bool,
-    /// What is left to compare of the current range.
+    /// The remaining tasks of the current range, as a stack.
     pub(super) tasks: Vec<Task>,
     /// The task that the other owners are being asked about.
     pub(super) question: Option<Question>,
@@ -33,7 +33,7 @@ pub(super) struct Comparison {
     pub(super) failures: u32,
 }
 
-/// Something to compare.
+/// One round trip of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Task {
     /// The digests of the ranges between these bounds.
@@ -77,7 +77,7 @@ impl Comparison {
         }
     }
 
-    /// Begins with the next range.
+    /// Moves on to the next range, starting with a single digest of all its rows.
     pub(super) fn begin_range(&mut self, rows: NextRows) {
         let NextRows { from, to, is_last } = rows;
         self.next_row = Some(to.clone());
@@ -99,8 +99,8 @@ impl Comparison {
         Some(request)
     }
 
-    /// Notes that a task has failed: it is retried, or given up after a few failures. Returns
-    /// whether it is given up.
+    /// Requeues a failed task, or abandons the task after `MAX_FAILURES` attempts. Returns true if
+    /// the task was abandoned.
     pub(super) fn fail(&mut self, task: Task) -> bool {
         self.failures += 1;
         let is_given_up = self.failures >= MAX_FAILURES;
@@ -115,7 +115,7 @@ impl Comparison {
 }
 
 impl Question {
-    /// Takes the answer of an owner. Returns whether all owners have answered.
+    /// Records an owner's reply or failure. Returns true once no call is outstanding.
     pub(super) fn handle_reply(&mut self, from: NodeId, reply: Option<PeerReply>) -> bool {
         match (&self.task, reply) {
             (Task::Digests(_), Some(PeerReply::Examined(examined))) => self.digests.push(examined),
@@ -144,7 +144,7 @@ impl Question {
         self.waits_for.is_empty()
     }
 
-    /// Have so many owners said what they show?
+    /// Returns true if no call failed and at least `owners` replies are usable.
     pub(super) fn is_answered_by(&self, owners: usize) -> bool {
         !self.has_failed && self.digests.len() + self.rows.len() >= owners
     }
@@ -176,7 +176,7 @@ impl Task {
     }
 }
 
-/// Returns what an owner shows of a range; `None` if it is catching up.
+/// Extracts an owner's rows from its reply; `None` if the owner is catching up.
 fn shown(read: RowsRead) -> Option<OwnerRows> {
     let RowsRead {
         rows,
@@ -190,7 +190,7 @@ fn shown(read: RowsRead) -> Option<OwnerRows> {
     (!catching_up).then_some(OwnerRows { clock, rows, until })
 }
 
-/// Rows of a range that are compared one by one at a time.
+/// The maximum number of rows in one row-by-row comparison.
 pub(super) const MAX_ROWS: usize = 64;
 /// How often a task may fail because clocks differ or owners do not answer.
 const MAX_FAILURES: u32 = 20;

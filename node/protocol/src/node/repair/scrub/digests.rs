@@ -1,8 +1,8 @@
 //! Digests of a vnode's rows, for a comparison with the other owners.
 //!
-//! A digest is the sum of one hash for each row that shows something, of its key and its versions.
-//! It leaves out what owners drop at different moments: contexts, versions that expire, and clears.
-//! The rest is equal wherever clocks are equal.
+//! A digest is the sum of the hashes of all non-empty rows, each over the key and the versions.
+//! Contexts, expiring versions and clears are excluded, because owners drop these at different
+//! times. Owners with equal clocks agree on everything else.
 
 use std::ops::ControlFlow;
 
@@ -18,17 +18,17 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Row};
 
-/// The next rows of a vnode.
+/// The next range of rows to compare.
 #[derive(Debug)]
 pub(super) struct NextRows {
     pub(super) from: Vec<u8>,
-    /// The key behind them.
+    /// The exclusive end of the range.
     pub(super) to: Vec<u8>,
-    /// There are no more rows behind them.
+    /// The range extends to the end of the vnode.
     pub(super) is_last: bool,
 }
 
-/// Reads the rows of a vnode as they are compared.
+/// Reads a vnode's rows in the normalised form that owners compare.
 pub(super) struct Digests<'a> {
     vnode: &'a Vnode,
 }
@@ -38,8 +38,8 @@ impl<'a> Digests<'a> {
         Self { vnode }
     }
 
-    /// Returns the range of the next `limit` rows, or of about 1 MiB, from a key or from the first
-    /// row on.
+    /// Returns the range of the next `limit` rows or about 1 MiB, starting at `from` or else at the
+    /// vnode's first row.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -67,7 +67,7 @@ impl<'a> Digests<'a> {
         })
     }
 
-    /// Returns what [`Self::next_rows`] reads from a key on.
+    /// Returns the read-ahead request for a later call of [`Self::next_rows`].
     pub(super) fn rows_from(&self, from: &[u8], limit: usize) -> ReadAhead {
         ReadAhead {
             table: Table::Data,
@@ -76,8 +76,8 @@ impl<'a> Digests<'a> {
         }
     }
 
-    /// Returns the digests of the ranges between these bounds, and a hash of the clock that belongs
-    /// to them.
+    /// Returns the digest of each range between consecutive `bounds`, and a hash of the current
+    /// clock.
     ///
     /// # Errors
     /// The store cannot be read, or a row is damaged.
@@ -99,7 +99,8 @@ impl<'a> Digests<'a> {
         Ok(Examined { clock, digests })
     }
 
-    /// Owners with equal clocks differ in their rows until all have heard of a drop.
+    /// Hashes the set of dropped buckets. Owners with equal clocks can have different rows until
+    /// all have learnt of a drop.
     fn hash_of_dropped(&self) -> u64 {
         mutant!(ScrubIgnoresDrops => return 0);
         self.vnode.dropped().digest()
@@ -127,8 +128,8 @@ impl<'a> Digests<'a> {
         Ok(last.is_none().then_some(sum))
     }
 
-    /// Returns up to `limit` rows of a range that show something, as they are compared. `None` if
-    /// the range has grown too large for that.
+    /// Returns up to `limit` non-empty rows of a range, in normalised form. `None` if the range has
+    /// outgrown the read budget.
     ///
     /// # Errors
     /// The store cannot be read, or a row is damaged.
@@ -163,9 +164,9 @@ impl<'a> Digests<'a> {
     }
 }
 
-/// Returns the part of a row that is compared; `None` if nothing of it is. Versions that the clock
-/// does not know are left out: a full sync that was given up has brought them, and they are on
-/// their way.
+/// Returns the part of a row that owners compare; `None` if that part is empty. Versions outside
+/// the clock are excluded: an abandoned full sync brought them, and their events have yet to
+/// arrive.
 pub(super) fn comparable(keyed: &KeyedRow, knows: impl Fn(Dot) -> bool) -> Option<KeyedRow> {
     if keyed.key.leaf() == Leaf::Cleared {
         return None;
@@ -183,7 +184,7 @@ pub(super) fn comparable(keyed: &KeyedRow, knows: impl Fn(Dot) -> bool) -> Optio
     (!Row::is_empty(&row)).then_some(KeyedRow { key, row })
 }
 
-/// Cuts a range into up to `parts` smaller ones with about as many rows each. Returns their bounds;
+/// Splits a range into up to `parts` subranges of about equal row count. Returns their bounds;
 /// `None` if the range has no more than `fewest` rows.
 ///
 /// # Errors
@@ -212,6 +213,6 @@ pub(super) fn split(
     Ok(Some(bounds))
 }
 
-/// The most rows that one answer or one cut reads. That is enough for the rows that the asker
-/// compares at a time, and for those that it may have lost.
+/// The maximum number of rows read for one reply or split. This covers the requester's range size,
+/// plus rows that the requester may have lost.
 const MAX_ROWS: usize = 65_536;

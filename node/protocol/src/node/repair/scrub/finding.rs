@@ -1,4 +1,4 @@
-//! What a comparison of rows and digests with the other owners shows.
+//! Classifies the differences between the owners' rows and digests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use crate::base::messages::{Examined, KeyedRow};
 use crate::mutants::mutant;
 use crdt::{Dot, Row};
 
-/// What the rows of all owners at equal clocks show.
+/// The differences between the rows of owners with equal clocks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Finding {
-    /// The versions that only this owner lacks: they are joined into its rows again.
+    /// The versions that only this owner lacks, to be joined back into its rows.
     pub(super) restored: Vec<(RowKey, Row)>,
-    /// Versions that one other owner lacks: it finds out itself.
+    /// The number of versions that exactly one other owner lacks. That owner's scrub restores them.
     pub(super) lacking_there: u64,
-    /// Versions of which nobody can say which owner is right.
+    /// The number of disputed versions for which the correct owner cannot be determined.
     pub(super) alarms: u64,
 }
 
@@ -39,7 +39,7 @@ impl Finding {
         finding
     }
 
-    /// Finds out which owners lack one version. This owner's row comes first.
+    /// Classifies the version `dot` by which owners lack it. `rows[0]` is the local row.
     fn compare_version(&mut self, key: &RowKey, dot: Dot, rows: &[Option<&Row>]) {
         let versions = rows
             .iter()
@@ -67,8 +67,8 @@ impl Finding {
     }
 }
 
-/// Returns the ranges whose digests differ between owners. `None` if the clocks differ too: then
-/// different digests mean nothing.
+/// Returns the indexes of the ranges whose digests differ between owners. `None` if the clocks
+/// differ too, which makes a mismatch inconclusive.
 pub(super) fn differing(mine: &Examined, others: &[Examined]) -> Option<BTreeSet<usize>> {
     let mut differing = BTreeSet::new();
     for theirs in others {
@@ -82,13 +82,13 @@ pub(super) fn differing(mine: &Examined, others: &[Examined]) -> Option<BTreeSet
     (differing.is_empty() || are_clocks_equal(&mine.clock, &clocks)).then_some(differing)
 }
 
-/// Do all owners have the same clock, or the same hash of it?
+/// Returns true if all owners have the same clock, or the same clock hash.
 pub(super) fn are_clocks_equal<C: PartialEq>(mine: &C, others: &[&C]) -> bool {
     mutant!(RestoredUnchecked => return true);
     others.iter().all(|clock| *clock == mine)
 }
 
-/// Fewer owners than this cannot say which of them is right.
+/// With fewer owners, no majority can settle a difference.
 const FEWEST_OWNERS: usize = 3;
 
 #[cfg(test)]

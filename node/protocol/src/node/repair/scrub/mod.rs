@@ -1,10 +1,10 @@
 //! Scrub: compares the contents of vnodes, finds rows that one owner has lost, and restores them.
 //!
-//! Clocks say what a replica has seen, and "seen and absent" means deleted. A row that a disk
-//! forgot, or that a bug never wrote, would read as deleted at one owner forever, and no dot pull
-//! would ask for it. So each owner compares digests of its rows with every other owner. If they
-//! differ at equal clocks, it cuts the range until few rows are left, and compares those one by
-//! one.
+//! A clock lists the events that a replica has seen, and "seen and absent" means deleted. A row
+//! that a disk lost, or that a bug never wrote, would read as deleted at one owner forever, and
+//! would never be pulled. So each owner compares digests of its rows with every other owner. If
+//! digests differ at equal clocks, the owner splits the range until few rows are left, and compares
+//! these rows individually.
 //!
 //! ```text
 //!   range of rows        Examine([from, to])          digests equal: agreed
@@ -41,7 +41,7 @@ use ring::{NodeId, VnodeId};
 use schedule::Schedule;
 use wire::Durability;
 
-/// A request to the other owners, and the comparison that it belongs to.
+/// A comparison's id and its next request to the other owners.
 type NextRequest = (ComparisonId, PeerRequest);
 
 /// The comparison of all vnodes with the other owners.
@@ -50,19 +50,18 @@ pub(crate) struct Scrub {
     schedule: Schedule,
     current: Option<Comparison>,
     counts: ScrubCounts,
-    /// By vnode, when the last comparison began that found all owners equal from the first row to
-    /// the last.
+    /// For each vnode, the start time of the last complete comparison that found no difference.
     agreed: BTreeMap<VnodeId, Time>,
 }
 
-/// What comparisons have found since the node started.
+/// Scrub statistics since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ScrubCounts {
     /// Vnodes that were compared from their first row to their last.
     pub walked: u64,
-    /// Versions that only this node lacked, and has again.
+    /// Versions that only this node lacked, and has restored.
     pub restored: u64,
-    /// Versions that one other owner lacked: it restores them itself.
+    /// Versions that exactly one other owner lacked. Restoring is left to that owner.
     pub lacking_there: u64,
     /// Ranges that could not be compared: clocks kept differing, or an owner did not answer.
     pub given_up: u64,
@@ -71,11 +70,11 @@ pub struct ScrubCounts {
 }
 
 impl Scrub {
-    /// Has these vnodes compared from their first row on, as soon as possible. If the other owners
-    /// are being asked about a vnode, its comparison continues, so that their answers are not taken
-    /// for answers to other questions; the vnode is compared once more afterwards.
+    /// Schedules a complete comparison of `vnodes` as soon as possible.
     fn request(&mut self, vnodes: impl Iterator<Item = VnodeId>, now: Time) {
         self.schedule.request(vnodes, now);
+        // A comparison with calls in flight continues, or their replies could be mistaken for
+        // replies to a new request. That vnode is compared again afterwards.
         let current = self.current.take();
         self.current = current.filter(|comparison| comparison.question.is_some());
     }
@@ -88,7 +87,6 @@ impl Scrub {
         (may_compare && !is_asking).then_some(self.schedule.next)
     }
 
-    /// Returns what comparisons have found.
     pub(crate) fn counts(&self) -> ScrubCounts {
         self.counts
     }
@@ -103,12 +101,13 @@ impl Scrub {
         self.schedule.interrupted = id;
     }
 
-    /// Returns when the last comparison began that found a vnode equal at all owners.
+    /// Returns the start time of the last comparison that found the vnode equal at all owners.
     pub(crate) fn agreed(&self, id: VnodeId) -> Option<Time> {
         self.agreed.get(&id).copied()
     }
 
-    /// Begins to compare the next range. Returns what to ask the other owners.
+    /// Starts the next task, moving on to a new range or vnode if necessary. Returns the request
+    /// for the other owners.
     fn next_question(
         &mut self,
         config: &ReplicaConfig,
@@ -175,8 +174,8 @@ impl Scrub {
         Some(Comparison::new(ComparisonId { vnode: id, nonce }, now))
     }
 
-    /// Returns how long to wait after this range. A task that has failed waits in any case: clocks
-    /// that differ do not become equal by haste.
+    /// Returns the pause after this range. A failed task always gets the full pause, because
+    /// differing clocks need time to converge.
     fn pause(&self, config: &ReplicaConfig) -> Duration {
         let is_urgent = |comparison: &Comparison| {
             comparison.failures == 0 && self.schedule.is_requested(comparison.id.vnode)
@@ -188,7 +187,7 @@ impl Scrub {
         }
     }
 
-    /// Takes the answer of an owner. Returns whether all owners have answered.
+    /// Records an owner's reply or failure. Returns true once no call is outstanding.
     fn handle_reply(&mut self, id: ComparisonId, from: NodeId, reply: Option<PeerReply>) -> bool {
         let current = self.current.as_mut();
         let current = current.filter(|comparison| comparison.id == id);
@@ -206,7 +205,7 @@ impl Scrub {
         }
     }
 
-    /// Returns what the current comparison reads next.
+    /// Returns the read-ahead request for the next range, if the current range is done.
     fn upcoming(&self, rows: usize, vnodes: &Vnodes) -> Option<ReadAhead> {
         let comparison = self.current.as_ref()?;
         let vnode = compared(comparison, vnodes)?;
@@ -215,7 +214,8 @@ impl Scrub {
         next.map(|next| Digests::of(vnode).rows_from(next, rows))
     }
 
-    /// Draws the conclusion from the answers of all owners. Returns what to ask them next.
+    /// Evaluates the replies of all owners, and advances the comparison. Returns a follow-up
+    /// request if a difference has to be narrowed down.
     fn conclude(
         &mut self,
         config: &ReplicaConfig,
@@ -257,8 +257,8 @@ impl Scrub {
         Ok(None)
     }
 
-    /// Restores the versions that only this owner lacks. Returns what to compare next; `None` if
-    /// the answers mean nothing.
+    /// Restores the versions that only this owner lacks. Returns the follow-up tasks; `None` if the
+    /// replies are inconclusive or the restore was refused.
     fn evaluate(
         &mut self,
         id: VnodeId,
@@ -296,14 +296,14 @@ impl Scrub {
     }
 }
 
-/// Returns the vnode of a comparison, unless it has restarted since.
+/// Returns the vnode of a comparison; `None` if the vnode has restarted or is out of use.
 fn compared<'a>(comparison: &Comparison, vnodes: &'a Vnodes) -> Option<&'a Vnode> {
     let ComparisonId { vnode, nonce } = comparison.id;
     let vnode = vnodes.get(&vnode)?;
     (vnode.actor().nonce == nonce).then_some(vnode)
 }
 
-/// The parts of a replica that compare rows with the other owners.
+/// The parts of the vnode manager that compare rows with the other owners.
 pub(crate) struct Scrubber<'a> {
     pub(crate) scrub: &'a mut Scrub,
     pub(crate) config: &'a ReplicaConfig,
@@ -313,12 +313,12 @@ pub(crate) struct Scrubber<'a> {
 }
 
 impl Scrubber<'_> {
-    /// Has all vnodes compared as soon as possible.
+    /// Schedules a comparison of all vnodes as soon as possible.
     pub(crate) fn request_all(&mut self, now: Time) {
         self.scrub.request(self.vnodes.keys().copied(), now);
     }
 
-    /// Begins to compare the next range, if it is time.
+    /// Starts comparing the next range, if the pause has elapsed.
     pub(crate) fn compare_contents(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let next = self.scrub.poll_timeout(self.config, self.peers);
         if next.is_none_or(|next| batch.now.time < next) {
@@ -333,7 +333,7 @@ impl Scrubber<'_> {
         Ok(())
     }
 
-    /// Takes the answer of an owner to a question about its rows.
+    /// Handles an owner's reply to a request for digests or rows.
     pub(crate) fn handle_compared(
         &mut self,
         id: ComparisonId,

@@ -1,4 +1,4 @@
-//! What the answers of the other owners to one question show.
+//! Evaluates the other owners' replies to one scrub request.
 
 use serde_bytes::ByteBuf;
 
@@ -11,17 +11,17 @@ use crate::node::repair::scrub::finding::{Finding, are_clocks_equal, differing};
 use crate::partition::vnode::Vnode;
 use crdt::Clock;
 
-/// What the answers of all owners to one question show.
+/// The result of one task.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) finding: Finding,
-    /// What to compare next, since it differs or did not fit into the answers.
+    /// Follow-up tasks, for ranges that differ or did not fit into the replies.
     pub(super) next: Vec<Task>,
 }
 
 impl Outcome {
-    /// Compares the answers with this owner's vnode. Returns `None` if the clocks differ or the
-    /// rows cannot be read now: then the answers mean nothing.
+    /// Compares the replies with the local vnode. Returns `None` if the result is inconclusive,
+    /// because the clocks differ or the rows cannot be read now.
     pub(super) fn of(
         question: &Question,
         vnode: &Vnode,
@@ -33,7 +33,7 @@ impl Outcome {
         }
     }
 
-    /// Cuts the ranges that differ into smaller ones.
+    /// Splits each differing range, or schedules a row-by-row comparison if the range is small.
     fn of_digests(
         question: &Question,
         bounds: &[ByteBuf],
@@ -63,7 +63,7 @@ impl Outcome {
         Ok(Some(outcome))
     }
 
-    /// Compares rows one by one.
+    /// Compares the individual rows of a range.
     fn of_rows(
         question: &Question,
         from: &[u8],
@@ -76,6 +76,8 @@ impl Outcome {
         if !are_clocks_equal(vnode.clock(), &clocks) {
             return Ok(None);
         }
+        // Replies may be truncated. Compare as far as every reply reaches, and leave the remainder
+        // to a follow-up task.
         let until = others.iter().filter_map(|shown| shown.until.as_ref());
         let rest = until.min().map(|until| successor(until));
         let end = rest.as_deref().unwrap_or(to);

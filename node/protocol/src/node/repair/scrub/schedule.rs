@@ -1,8 +1,8 @@
 //! Which vnode is compared next, and when.
 //!
-//! Vnodes are compared in the order of their ids, all the time, so slowly that clients do not
-//! notice: a range of rows every second, and a pause after a tiny vnode. If an operator asks for
-//! it, every vnode is compared at once, each range as soon as the one before it is done.
+//! Vnodes are compared continuously in id order, slowly enough that clients do not notice: a range
+//! of rows every second, and a pause after a tiny vnode. At an operator's request, all vnodes are
+//! compared right away, with only a short pause between ranges.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,24 +25,23 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Has these vnodes compared as soon as possible.
+    /// Schedules a comparison of `vnodes` as soon as possible, replacing any earlier request.
     pub(super) fn request(&mut self, vnodes: impl Iterator<Item = VnodeId>, now: Time) {
         self.requested = vnodes.map(|id| (id, now)).collect();
         self.next = self.next.min(now);
     }
 
-    /// Is an operator waiting for the comparison of this vnode?
+    /// Returns true if an operator is waiting for the comparison of this vnode.
     pub(super) fn is_requested(&self, id: VnodeId) -> bool {
         self.requested.contains_key(&id)
     }
 
-    /// Drops a request that cannot be met.
+    /// Removes the operator's request for this vnode.
     pub(super) fn give_up(&mut self, id: VnodeId) {
         self.requested.remove(&id);
     }
 
-    /// Chooses the next vnode that can be compared: a requested one, or the first behind the last.
-    /// `vnodes` are in the order of their ids.
+    /// Chooses the next ready vnode round-robin, requested vnodes first. `vnodes` must be sorted.
     pub(super) fn choose(
         &mut self,
         vnodes: &[VnodeId],
@@ -59,8 +58,8 @@ impl Schedule {
         Some(chosen)
     }
 
-    /// Notes that a whole vnode has been compared, from `began` until now. If an operator asked for
-    /// it in between, the vnode is compared once more.
+    /// Notes that a whole vnode has been compared. An operator's request made after `began` stays
+    /// open, so the vnode is compared again.
     pub(super) fn end(&mut self, id: VnodeId, began: Time, now: Time, pause: Duration) {
         match self.requested.get(&id) {
             Some(&since) if since <= began => self.give_up(id),

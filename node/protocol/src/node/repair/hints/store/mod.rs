@@ -23,15 +23,15 @@ use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};
 pub(super) struct HintStore {
     pub(super) vnode: Vnode,
     pub(super) size: StoreSize,
-    /// By owner, the events that it has acknowledged since it reported its clock last.
+    /// The events that each owner has acknowledged since last reporting its clock.
     pub(super) acked: BTreeMap<NodeId, DotSet>,
-    /// By owner, the events that are on their way to it.
+    /// The events in flight to each owner.
     pub(super) in_flight: BTreeMap<NodeId, DotSet>,
     /// Owners that have reported their clocks and may lack something.
     pub(super) waiting: Vec<NodeId>,
 }
 
-/// What a hint store starts with.
+/// The parameters for loading or creating a hint store.
 #[derive(Debug, Clone)]
 pub(crate) struct StoreSetup {
     /// The vnode whose owners the hints are for.
@@ -86,7 +86,7 @@ impl StoreSize {
 }
 
 impl HintStore {
-    /// Loads a hint store; an empty one if nothing is stored.
+    /// Loads a hint store, which is empty if nothing is on disk.
     pub(super) fn load(
         setup: StoreSetup,
         size: StoreSize,
@@ -105,7 +105,7 @@ impl HintStore {
         })
     }
 
-    /// Records in the store that there is such a hint store.
+    /// Stages the head entry and the first checkpoint of a new hint store.
     pub(super) fn create(&mut self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
         let since = self.size.since_ms.to_be_bytes().to_vec();
         stage.put(Table::Hints, key_of(self.vnode.id(), None, &[]), since);
@@ -118,7 +118,7 @@ impl HintStore {
     /// Deletes all entries. The rows may be large, so they are not read.
     pub(super) fn delete(&self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
         let id = self.vnode.id();
-        // The head comes before the rows, and all other entries after them.
+        // The head sorts before the rows; all other entries sort after the rows.
         let mut keys = vec![key_of(id, None, &[])];
         let rows = key_of(id, Some(Table::Data), &[])..key_of(id, Some(Table::Dotlog), &[]);
         stage.scan(Table::Hints, &rows.end, &vnode_end(id), &mut |key, _| {
@@ -132,7 +132,8 @@ impl HintStore {
         Ok(())
     }
 
-    /// Lets the vnode change what is stored. If that fails, nothing is staged.
+    /// Runs `change` on the vnode, and redirects its writes to the hints table. Nothing is staged
+    /// if `change` fails.
     pub(super) fn change<T>(
         &mut self,
         stage: &mut Stage<'_>,
@@ -158,7 +159,7 @@ impl HintStore {
         Ok(done)
     }
 
-    /// Lets the vnode read what is stored.
+    /// Runs `read` on the vnode, and redirects its reads to the hints table.
     pub(super) fn read<T>(
         &self,
         stage: &Stage<'_>,
@@ -170,8 +171,8 @@ impl HintStore {
     }
 }
 
-/// Returns the hint stores of this node, and an error if some may be missing. An entry that cannot
-/// be read hides the store that begins with it, and no other one.
+/// Lists the hint stores on disk, with an error if the list may be incomplete. An unreadable entry
+/// hides only the store that begins with that entry.
 pub(super) fn list(source: &dyn Source) -> (Vec<VnodeId>, Option<SourceError>) {
     let mut found = Vec::new();
     let mut failed = None;
@@ -195,7 +196,7 @@ pub(super) fn list(source: &dyn Source) -> (Vec<VnodeId>, Option<SourceError>) {
     (found, failed)
 }
 
-/// Returns the first key of the store with this number or a greater one.
+/// Returns the first key whose vnode prefix is at least `number`.
 fn first_from(source: &dyn Source, number: u64) -> Result<Option<Vec<u8>>, SourceError> {
     let mut first = None;
     let from = prefix_of(number);
@@ -207,8 +208,8 @@ fn first_from(source: &dyn Source, number: u64) -> Result<Option<Vec<u8>>, Sourc
     Ok(first)
 }
 
-/// Returns the first number behind an unreadable entry. A scan from any number up to that entry
-/// meets the entry first, so a binary search finds its end.
+/// Returns the first prefix number after an unreadable entry. Every scan that starts between
+/// `unreadable` and that entry fails, so a binary search finds the boundary.
 fn readable_after(source: &dyn Source, unreadable: u64) -> u64 {
     let mut unreadable = unreadable;
     let mut readable = END;
@@ -222,7 +223,7 @@ fn readable_after(source: &dyn Source, unreadable: u64) -> u64 {
     readable
 }
 
-/// Returns a vnode's prefix as a number, which is in the order of the keys.
+/// Returns the vnode prefix of `key` as a number. The numbers sort like the keys.
 fn number_of(key: &[u8]) -> u64 {
     let bytes = key.iter().copied().chain([0; PREFIX]).take(PREFIX);
     bytes.fold(0, |number, byte| number << 8 | u64::from(byte))
@@ -233,7 +234,7 @@ fn prefix_of(number: u64) -> Vec<u8> {
     bytes.into_iter().skip(bytes.len() - PREFIX).collect()
 }
 
-/// The table of hints as the vnode of one store sees it: with all tables of its own.
+/// Presents one store's range of the hints table as a full set of tables.
 struct OwnTables<'a> {
     id: VnodeId,
     under: &'a dyn Source,
@@ -260,7 +261,7 @@ impl Source for OwnTables<'_> {
     }
 }
 
-/// Returns the key of a store's entry; without a table that of its head.
+/// Returns the key of a store's entry, or of the store's head if `table` is `None`.
 fn key_of(id: VnodeId, table: Option<Table>, key: &[u8]) -> Vec<u8> {
     let code = match table {
         None => 0,
@@ -293,8 +294,8 @@ fn parse(key: &[u8]) -> Option<(VnodeId, Option<Table>)> {
     Some((id, table))
 }
 
-/// Returns the event behind a key of the table of hints, if the key is that of an event. Tests that
-/// watch what a stand-in keeps and drops use it.
+/// Decodes a key of the hints table; `None` if the entry is not an event. Lets tests observe which
+/// events a stand-in keeps and drops.
 ///
 /// # Errors
 /// The key does not belong to this table.
@@ -308,14 +309,14 @@ pub fn kept_dot(key: &[u8]) -> Result<Option<KeptDot>, Refusal> {
         .map_err(|_unreadable| Refusal::Malformed)
 }
 
-/// An event that a stand-in keeps, and the vnode whose owners it is for.
+/// The vnode and the dot of an event that a stand-in keeps.
 pub type KeptDot = (VnodeId, Dot);
 
 /// Bytes before the key of the vnode's own table.
 const HEAD: usize = 6;
 /// Bytes of a vnode's prefix.
 const PREFIX: usize = 5;
-/// The first number behind those of all stores.
+/// The exclusive upper bound of all prefix numbers.
 const END: u64 = (u8::MAX as u64) << 32;
 const NOT_A_HINT: &str = "this is not the key of a hint";
 
