@@ -1,4 +1,5 @@
-//! Since when an owner can have stored nothing new: no node has heard it, or its disk is full.
+//! Estimates since when an owner cannot have stored new writes, because no node has had contact
+//! with the owner or its disk is full.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ impl Peers {
         }
     }
 
-    /// Returns the peers that do not answer, each with the milliseconds since it was last heard.
+    /// Returns the silent peers, each with the milliseconds since its last message.
     pub(crate) fn silences(&self, now: Time) -> Vec<(NodeId, u64)> {
         let silent = self.iter().filter(|&(peer, _)| self.is_silent(peer));
         let silences = silent.map(|(peer, state)| (peer, milliseconds(now.since(state.heard))));
@@ -29,7 +30,8 @@ impl Peers {
             .any(|(peer, _)| self.is_silent(peer) || self.is_full(peer))
     }
 
-    /// Returns which of the other owners of a vnode store nothing new; `None` if all do.
+    /// Returns which of a vnode's other `owners` are silent or full, and since when all of these
+    /// have stored nothing. `None` if no owner is absent.
     pub(crate) fn absence_among(&self, owners: &[NodeId], now: Moment) -> Option<Absence> {
         let mut silent = owners.to_vec();
         silent.retain(|&owner| self.is_silent(owner));
@@ -42,6 +44,7 @@ impl Peers {
             if silent.contains(&peer) {
                 shortest_ms = shortest_ms.min(milliseconds(now.time.since(state.heard)));
             } else if owners.contains(&peer) || keeps_hints {
+                // Another owner or a stand-in may have reached a silent owner more recently.
                 let told = silent
                     .iter()
                     .map(|&owner| silence_ms(outlook, owner, now.time));
@@ -66,7 +69,8 @@ impl Peers {
     }
 }
 
-/// Returns how long ago a peer has last heard a node, by what it has told; 0 if it still does.
+/// Returns the time since a peer's last contact with `node`, according to the peer's `outlook`; 0
+/// if the peer has not reported `node` as silent.
 fn silence_ms(outlook: Option<&(Outlook, Time)>, node: NodeId, now: Time) -> u64 {
     let told = outlook.and_then(|(outlook, at)| {
         let (_, silent_ms) = outlook.silent.iter().find(|(silent, _)| *silent == node)?;
@@ -79,5 +83,5 @@ fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Writes may reach a node for a while after it was last heard, and clocks differ.
+/// A safety margin: writes may reach a node for a while after its last message, and clocks differ.
 const MARGIN_MS: u64 = 10_000;

@@ -1,46 +1,42 @@
-//! How often and for how long a replica does its background work.
+//! Intervals, timeouts and limits of the vnode manager's background work.
 
 use std::time::Duration;
 
 use crate::node::shards::Shard;
 use crate::partition::vnode::{Conditions, Limits};
 
-/// How often and for how long a replica does its background work.
+/// Intervals, timeouts and limits of the vnode manager's background work.
 #[derive(Debug, Clone)]
 pub struct ReplicaConfig {
-    /// The vnodes of the node that this replica has. By default all of them.
+    /// The share of the node's vnodes to manage. By default all vnodes.
     pub shard: Shard,
     /// Limits of every vnode.
     pub limits: Limits,
-    /// The conditions of the vnodes until the replica is told others.
+    /// The conditions that apply to the vnodes until the first update.
     pub initial_conditions: Conditions,
     /// How many hints are kept.
     pub hints: HintConfig,
-    /// The time between two comparisons of clocks with one peer, jittered by a quarter. Default 1
-    /// s.
+    /// The interval between clock comparisons with a peer, jittered by a quarter. Default 1 s.
     pub compare_every: Duration,
-    /// How long a dot must be missing before it is pulled: what is on its way arrives earlier.
+    /// The delay before a missing dot is pulled, which lets deltas in flight arrive first.
     /// Default 200 ms.
     pub pull_delay: Duration,
-    /// The time between two syncs to the disk of what was written without one. Peers trim only what
-    /// is synced. Default 1 s.
+    /// The interval between background disk syncs. Peers trim only synced events. Default 1 s.
     pub sync_every: Duration,
-    /// How long a call to a peer may take before it counts as failed. Default 5 s.
+    /// The timeout of a call to a peer. Default 5 s.
     pub call_timeout: Duration,
-    /// How long a peer must be unreachable before a vnode that is catching up continues without it.
-    /// Default 5 s.
+    /// How long a vnode that is catching up waits for an unreachable peer. Default 5 s.
     pub patience: Duration,
-    /// The same for a peer that is connected and answers nothing: it may be busy, and hold what no
-    /// other node does. Default 60 s.
+    /// How long a vnode that is catching up waits for a connected peer that does not reply. Such a
+    /// peer may be busy, and hold the only copy of an event. Default 60 s.
     pub long_patience: Duration,
-    /// A peer that lacks this many dots of a vnode lacks more than what is on its way: it lags far
-    /// behind. Default 256.
+    /// A peer that lacks this many dots of a vnode counts as far behind, since deltas in flight
+    /// cannot explain the gap. Default 256.
     pub far_behind: u64,
     /// Pulls in progress at a time. Default 8.
     pub pulls: usize,
-    /// Stored entries that the scrub pass checks every half a second, and as many of a vnode of
-    /// which something could not be read. With 0, damage is found only when a request reads it.
-    /// Default 1,024.
+    /// The number of stored entries that the scrub pass checks every half second, plus as many in a
+    /// vnode that had a read error. With 0, only requests detect damage. Default 1,024.
     pub verify_rows: usize,
     /// The time between two ranges of rows that are compared with the other owners. Default 1 s.
     pub scrub_every: Duration,
@@ -51,14 +47,14 @@ pub struct ReplicaConfig {
     pub scrub_hurry: Duration,
     /// Rows in one range, up to 32,768; with 0 nothing is compared. Default 1,024.
     pub scrub_rows: usize,
-    /// How far a stamp of a peer may be ahead of the wall clock to be followed, in milliseconds.
-    /// Default 500.
+    /// How far a peer's timestamp may be ahead of the wall clock and still advance the local hybrid
+    /// logical clock, in milliseconds. Default 500.
     pub max_drift_ms: u64,
 }
 
 impl ReplicaConfig {
-    /// Returns the configuration for background work in this many parts. Each part reads fewer
-    /// rows, because all writes wait for it, and `per_round` of them take the time of a whole.
+    /// Returns a copy with the row and event limits divided by `parts`, because all writes wait for
+    /// each step of background work. Scrub steps run `per_round` times as often.
     pub(super) fn in_parts(&self, parts: u32, per_round: u32) -> Self {
         let part = |rows: usize| rows.div_ceil(usize::try_from(parts).unwrap_or(usize::MAX));
         let limits = Limits {
@@ -102,11 +98,11 @@ impl Default for ReplicaConfig {
     }
 }
 
-/// How many hints are kept, and how fast they are delivered.
+/// Limits on storing and delivering hints.
 #[derive(Debug, Clone)]
 pub struct HintConfig {
-    /// Events that are kept at a time for all owners together; further ones are refused. With 0
-    /// this node never stands in. Default 100,000.
+    /// The maximum number of hinted events for all owners together; further hints are refused. With
+    /// 0 this node never stands in. Default 100,000.
     pub events: u64,
     /// Bytes that are kept, exceeded by one request at most. Default 256 MiB.
     pub bytes: u64,

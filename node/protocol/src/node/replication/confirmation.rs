@@ -1,5 +1,5 @@
-//! Confirming that this replica holds events that another node names. Usually it does, and nothing
-//! else travels.
+//! Confirms that this replica holds the events that another node names. Usually the events are
+//! already here, and no rows are sent.
 //!
 //! ```text
 //!   other node             this replica
@@ -8,12 +8,11 @@
 //!   Pulled(rows)  ------>  acknowledges, or refuses if something is still missing
 //! ```
 //!
-//! A coordinator asks so about a repeated operation. A session's write waits in the same way until
-//! this replica holds what its session has seen.
+//! A coordinator requests this confirmation for a retried operation. A write in a session waits in
+//! the same way until this replica holds the events that the session has seen.
 //!
-//! The other node does not simply send the rows: a row that many clients write to takes along every
-//! event that the receiver may lack, and a client that retries because the nodes are slow would
-//! make them slower.
+//! Simply sending the rows would be too expensive: a row that many clients write to carries every
+//! event that the receiver may lack, so retries caused by slow nodes would add to the load.
 
 use crate::base::disk_space::Room;
 use crate::base::event::Event;
@@ -38,14 +37,14 @@ pub(crate) struct WaitingRequest {
     pub dots: DotSet,
     pub durability: Durability,
     pub need: Option<Box<Need>>,
-    /// The events that were taken out of `dots`, because they are not needed.
+    /// The events removed from `dots` because the peer found them unrelated to `need`.
     pub unrelated: DotSet,
 }
 
-/// Who gets the answer.
+/// The recipient of a confirmation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AnswerTo {
-    /// The peer, which made this call.
+    /// A peer, with the id of its call.
     Peer(u64),
     /// This node's coordinator, for the write with this ticket.
     Write(u64),
@@ -64,7 +63,7 @@ impl WaitingRequest {
         }
     }
 
-    /// Answers the request after the peer has sent what was missing.
+    /// Answers the request after the pull has ended.
     pub(crate) fn answer(&self, reply: PeerReply, batch: &mut Batch<'_>) {
         self.send(reply, true, batch);
     }
@@ -109,8 +108,8 @@ impl Replication<'_> {
         )
     }
 
-    /// Confirms the events that a session has seen, for a write of this node's coordinator. Pulls
-    /// what is missing from `from`; without that it only looks.
+    /// Confirms the events that a write of the local coordinator depends on. Missing events are
+    /// pulled from `from`; with `None`, only the local clock is checked.
     pub(crate) fn confirm_for_write(
         &mut self,
         ticket: u64,
@@ -164,6 +163,8 @@ impl Replication<'_> {
             return Some(self.confirm_held(answer_to, id, &waiting.dots, batch));
         }
         let Conditions { room, gate, .. } = self.vnodes.conditions;
+        // A narrow pull fetches only the events in `need`. Use that only if the disk is short of
+        // space and the healthy owners are too few to form a majority.
         waiting.need.take_if(|_| {
             room.takes_growth() || !gate.has(Feature::NarrowPulls) || self.has_healthy_majority(id)
         });
@@ -171,8 +172,8 @@ impl Replication<'_> {
             Room::Ample => true,
             // Only the answer tells whether anything has to be stored.
             Room::Scarce | Room::Spent if waiting.need.is_some() => true,
-            // Without a narrow pull, a delete needs a coordinator with all events. The
-            // owner that has most of them completes its copy, which takes the least space.
+            // Without a narrow pull, a delete needs a coordinator with all events. The owner that
+            // lacks the fewest events completes its copy, which takes the least space.
             Room::Scarce => {
                 let view = vnode.owners().peer(from);
                 matches!(answer_to, AnswerTo::Write(_))
@@ -185,7 +186,7 @@ impl Replication<'_> {
         }
         let page = u64::try_from(self.config.limits.events_per_pull).unwrap_or(u64::MAX);
         if want.len() > page && waiting.need.is_none() {
-            // One pull would not bring all of it. Anti-entropy is pulling it anyway.
+            // The events do not fit into one pull, and anti-entropy is fetching them anyway.
             return Some(PeerReply::Refused(Refusal::Behind));
         }
         let pull = Pull {
@@ -201,7 +202,7 @@ impl Replication<'_> {
         None
     }
 
-    /// Stores the events that were missing, and answers the request that waits for them.
+    /// Stores the pulled events, and answers the waiting request.
     pub(crate) fn handle_missing_events(
         &mut self,
         mut waiting: WaitingRequest,
@@ -237,8 +238,9 @@ impl Replication<'_> {
         Ok(())
     }
 
-    /// Can the other owners do without this one? Then a full disk fetches nothing, because each
-    /// fetch makes the sweeps of those owners wait for this node again.
+    /// Returns true if the healthy peers alone are a majority of the region's owners. A node with a
+    /// full disk then fetches nothing, because each fetch makes the peers' sweeps wait for this
+    /// node again.
     fn has_healthy_majority(&self, id: VnodeId) -> bool {
         let owners = self.vnodes.topology.local_read_owners(id);
         let healthy = owners.iter().filter(|&&owner| self.peers.keeps_up(owner));
@@ -278,7 +280,8 @@ impl Replication<'_> {
         )
     }
 
-    /// Stores the answer to a pull that a request waits for, unless it is outdated or has no room.
+    /// Stores the reply to a pull that a request waits for. An outdated or premature reply is
+    /// silently skipped, as is any reply if the disk accepts no writes.
     pub(crate) fn absorb_pulled(
         &mut self,
         from: NodeId,
@@ -299,7 +302,7 @@ impl Replication<'_> {
         }
     }
 
-    /// Acknowledges events if a vnode has seen all of them, unless a peer repeats a write to a
+    /// Acknowledges `dots` if the vnode's clock covers them, unless a peer is retrying a write to a
     /// dropped bucket.
     fn confirm_held(
         &self,

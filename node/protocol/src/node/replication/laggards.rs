@@ -16,7 +16,8 @@ use crate::partition::vnode::Vnode;
 use common::time::Time;
 use ring::NodeId;
 
-/// The recent comparisons with a peer in this region.
+/// A score for a peer in this region: a bad comparison adds a strike, a good comparison removes
+/// one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Strikes(u8);
 
@@ -31,7 +32,7 @@ impl Strikes {
 }
 
 impl Peers {
-    /// Judges a peer. This is called once for each regular comparison.
+    /// Updates a peer's strikes. Called once for each regular comparison.
     pub(crate) fn review(&mut self, peer: NodeId, vnodes: &Vnodes, now: Time) {
         let Some(state) = self.states.get_mut(&peer) else {
             return;
@@ -49,7 +50,7 @@ impl Peers {
         state.strikes = if vnodes.topology.is_distant(peer) {
             None
         } else if state.cut_since.is_some() {
-            // The peer is down, and gets some seconds to catch up when it is back.
+            // The peer is down. Resetting its strikes allows a few seconds to catch up later.
             Some(Strikes::default())
         } else {
             let is_bad = is_slow || vnodes.awake().any(is_behind);
@@ -68,6 +69,7 @@ impl Peers {
         };
         let unfit =
             judged().filter(|&(node, strikes)| strikes.0 >= STRIKES || self.is_silent(node));
+        // If most peers look unfit, the cause may be local or cluster-wide, so nobody lags.
         Some(2 * unfit.count() <= judged().count())
     }
 
@@ -81,7 +83,8 @@ impl Peers {
 
     /// Returns whether a peer answers, has disk space, and does not lag.
     pub(crate) fn keeps_up(&self, peer: NodeId) -> bool {
-        // A node that lags itself finds all peers slow, and so accuses none of them.
+        // Trust a peer's report that it lags: if this node lags too, all peers look slow from here,
+        // and `lags` accuses none.
         self.fitness(peer)
             .is_some_and(|fitness| !fitness.own.is_some_and(|own| own.lags))
             && !self.is_full(peer)
@@ -94,14 +97,15 @@ impl Peers {
             .is_some_and(|fitness| fitness.full_for_ms.is_some())
     }
 
-    /// Returns what a peer has reported, if it has answered the last comparison.
+    /// Returns the health that a peer reported; `None` if the peer missed the last comparison.
     pub(crate) fn fitness(&self, peer: NodeId) -> Option<Fitness> {
         let (outlook, _) = self.states.get(&peer)?.outlook.as_ref()?;
         outlook.fitness.filter(|_| self.is_reachable(peer))
     }
 }
 
-/// Returns whether most verdicts say that a node lags. A single peer could be the sick one itself.
+/// Returns whether most verdicts, and at least two, say that a node lags. A single accuser could
+/// itself be the sick node.
 pub(crate) fn agree_on_lag(verdicts: impl Iterator<Item = bool>) -> bool {
     let (against, all) = verdicts.fold((0, 0), |(against, all), lags| {
         (against + usize::from(lags), all + 1)

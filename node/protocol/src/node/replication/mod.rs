@@ -1,5 +1,5 @@
-//! The path of every write: a vnode stores a client's write or the events of a peer, and new events
-//! go to the other owners. Repair, hints and bounded counters all store and send through it.
+//! The path of every write: a vnode stores a client's write or a peer's events, and new events go
+//! to the other owners. Repair, hints and bounded counters also use this module.
 
 mod absence;
 mod config;
@@ -41,7 +41,7 @@ pub(crate) use peers::{Call, ComparisonId, HintCall, Peers, Purpose, StrongPurpo
 pub use stamps::Past;
 pub(crate) use stamps::Stamps;
 
-/// The parts of a replica that store events and send them.
+/// The parts of the vnode manager that store and send events.
 pub(crate) struct Replication<'a> {
     pub(crate) config: &'a ReplicaConfig,
     pub(crate) hlc: &'a mut Stamps,
@@ -65,7 +65,7 @@ impl Replication<'_> {
         if keys.any(|key| self.vnodes.dropped().has_key(key)) {
             return Ok(Err(WriteError::Refused(Refusal::Dropped)));
         }
-        // Without a hearing, this vnode alone would decide what the key holds.
+        // Without a clock query, a vnode that has lost data would alone decide the key's state.
         if !command.can_hear
             && self.vnodes.get(&id).is_some_and(Vnode::has_lost_data)
             && (command.removes_blindly() || command.needs_recent_state())
@@ -96,7 +96,8 @@ impl Replication<'_> {
                         );
                         written.at_ms = hlc.milliseconds();
                         written.end = vnode.reported_end(command, written.at_ms, stage)?;
-                        // The record keeps the counters of a map that is gone, and no other field.
+                        // For a retry on a map that is gone, the record has only the counters, so
+                        // the rows cannot be returned.
                         if written.repeated
                             && written.end.is_none()
                             && command.counts_in_expiring_map()
@@ -122,9 +123,9 @@ impl Replication<'_> {
         Ok(written.map_err(WriteError::Rejected))
     }
 
-    /// Stores deltas. A duplicate is acknowledged too, and only as durably as was asked. A delta
-    /// that builds on increments which are missing here is refused: a pull brings it with all of
-    /// them.
+    /// Stores a peer's deltas. A duplicate is acknowledged too, once as durable as requested. A
+    /// delta that builds on missing increments is refused; a pull then fetches the delta together
+    /// with those increments.
     pub(crate) fn replicate(
         &mut self,
         from: NodeId,
@@ -185,15 +186,15 @@ impl Replication<'_> {
         })
     }
 
-    /// Returns whether the deltas of a write belong to a dropped bucket. Its coordinator has not
-    /// heard of that, and must not acknowledge the write.
+    /// Returns whether a write's deltas belong to a dropped bucket. The coordinator does not know
+    /// of the drop yet, and must not acknowledge the write.
     pub(crate) fn are_dropped(&self, changes: &[Change]) -> bool {
         mutant!(DroppedWriteAcknowledged => return false);
         let mut rows = changes.iter().map(|change| change.event.row.as_bytes());
         rows.any(|row| self.vnodes.dropped().has_key(row))
     }
 
-    /// Stores rows with their events, which a stand-in delivers.
+    /// Stores the hints that a stand-in delivers.
     pub(crate) fn absorb(
         &mut self,
         from: NodeId,
@@ -240,8 +241,7 @@ impl Replication<'_> {
         Ok(answers.map(|answers| self.entered(id, durability, &answers, batch)))
     }
 
-    /// Is there too little free disk space for these events? Events that are here already take
-    /// none.
+    /// Returns true if the disk has too little space for `events`. Known events need no space.
     fn lacks_space(&self, id: VnodeId, events: &mut dyn Iterator<Item = &Event>) -> bool {
         let vnode = self.vnodes.get(&id);
         let is_new = |event: &&Event| vnode.is_none_or(|vnode| !vnode.clock().contains(event.dot));
@@ -249,8 +249,8 @@ impl Replication<'_> {
         !self.vnodes.conditions.room.takes(grows)
     }
 
-    /// Pulls what this replica lacks of a key from a peer that has it. Returns the tag of the call,
-    /// if one was made.
+    /// Pulls the missing events of one key from a peer. Returns the call's tag; `None` if no call
+    /// was made.
     pub(crate) fn repair(
         &mut self,
         from: NodeId,
@@ -275,7 +275,8 @@ impl Replication<'_> {
         )
     }
 
-    /// Notes that a vnode has stored events. `answers` are events that it made because of them.
+    /// Updates the batch after a vnode has stored events, and announces `answers`: the events that
+    /// the vnode generated in response.
     pub(crate) fn entered(
         &mut self,
         id: VnodeId,
@@ -288,8 +289,8 @@ impl Replication<'_> {
         self.announce(id, answers, batch);
     }
 
-    /// Has the other owners in this region pull the keys of events that undo duplicates. As deltas,
-    /// these could overtake what they depend on.
+    /// Asks the other owners in this region to pull the keys of events that undo duplicates. Sent
+    /// as deltas, these events could overtake their causes.
     pub(crate) fn announce(&mut self, id: VnodeId, changes: &[Change], batch: &mut Batch<'_>) {
         let keys = changes.iter().map(|change| change.event.row.prefix());
         let keys: BTreeSet<KeyPrefix> = keys.collect();
@@ -309,8 +310,8 @@ impl Replication<'_> {
         neighbours
     }
 
-    /// Sends events that no client asked for to the other owners, once. If they are lost, the other
-    /// owners pull them.
+    /// Sends internally generated events to the other owners, through one relay for each other
+    /// region. There are no retries: anti-entropy repairs any loss.
     pub(crate) fn spread(&mut self, id: VnodeId, changes: &[Change], batch: &mut Batch<'_>) {
         if changes.is_empty() {
             return;
@@ -375,9 +376,9 @@ impl Replication<'_> {
     }
 }
 
-/// Has changes of this node's rights written to the log before another node hears of them, however
-/// durable they were asked to be. A node that forgets at each crash what it spent would have to
-/// wait for the others each time.
+/// Forces changes of this node's rights into the write-ahead log before any peer sees them,
+/// whatever durability was requested. Otherwise every crash would lose track of spent rights, and
+/// the node would have to wait for the other owners.
 pub(crate) fn log_rights(changes: &[Change], batch: &mut Batch<'_>) {
     let mut rows = changes.iter().map(|change| &change.event.row);
     if rows.any(|row| row.leaf() == Leaf::Rights) {

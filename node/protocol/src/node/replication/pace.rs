@@ -17,14 +17,14 @@ use std::time::Duration;
 use crate::node::replication::ReplicaConfig;
 use common::time::Time;
 
-/// Spaces out what is received. Without clients and without a limit nothing waits.
+/// Paces transfers and background work. Without clients and without a limit, nothing waits.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     /// The limit of the operator; 0 for none.
     bytes_per_second: u64,
-    /// When the next part may be asked for.
+    /// When the rate limit allows the next request.
     next: Time,
-    /// Something waits for that.
+    /// A request is waiting for `next`.
     is_awaited: bool,
     /// When a client was served last.
     served: Option<Time>,
@@ -32,7 +32,8 @@ pub(crate) struct Pace {
     transferred: Option<Time>,
     /// A client was served since the last page.
     has_new_client: bool,
-    /// When the current batch began, if it has a page, and the rest that is due after it.
+    /// If the current batch handles a page: the batch's start time, and the rest to take
+    /// afterwards.
     page: Option<(Time, Rest)>,
     /// When the next page may be read or stored.
     next_page: Time,
@@ -84,13 +85,13 @@ impl Pace {
         self.next_page
     }
 
-    /// May the current batch read or store a page?
+    /// Returns true if the current batch may read or store a page.
     pub(crate) fn allows_page(&self, now: Time) -> bool {
         self.page.is_none() && self.next_page <= now
     }
 
-    /// Must the next request for pages wait for the store? The wait is bounded, because clients
-    /// alone can keep a store behind.
+    /// Returns true if the next page request must wait for compactions. The wait is bounded,
+    /// because client writes alone can keep compactions behind.
     pub(crate) fn awaits_compaction(&self, now: Time) -> bool {
         self.compaction_lags && now.since(self.requested) < WAIT_FOR_COMPACTION
     }
@@ -100,9 +101,9 @@ impl Pace {
         self.requested = now;
     }
 
-    /// Returns how many calls may fetch data that counts towards the limit at a time.
+    /// Returns the maximum number of rate-limited calls in flight.
     pub(crate) fn at_a_time(&self, config: &ReplicaConfig) -> usize {
-        // A reply counts only when it arrives, so all that are under way must fit into a second.
+        // A reply is charged on arrival, so all calls in flight must fit into one second's budget.
         (self.limit() / config.limits.message_bytes)
             .max(1)
             .min(config.pulls)
@@ -119,8 +120,8 @@ impl Pace {
         if self.gives_way(now) { PARTS } else { 1 }
     }
 
-    /// Returns how many of these parts a sweep or a scrub takes in the time of a whole one. While
-    /// pages are transferred, they take the place of the other parts.
+    /// Returns how many parts a sweep or scrub runs per interval. During a transfer only one part
+    /// runs, and pages use the time of the other parts.
     pub(crate) fn parts_per_round(&self, now: Time) -> u32 {
         let is_recent = |at: Time| now.since(at) < TRANSFER_ENDS_AFTER;
         if self.transferred.is_some_and(is_recent) {
@@ -130,24 +131,25 @@ impl Pace {
         }
     }
 
-    /// Do clients use this node?
+    /// Returns true if a client was served recently, so background work should yield.
     pub(crate) fn gives_way(&self, now: Time) -> bool {
         self.served
             .is_some_and(|served| now.since(served) < GIVES_WAY_FOR)
     }
 
-    /// May more be asked for? If not, [`Pace::poll_timeout`] tells when.
+    /// Returns true if the rate limit allows another request. Otherwise arms
+    /// [`Pace::poll_timeout`].
     pub(crate) fn allows_more(&mut self, now: Time) -> bool {
         self.is_awaited = now < self.next;
         !self.is_awaited
     }
 
-    /// Returns when more may be asked for; `None` if nothing waits for that.
+    /// Returns when the rate limit allows the next request; `None` if no request is waiting.
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         self.is_awaited.then_some(self.next)
     }
 
-    /// Notes that it is looked again what may be asked for.
+    /// Disarms the timer before a new pass over the pulls that are due.
     pub(crate) fn begin_look(&mut self) {
         self.is_awaited = false;
     }
@@ -168,10 +170,10 @@ impl Pace {
 
 /// The parts of background work while clients are served.
 const PARTS: u32 = 8;
-/// A node counts as used for so long after it has served a client. Most clients do not send all the
-/// time, and each of their requests would meet background work at full size.
+/// Background work yields for this long after a client request. Most clients send intermittently,
+/// and each request would otherwise wait behind a full-sized step.
 const GIVES_WAY_FOR: Duration = Duration::from_secs(1);
-/// A node counts as transferring for so long after a page. The owners of a vnode send in turn.
+/// A node counts as transferring for this long after a page, since a vnode's owners send in turn.
 const TRANSFER_ENDS_AFTER: Duration = Duration::from_secs(5);
 /// The time between two pages while compactions lag.
 const WAIT_FOR_COMPACTION: Duration = Duration::from_millis(250);
@@ -250,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_received_too_fast_delays_the_next_part() {
+    fn exceeding_the_rate_limit_delays_the_next_request() {
         let receive = |pace: &mut Pace, at| pace.handle_received(at, PART);
         let mut pace = Pace::default();
         receive(&mut pace, at(0));

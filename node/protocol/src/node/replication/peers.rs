@@ -1,4 +1,4 @@
-//! The other owners of this node's vnodes, the calls to them, and what each call is for.
+//! The other owners of this node's vnodes, and the calls in flight to these peers.
 
 use std::collections::btree_map::OccupiedEntry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use crate::node::replication::run_size::RunSize;
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 
-/// The nodes that share a vnode with this one, and the calls under way.
+/// The nodes that share a vnode with this node, and the calls in flight.
 #[derive(Debug)]
 pub(crate) struct Peers {
     pub(super) states: BTreeMap<NodeId, PeerState>,
@@ -24,7 +24,7 @@ pub(crate) struct Peers {
     next_tag: u64,
     call_timeout: Duration,
     pub(crate) forwarded: Forwarded,
-    /// When a pull from another region last brought something.
+    /// When a pull from another region last returned data.
     pub(crate) pulled_from_afar: Option<Time>,
 }
 
@@ -40,7 +40,7 @@ impl Peers {
         }
     }
 
-    /// Sets who the peers are. What is known of those that stay is kept.
+    /// Replaces the set of peers. Remaining peers keep their state.
     pub(crate) fn set(&mut self, peers: &BTreeSet<NodeId>, now: Time) {
         self.states.retain(|peer, _| peers.contains(peer));
         for &peer in peers {
@@ -50,12 +50,10 @@ impl Peers {
         }
     }
 
-    /// Returns all peers.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &PeerState)> {
         self.states.iter().map(|(&peer, state)| (peer, state))
     }
 
-    /// Returns what is known of a peer.
     pub(crate) fn get_mut(&mut self, peer: &NodeId) -> Option<&mut PeerState> {
         self.states.get_mut(peer)
     }
@@ -68,26 +66,27 @@ impl Peers {
             .filter(|&peer| self.is_reachable(peer))
     }
 
-    /// Did the peer answer the last comparison?
+    /// Returns true if the peer answered the last comparison.
     pub(crate) fn is_reachable(&self, peer: NodeId) -> bool {
         let state = self.states.get(&peer);
         state.is_some_and(|state| state.silent_since.is_none())
     }
 
-    /// Has the peer not answered the last comparison, although it has had time for the first ones?
+    /// Returns true if the peer missed the last comparison. A new peer has a grace period of
+    /// `FIRST_ROUNDS` comparisons.
     pub(crate) fn is_silent(&self, peer: NodeId) -> bool {
         let state = self.states.get(&peer);
         state.is_some_and(|state| state.silent_since.is_some() && state.rounds > FIRST_ROUNDS)
     }
 
-    /// Has the clock of a vnode compared with a peer's at the next [`Self::compare_hurried`].
-    /// Returns whether the node is a peer.
+    /// Queues a vnode for comparison with `peer` at the next [`Self::compare_hurried`]. Returns
+    /// false if the peer is unknown.
     pub(crate) fn hurry(&mut self, peer: NodeId, id: VnodeId) -> bool {
         let state = self.states.get_mut(&peer);
         state.map(|state| state.hurried.insert(id)).is_some()
     }
 
-    /// Returns the vnodes that wait for a pull, each with the peer that it has asked.
+    /// Returns the vnodes with a pull in flight, each with the source peer.
     pub(crate) fn pulling(&self) -> BTreeMap<VnodeId, NodeId> {
         let pulling = |call: &Call| {
             if let Purpose::Pull(id) = call.purpose {
@@ -111,12 +110,12 @@ impl Peers {
         self.calls.values().filter_map(syncing).collect()
     }
 
-    /// Ends a call; `None` if it has ended before.
+    /// Removes and returns a call; `None` if the call has already ended.
     pub(crate) fn end_call(&mut self, tag: u64) -> Option<Call> {
         self.calls.remove(&tag)
     }
 
-    /// Ends the calls whose deadline has passed, and returns them with their tags.
+    /// Removes and returns the calls whose deadline has passed, with their tags.
     pub(crate) fn end_overdue_calls(&mut self, now: Time) -> Vec<(u64, Call)> {
         // All calls have the same timeout, so their tags are in the order of their deadlines.
         let next = || {
@@ -136,8 +135,9 @@ impl Peers {
             .min()
     }
 
-    /// May a key that a read found outdated be pulled from a peer? Not while that pull is in
-    /// progress, or too many others are: comparisons find what is missing in any case.
+    /// Returns true if a key may be pulled from `peer`: neither the same pull nor too many other
+    /// key pulls are in flight. Skipping is safe, because anti-entropy finds the missing events
+    /// anyway.
     pub(super) fn may_pull_key(&self, peer: NodeId, purpose: &Purpose) -> bool {
         let mut in_progress = 0;
         for call in self.calls.values() {
@@ -168,8 +168,8 @@ impl Peers {
         self.call(peer, Purpose::Compare, request, batch);
     }
 
-    /// Compares the clocks of vnodes for which a client waits. Only one comparison with a peer is
-    /// in progress at a time, so that an answer is never taken for the answer to a later question.
+    /// Starts the comparisons queued by [`Self::hurry`]. Only one comparison per peer is in flight,
+    /// so that a reply is never mistaken for the reply to a later request.
     pub(crate) fn compare_hurried(&mut self, vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
         let peers = self.states.iter_mut();
         let is_due = |peer: &PeerState| peer.compares_since.is_none() && !peer.hurried.is_empty();
@@ -224,7 +224,7 @@ impl Peers {
         tag
     }
 
-    /// Returns when a peer last said that it pulls from other regions.
+    /// Returns when `peer` last reported pulling from other regions.
     pub(crate) fn last_pull_from_afar(&self, peer: NodeId) -> Time {
         self.states
             .get(&peer)
@@ -233,30 +233,30 @@ impl Peers {
     }
 }
 
-/// What is known of a peer as a whole.
+/// Per-peer state that all vnodes share.
 #[derive(Debug)]
 pub(crate) struct PeerState {
     pub(crate) next_compare: Time,
     /// How many regular comparisons were begun so far.
     pub(crate) rounds: u32,
-    /// When the comparison of clocks started that is in progress.
+    /// The start time of the comparison in flight.
     pub(crate) compares_since: Option<Time>,
     /// The vnodes in that comparison, each with the nonce of its actor on this node.
     pub(crate) compared: BTreeMap<VnodeId, u64>,
-    /// Since when the peer has answered no comparison; `None` if it answered the last one.
+    /// Since when the peer has answered no comparison; `None` if the last comparison succeeded.
     pub(crate) silent_since: Option<Time>,
-    /// Since when the peer cannot be reached; `None` if the last comparison reached it.
+    /// Since when the peer has been unreachable; `None` if the last comparison reached the peer.
     pub(crate) cut_since: Option<Time>,
-    /// When anything was last heard of the peer, or it became one.
+    /// When the peer's last message arrived, or else when the peer was added.
     pub(super) heard: Time,
-    /// What it has last said of other nodes, and when that arrived.
+    /// The peer's latest report on itself and other nodes, with the time of arrival.
     pub(crate) outlook: Option<(Outlook, Time)>,
-    /// When the peer last said that it pulls from other regions.
+    /// When the peer last reported pulling from other regions.
     pub(crate) pulled_from_afar: Time,
-    /// The vnodes in which the peer lags far behind this node, as last heard.
+    /// The vnodes in which the peer was far behind this node when last compared.
     pub(crate) behind: BTreeSet<VnodeId>,
     pub(crate) run_size: RunSize,
-    /// How long the last comparison took that the peer has answered.
+    /// The duration of the last successful comparison.
     pub(crate) round_trip: Duration,
     /// `None` for a peer in another region, and before the first comparison.
     pub(super) strikes: Option<Strikes>,
@@ -297,19 +297,19 @@ pub(crate) struct Call {
     deadline: Time,
 }
 
-/// Why a call brought nothing.
+/// Why a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unanswered {
-    /// The peer refused it, so the peer is up.
+    /// The peer refused the call, and is therefore up.
     Refused,
     /// The peer cannot be reached.
     Cut,
-    /// The peer has not answered before the deadline: it may be slow, or suspended.
+    /// The call timed out. The peer may be slow or suspended.
     Late,
 }
 
 impl Unanswered {
-    /// Returns why a call brought nothing that ended with this reply, or without one.
+    /// Classifies a failed call by whether any reply arrived.
     pub(crate) fn of(reply: Option<&PeerReply>) -> Self {
         match reply {
             Some(_) => Self::Refused,
@@ -318,14 +318,14 @@ impl Unanswered {
     }
 }
 
-/// What a call is for.
+/// The purpose of a call, which determines how the reply is handled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// To compare clocks.
     Compare,
-    /// To pull what a vnode lacks.
+    /// To pull a vnode's missing events.
     Pull(VnodeId),
-    /// To pull what a vnode lacks of one key.
+    /// To pull the missing events of one key.
     PullKey(VnodeId, KeyPrefix),
     /// To fetch pages of a full sync.
     Page(VnodeId),
@@ -333,49 +333,49 @@ pub(crate) enum Purpose {
     Spread,
     /// To forward the write that this peer has sent with this call.
     Forward(NodeId, u64),
-    /// To pull what is missing of a repeated operation.
+    /// To pull the events that a confirmation is waiting for.
     Again(Box<WaitingRequest>),
     /// To get rights of a bounded counter.
     Grant(VnodeId, KeyPrefix),
-    /// To have an owner sync what this node added to a bounded counter of this vnode.
+    /// To make an owner sync this node's additions to a bounded counter of this vnode.
     Sync(VnodeId),
     /// To compare the content of a vnode.
     Scrub(ComparisonId),
     /// To deliver hints.
     Hint(HintCall),
-    /// To get on with the strong keys of a vnode.
+    /// To run the consensus protocol for a vnode's strong keys.
     Strong(VnodeId, StrongPurpose),
-    /// To have an owner confirm what polls of this vnode would show.
+    /// To make an owner confirm the events that polls of this vnode would show.
     Confirm(VnodeId),
-    /// To learn the clock of an owner, for the poll with this ticket.
+    /// To query an owner's clock, for the poll with this ticket.
     Hear(u64),
     /// To copy entries of a journal.
     Journal(Box<CopyJournal>),
-    /// To learn what a node has of a vnode, for the survey that began at this time.
+    /// To learn a node's holdings of a vnode, for the survey that began at this time.
     Survey(VnodeId, Time),
 }
 
-/// What a call about strong keys is for.
+/// The purpose of a call about strong keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StrongPurpose {
-    /// To forward the job with this number, or to get votes for it.
+    /// To forward the job with this number, or to collect its votes.
     Job(u64),
     /// To become the proposer.
     Takeover,
     /// To become a voter, or to purge tombstones.
     Maintenance,
-    /// To pull what another owner has seen.
+    /// To pull events that another owner has seen.
     Pull,
 }
 
-/// What a call about hints is for.
+/// The purpose of a call about hints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HintCall {
-    /// To ask an owner how far it is.
+    /// To learn an owner's clocks.
     Compare,
-    /// To deliver to an owner what it lacks of this vnode.
+    /// To deliver this vnode's hints to an owner.
     Deliver(VnodeId),
-    /// To ask the coordinator for what is missing. Its own request waits.
+    /// To pull missing events from the coordinator, whose request to store a hint is waiting.
     Complete(Box<WaitingRequest>),
 }
 
@@ -387,7 +387,7 @@ pub(crate) struct ComparisonId {
 }
 
 impl Purpose {
-    /// Does the answer bring rows to store?
+    /// Returns true for pulls and page requests made for repair, whose replies carry rows to store.
     pub(crate) fn brings_rows(&self) -> bool {
         match self {
             Self::Pull(_) | Self::PullKey(..) | Self::Page(_) => true,
@@ -408,7 +408,7 @@ impl Purpose {
     }
 }
 
-/// A peer that runs has answered one of so many comparisons after this node started.
+/// A running peer answers within this many comparisons after this node starts.
 const FIRST_ROUNDS: u32 = 2;
-/// Keys that are pulled at a time because reads found them outdated.
+/// The maximum number of single-key pulls in flight.
 const MAX_KEY_PULLS: usize = 256;

@@ -1,4 +1,4 @@
-//! A relay stores a write from another region, and forwards it to the other owners in its own.
+//! A relay stores a write from another region, and forwards it to the other local owners.
 //!
 //! ```text
 //!   coordinator ── Relay ──> relay ── Replicate ──> the other owners
@@ -16,16 +16,16 @@ use crate::node::replication::{Purpose, Replication};
 use crdt::Actor;
 use ring::{NodeId, VnodeId};
 
-/// The relayed writes whose coordinators wait for acknowledgements, by the call of each. Every one
-/// has a call of its own in flight, and ends with the last of those.
+/// Relayed writes that await acknowledgements, keyed by coordinator and call id. Every entry has a
+/// forwarded call in flight, and is removed at the latest when its last call ends.
 #[derive(Debug, Default)]
 pub(crate) struct Forwarded(BTreeMap<(NodeId, u64), Acks>);
 
 #[derive(Debug)]
 struct Acks {
-    /// The vnode that has stored the write here, and its actor then.
+    /// The local vnode that stored the write, and its actor at that time.
     stored_by: Option<(VnodeId, Actor)>,
-    /// The other owners that have it.
+    /// The other owners that have acknowledged the write.
     acked: Vec<NodeId>,
     needed: usize,
     /// The number of owners that have not answered.
@@ -33,7 +33,7 @@ struct Acks {
 }
 
 impl Forwarded {
-    /// Forgets all of them, because this node may not have stored what it has counted.
+    /// Drops all entries, because a local copy that was counted may not have been stored.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
@@ -66,9 +66,10 @@ impl Acks {
         self.acked.len() + usize::from(self.stored_by.is_some()) >= self.needed || self.awaited == 0
     }
 
-    /// Returns the owners that have the write. While this node waited, it may have left the vnode
-    /// or found it damaged; one that has started since has another actor.
+    /// Returns the owners that hold the write.
     fn holders(&self, vnodes: &Vnodes) -> Vec<NodeId> {
+        // During the wait, the local vnode may have been given up or found damaged. A restarted
+        // vnode has a new actor, and does not count.
         let is_same =
             |&(id, actor): &_| vnodes.get(&id).is_some_and(|vnode| vnode.actor() == actor);
         let here = self
@@ -80,7 +81,7 @@ impl Acks {
 }
 
 impl Replication<'_> {
-    /// Stores and forwards a write. Returns the answer, unless that waits for other owners.
+    /// Stores and forwards a write. Returns `None` if the reply has to wait for other owners.
     pub(crate) fn relay(
         &mut self,
         from: NodeId,
@@ -93,7 +94,7 @@ impl Replication<'_> {
             to,
             needed,
         } = relay;
-        // The others may be able to store what this node refuses.
+        // Forward even after a local refusal: the other owners may be able to store the write.
         let is_stored = self.replicate(from, &replicate, batch)? == PeerReply::Acked;
         let mut owners = self.vnodes.other_owners(replicate.vnode);
         owners.retain(|owner| to.contains(owner));

@@ -1,8 +1,8 @@
 //! How many bytes of pages to ask a peer for at a time.
 //!
-//! A run must last the receiver for a round trip, or a long link would limit the transfer. It must
-//! also cross a slow link before the call times out, so runs start small and grow while they arrive
-//! quickly.
+//! A run must keep the receiver busy for a round trip, or latency would limit the transfer. A run
+//! must also cross a slow link before the call times out, so runs start small and grow while they
+//! arrive quickly.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl RunSize {
         self.round_trip = Some(known.map_or(took, |known| known.min(took)));
     }
 
-    /// Notes a run that has arrived after this time.
+    /// Grows the window after a quick run, and shrinks the window after a slow run.
     pub(crate) fn handle_run(&mut self, bytes: usize, took: Duration) {
         self.window = match took < QUICK {
             true => self.window.max(2 * bytes),
@@ -50,7 +50,7 @@ impl RunSize {
     }
 }
 
-/// More than a shard can store of small rows.
+/// Exceeds the rate at which a shard can store small rows.
 const BYTES_PER_MICROSECOND: u128 = 64;
 const EVENTS_PER_MILLISECOND: u128 = 40;
 /// A few pages, so that the source reads the next run while the receiver stores this one.

@@ -1,4 +1,4 @@
-//! The stamps that this node gives to events, and the time that it uses.
+//! Timestamps for this node's events, and the corrected wall time.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crdt::Hlc;
 use crdt::hlc::HlcClock;
 use ring::NodeId;
 
-/// What a node knew of time when it stopped. Its next process starts with it.
+/// The time state that a node carries across a restart.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Past {
     /// The greatest stamp given or received.
@@ -25,7 +25,7 @@ pub(crate) struct Stamps {
     hlc: HlcClock,
     wall_clock: WallClock,
     max_drift_ms: u64,
-    /// Stamps of peers that lay too far ahead.
+    /// The number of peers' timestamps that were too far ahead.
     rejected: u64,
 }
 
@@ -39,10 +39,11 @@ impl Stamps {
         }
     }
 
-    /// Returns the time to use when this node's own clocks say `now`. Stamps follow: those that a
-    /// wrong clock had carried ahead come back, since only wall time stands behind them.
+    /// Returns the local reading `now` with its wall time corrected.
     pub(crate) fn correct(&mut self, now: Moment) -> Moment {
         let now = self.wall_clock.correct(now);
+        // A wrong wall clock may have pushed the hybrid logical clock ahead. Once peers confirm the
+        // time, set it back: such timestamps reflect nothing but the wrong wall time.
         let farthest = now.wall_ms.saturating_add(self.max_drift_ms);
         let is_confirmed = self.wall_clock.are_most_heard() || self.agreed_ms().is_some();
         if is_confirmed && self.hlc.last().milliseconds() > farthest {
@@ -56,9 +57,9 @@ impl Stamps {
         self.hlc.stamp(wall_ms)
     }
 
-    /// Observes the stamps of received events and returns one for what follows from them. A stamp
-    /// that is further ahead than drift allows is stored with its version, and moves no clock
-    /// here.
+    /// Observes the timestamps of received events, and returns a timestamp for events generated in
+    /// response. A timestamp beyond the allowed drift is stored with its version, but does not
+    /// advance the local clock.
     pub(crate) fn observe(&mut self, stamps: impl IntoIterator<Item = Hlc>, now: Moment) -> Hlc {
         for stamp in stamps {
             if let Err(_exceeded) = self.hlc.observe(now.wall_ms, stamp) {
@@ -68,7 +69,7 @@ impl Stamps {
         self.stamp(now.wall_ms)
     }
 
-    /// Records what a peer's wall clock says, in the answer to what it was asked at `asked`.
+    /// Records a peer's wall time from its reply to a comparison sent at `asked`.
     pub(crate) fn observe_wall_clock(&mut self, asked: Time, peer: NodeId, answer: &Differences) {
         let agreed_ms = answer
             .outlook
@@ -78,12 +79,12 @@ impl Stamps {
             .observe(asked, peer, answer.wall_ms, agreed_ms);
     }
 
-    /// Records that a peer has not said what its wall clock says.
+    /// Records that a peer failed to report its wall time.
     pub(crate) fn handle_silence(&mut self, peer: NodeId) {
         self.wall_clock.handle_silence(peer);
     }
 
-    /// Is the wall clock of a peer still wanted to find the agreed time?
+    /// Returns true if `peer`'s wall time is still needed to establish the agreed time.
     pub(crate) fn awaits(&self, peer: NodeId) -> bool {
         self.wall_clock.awaits(peer)
     }
@@ -93,29 +94,29 @@ impl Stamps {
         self.wall_clock.certainty()
     }
 
-    /// Returns the agreed time, if this node has it.
+    /// Returns the agreed time, if known.
     pub(crate) fn agreed_ms(&self) -> Option<u64> {
         self.wall_clock.agreed_ms()
     }
 
-    /// Returns a peer whose wall clock contradicts this node's, and how far that is ahead of it.
+    /// Returns a peer whose wall clock contradicts the local clock, and by how many milliseconds
+    /// the local clock is ahead.
     pub(crate) fn dispute(&self) -> Option<(NodeId, i64)> {
         self.wall_clock.dispute()
     }
 
-    /// Returns what this node's own wall clock says, right or wrong, for its peers to compare.
+    /// Returns the uncorrected local wall time, which is reported to peers.
     pub(crate) fn own_wall_ms(&self) -> u64 {
         self.wall_clock.own_ms()
     }
 
-    /// Returns a time that has certainly passed, in milliseconds since the Unix epoch. What had
-    /// expired by then may be removed for good.
+    /// Returns a time that has certainly passed, in milliseconds since the Unix epoch. Data that
+    /// had expired by then may be removed permanently.
     pub(crate) fn passed_ms(&self) -> u64 {
         self.wall_clock.passed_ms()
     }
 
-    /// Sets the nodes that can be heard beside this one. The clocks of others do not count any
-    /// more.
+    /// Sets the peers whose wall clocks count, and forgets all other nodes.
     pub(crate) fn expect_peers(&mut self, peers: &BTreeSet<NodeId>) {
         self.wall_clock.expect_peers(peers);
     }
@@ -130,7 +131,7 @@ impl Stamps {
         self.rejected
     }
 
-    /// Returns what the next process starts with.
+    /// Returns the state to persist for the next start.
     pub(crate) fn past(&self) -> Past {
         Past {
             stamp: self.hlc.last(),

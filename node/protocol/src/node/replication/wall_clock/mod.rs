@@ -1,33 +1,32 @@
-//! The wall clock as most nodes see it.
+//! Corrects the local wall clock to the time that most nodes agree on.
 //!
-//! Stamps decide between concurrent assignments, when a version expires and for how long a record
-//! is kept. A node whose wall clock is a day ahead would win every assignment for a day, and let
-//! versions of others expire a day early. So each answer to a comparison of clocks, once a second,
-//! says what the peer's wall clock says. The first of these rules that applies gives a node the
-//! **agreed time**:
+//! Timestamps decide between concurrent assignments, when a version expires, and how long a record
+//! is kept. A node whose wall clock is a day ahead would win every assignment for a day, and expire
+//! other nodes' versions a day early. So each reply to a clock comparison, once a second, includes
+//! the peer's wall time. The first applicable rule gives a node the **agreed time**:
 //!
-//! 1. Most clocks are near their median: most of all nodes, or of those that answer. Two clocks
+//! 1. Most clocks are near their median: most of all nodes, or of the responding nodes. Two clocks
 //!    that differ by more than drift allows count only if neither node has the agreed time.
 //! 2. The node has had the agreed time before, and keeps it by its steady clock.
-//! 3. A peer has it.
-//! 4. Most of those clocks agree that are not behind a time which has certainly passed.
+//! 3. A peer has the agreed time.
+//! 4. Most clocks agree, not counting any that are behind a time which has certainly passed.
 //!
-//! The node corrects its clock if that is further from the agreed time than drift allows. Without
-//! the agreed time it neither judges nor sets times to live ([`Certainty`]).
+//! A node corrects its clock if the distance from the agreed time exceeds the allowed drift.
+//! Without the agreed time, a node neither evaluates nor sets times to live ([`Certainty`]).
 //!
 //! ```text
 //!   asked at 10.000 s of the steady clock; the peer says W; answered at 10.020 s, own wall clock V
 //!     ahead by   V - 10 ms - W,   to within 10 ms
 //! ```
 //!
-//! A wall clock that is set while the node runs jumps against its steady clock. All offsets to
-//! peers shift by the same amount, so the correction holds even if no peer is reachable. (A machine
-//! that was suspended looks the same until it hears its peers.)
+//! A wall clock that is set while the node runs jumps against the steady clock. All offsets to
+//! peers shift by the same amount, so the correction holds even if no peer is reachable. (Resuming
+//! a suspended machine looks like such a jump until peers reply.)
 //!
-//! That is good enough to stamp a write. It is not good enough to remove something for good because
-//! it has expired. For that [`WallClock::passed_ms`] tells a time that has certainly passed. While
-//! most nodes do not agree on one, that is the slowest clock heard, if most nodes are heard, or
-//! what had passed when the node stopped last, plus the time since its start.
+//! The corrected time is good enough to stamp a write, but not to remove expired data permanently.
+//! Removal uses [`WallClock::passed_ms`], a time that has certainly passed. Without a majority that
+//! agrees, that time is the later of two bounds: the slowest known clock, if most nodes have
+//! replied; and the value at the last shutdown plus the uptime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,22 +35,22 @@ use crate::base::certainty::Certainty;
 use common::time::{Moment, Time};
 use ring::NodeId;
 
-/// How far this node's wall clock is from those of its peers.
+/// The offsets between the local wall clock and the peers' wall clocks.
 #[derive(Debug)]
 pub(super) struct WallClock {
     max_drift_ms: i64,
     peers: BTreeMap<NodeId, Offset>,
-    /// How often each peer has not answered that was never heard.
+    /// The number of failed comparisons with each peer that has never replied.
     failures: BTreeMap<NodeId, u32>,
-    /// All nodes, this one and those that were never heard among them. 0 until they are known.
+    /// The number of nodes, including this node and peers that never replied. 0 until known.
     nodes: usize,
     /// A time that had certainly passed when the node stopped last.
     passed_before_ms: u64,
     /// When this process started; `None` before the first reading.
     started: Option<Time>,
-    /// What this node's own clocks said last.
+    /// The latest uncorrected reading of the local clocks.
     last: Moment,
-    /// By how many milliseconds the wall clock is ahead and is corrected.
+    /// The milliseconds to subtract from the local wall clock.
     correction: i64,
     /// The corrected clock has the agreed time.
     is_agreed: bool,
@@ -61,9 +60,9 @@ pub(super) struct WallClock {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Offset {
     ahead_ms: i64,
-    /// How much of that may be the time that the answer took.
+    /// The measurement's uncertainty: about half the round trip.
     error_ms: i64,
-    /// By how much the peer's clock is ahead of the agreed time, if it has that.
+    /// How far the peer's clock is ahead of the agreed time; `None` if the peer lacks that time.
     correction: Option<i64>,
 }
 
@@ -83,7 +82,8 @@ impl WallClock {
         }
     }
 
-    /// Returns the time to use when this node's own clocks say `now`.
+    /// Returns the local reading `now` with its wall time corrected, and compensates for any jump
+    /// since the previous reading.
     pub(super) fn correct(&mut self, now: Moment) -> Moment {
         let passed = millis(now.time.since(self.last.time));
         let jump = signed(now.wall_ms) - signed(self.last.wall_ms) - passed;
@@ -99,8 +99,7 @@ impl WallClock {
         Moment { wall_ms, ..now }
     }
 
-    /// Sets the nodes that can be heard beside this one. The clocks of others do not count any
-    /// more.
+    /// Sets the peers whose wall clocks count, and forgets all other nodes.
     pub(super) fn expect_peers(&mut self, peers: &BTreeSet<NodeId>) {
         self.nodes = peers.len() + 1;
         self.peers.retain(|node, _| peers.contains(node));
@@ -109,8 +108,7 @@ impl WallClock {
         self.update_correction();
     }
 
-    /// Records what a peer's wall clock says, in the answer to what it was asked at `asked`, and
-    /// the agreed time if it has that.
+    /// Records a peer's wall time and agreed time, from its reply to a request sent at `asked`.
     pub(super) fn observe(
         &mut self,
         asked: Time,
@@ -118,6 +116,7 @@ impl WallClock {
         wall_ms: u64,
         agreed_ms: Option<u64>,
     ) {
+        // Assume that the peer read its clock halfway through the round trip.
         let half = millis(self.last.time.since(asked)) / 2;
         let offset = Offset {
             ahead_ms: signed(self.last.wall_ms) - half - signed(wall_ms),
@@ -138,7 +137,7 @@ impl WallClock {
         }
     }
 
-    /// Is the clock of a peer still wanted to find the agreed time?
+    /// Returns true if `peer`'s wall time is still needed to establish the agreed time.
     pub(super) fn awaits(&self, peer: NodeId) -> bool {
         !self.is_agreed && !self.peers.contains_key(&peer)
     }
@@ -154,14 +153,14 @@ impl WallClock {
         }
     }
 
-    /// Returns the agreed time, if this node has it.
+    /// Returns the agreed time, if known.
     pub(super) fn agreed_ms(&self) -> Option<u64> {
         let corrected = self.last.wall_ms.saturating_add_signed(-self.correction);
         self.is_agreed.then_some(corrected)
     }
 
-    /// Returns a peer whose clock differs so that nothing decides which is right, and by how many
-    /// milliseconds this node's clock is ahead of it.
+    /// If asking all peers has produced no agreed time, returns the peer whose clock differs most,
+    /// and by how many milliseconds the local clock is ahead.
     pub(super) fn dispute(&self) -> Option<(NodeId, i64)> {
         let all = self
             .peers
@@ -171,25 +170,25 @@ impl WallClock {
         farthest.filter(|_| !self.is_agreed && self.has_asked_all())
     }
 
-    /// Has every peer answered, or had the time for it?
+    /// Returns true if every peer has either replied or missed `ATTEMPTS` comparisons.
     fn has_asked_all(&self) -> bool {
         let silent = self.failures.values().filter(|&&count| count >= ATTEMPTS);
         self.peers.len() + silent.count() + 1 == self.nodes
     }
 
-    /// Returns by how many milliseconds the wall clock is ahead of most nodes; 0 if it agrees with
-    /// them as far as drift allows, or nobody can tell.
+    /// Returns by how many milliseconds the wall clock is ahead of most nodes; 0 if the offset is
+    /// unknown or within the allowed drift.
     pub(super) fn ahead_ms(&self) -> i64 {
         self.correction
     }
 
-    /// Returns what this node's own wall clock said last, right or wrong.
+    /// Returns the latest uncorrected local wall time.
     pub(super) fn own_ms(&self) -> u64 {
         self.last.wall_ms
     }
 
-    /// Have enough nodes been heard to tell the time? A node that has heard nobody does not even
-    /// know how many nodes there are.
+    /// Returns true if the clocks of a majority are known. At least one peer must have replied,
+    /// because until then even the number of nodes is uncertain.
     pub(super) fn are_most_heard(&self) -> bool {
         !self.peers.is_empty() && 2 * (self.peers.len() + 1) > self.nodes
     }
@@ -207,14 +206,14 @@ impl WallClock {
         own.min(passed.max(heard))
     }
 
-    /// Returns what had passed when the node stopped last, plus the time since its start.
+    /// Returns a lower bound on the time: `passed_before_ms` plus the uptime.
     fn least_ms(&self) -> u64 {
         let started = self.started.unwrap_or_default();
         let since_start = millis(self.last.time.since(started)).unsigned_abs();
         self.passed_before_ms.saturating_add(since_start)
     }
 
-    /// Do the clocks of more than half of all nodes agree with the corrected clock?
+    /// Returns true if the clocks of a majority of all nodes agree with the corrected clock.
     fn is_confirmed(&self) -> bool {
         let agrees = |offset: &&Offset| {
             let off = offset.ahead_ms.saturating_sub(self.correction).abs();
@@ -224,20 +223,24 @@ impl WallClock {
         self.nodes > 0 && 2 * (others + usize::from(self.correction == 0)) > self.nodes
     }
 
+    /// Applies the four rules in the module documentation.
     fn update_correction(&mut self) {
+        // The zero offset stands for the local clock.
         let mut all = vec![Offset::default()];
         all.extend(self.peers.values());
         let has_asked_all = self.has_asked_all();
         let (median, near) = median_of(&all);
         let voters = if has_asked_all { all.len() } else { self.nodes };
-        // Of two clocks that differ, each would take itself for the median.
+        // With only two clocks that differ, each node would pick its own clock as the median.
         let is_tie =
             |peer: &Offset| self.is_wrong(*peer) && (self.is_agreed || peer.correction.is_some());
         let is_tie = matches!(&all[..], [_, peer] if is_tie(peer));
         if near > 1 && 2 * near > voters && !is_tie {
+            // Rule 1: a majority is near the median.
             return self.agree_on(median);
         } else if self.is_agreed {
-            // A clock that is slewed back makes no jump, so its correction has to be measured.
+            // Rule 2: keep the agreed time. A clock that is slewed back makes no jump, so its
+            // correction has to be measured against the peer.
             if let [_, peer] = all[..]
                 && self.correction != 0
                 && peer.correction == Some(0)
@@ -247,6 +250,7 @@ impl WallClock {
             return;
         }
         self.correction = 0;
+        // Rule 3: derive the offset to the agreed time from a peer that knows that time.
         let of_peer = all.iter().find_map(|offset| {
             let ahead_ms = offset.ahead_ms + offset.correction?;
             Some(Offset {
@@ -254,6 +258,7 @@ impl WallClock {
                 ..*offset
             })
         });
+        // Rule 4: discard the clocks that are provably slow, and look for a majority of the rest.
         let most_ahead_ms = signed(self.last.wall_ms) - signed(self.least_ms()) + NEAR_MS;
         let heard = all.len();
         all.retain(|offset| offset.ahead_ms <= most_ahead_ms);
@@ -263,6 +268,7 @@ impl WallClock {
         } else if has_asked_all && heard > 1 && 2 * near > all.len() {
             self.agree_on(possible);
         } else if has_asked_all {
+            // No rule applies. The median is the best guess, but does not count as agreed.
             self.correct_by(median);
         }
     }
@@ -280,14 +286,14 @@ impl WallClock {
         };
     }
 
-    /// Is this node's clock further from another one than drift allows?
+    /// Returns true if `offset` exceeds the allowed drift plus the measurement error.
     fn is_wrong(&self, offset: Offset) -> bool {
         offset.ahead_ms.abs() > self.max_drift_ms.saturating_add(offset.error_ms)
     }
 }
 
-/// Returns the median of some clocks, and how many are near it. Of two medians it takes the one
-/// that is nearer to this node's clock.
+/// Returns the median of `clocks`, and the number of clocks near the median. For an even count,
+/// picks the middle value nearer to the local clock.
 fn median_of(clocks: &[Offset]) -> (Offset, usize) {
     let mut sorted = clocks.to_vec();
     sorted.sort_unstable();
@@ -302,7 +308,7 @@ fn median_of(clocks: &[Offset]) -> (Offset, usize) {
     (median, clocks.iter().filter(is_near).count())
 }
 
-/// Limits a number that a peer may have made up to what a stamp can hold.
+/// Clamps an untrusted time to the range of a timestamp, so that offsets cannot overflow.
 fn signed(milliseconds: u64) -> i64 {
     i64::try_from(milliseconds.min(1 << 48)).unwrap_or(0)
 }
@@ -314,10 +320,10 @@ fn millis(time: Duration) -> i64 {
 /// Clocks that differ by less do not contradict each other.
 const NEAR_MS: i64 = 5_000;
 
-/// A peer that runs has answered one of so many comparisons.
+/// A running peer answers within this many comparisons.
 const ATTEMPTS: u32 = 2;
 
-/// Two clocks that are read one after the other differ by less.
+/// Smaller jumps are noise from reading the wall clock and the steady clock at different instants.
 const SMALLEST_JUMP_MS: i64 = 50;
 
 #[cfg(test)]

@@ -84,7 +84,7 @@ fn nodes_that_are_right_do_not_follow_the_one_that_is_wrong() {
 }
 
 #[test]
-fn a_node_that_has_heard_nobody_cannot_tell_that_its_stamps_are_ahead() {
+fn a_node_without_replies_cannot_tell_that_its_timestamps_are_ahead() {
     let mut node = Node::new(1, -DAY);
     assert!(!node.clock.are_most_heard());
     node.clock.nodes = 3;
@@ -137,7 +137,7 @@ fn a_difference_within_the_allowed_drift_is_not_corrected() {
 }
 
 #[test]
-fn a_clock_that_is_set_while_no_peer_is_heard_changes_nothing() {
+fn a_clock_jump_is_corrected_while_no_peer_replies() {
     let mut node = Node::new(3, 5);
     node.ask(&[(2, 0), (3, 0)]);
     for ahead in [DAY, -DAY, 90_000] {
@@ -181,7 +181,7 @@ fn a_region_that_is_cut_off_agrees_on_the_time_by_itself() {
 }
 
 #[test]
-fn of_two_clocks_the_one_counts_that_has_agreed_or_is_not_in_the_past() {
+fn a_tie_goes_to_the_clock_that_has_the_agreed_time_or_is_not_provably_slow() {
     let two = |ahead| {
         let mut node = Node::new(3, ahead);
         node.miss(3);
