@@ -1,9 +1,9 @@
 //! Writes and grants that wait for rights of a bounded counter.
 //!
 //! ```text
-//!   this node has too few rights   it gets more (`search`, `release`), and the request waits
-//!   its rights have changed        it tries the request again
-//!   nothing is under way any more  it refuses the request: there are no more rights to be had now
+//!   this node has too few rights   the request waits while more are sought (`search`, `release`)
+//!   the rights have changed        the request is retried
+//!   nothing is under way any more  the request is refused: no more rights are available now
 //! ```
 //!
 //! So a client has one answer to one call, as soon as the answer is known, and retries nothing
@@ -26,7 +26,7 @@ use ring::{NodeId, VnodeId};
 use search::{Counter, Searches};
 use wire::Durability;
 
-/// The requests that wait for rights, and what is under way to get some.
+/// The requests that wait for rights, and the searches on their behalf.
 #[derive(Debug, Default)]
 pub(crate) struct RightsQueue {
     waiting: Vec<Waiting>,
@@ -38,11 +38,10 @@ pub(crate) struct RightsQueue {
 struct RightsRequest {
     work: Work,
     vnode: VnodeId,
-    /// When it is refused if there are still too few.
+    /// When to refuse the request if rights are still lacking.
     deadline: Time,
 }
 
-/// What is requested.
 #[derive(Debug)]
 enum Work {
     /// A client's write.
@@ -65,12 +64,11 @@ pub(crate) struct Spend {
     pub(crate) until: Time,
 }
 
-/// A request that waits.
 #[derive(Debug)]
 struct Waiting {
     request: RightsRequest,
     shortage: KnownShortage,
-    /// How often the rights in the vnode had changed when the request was tried last.
+    /// The vnode's count of rights changes at the last attempt. Reset to `None` to force a retry.
     changes: Option<u64>,
 }
 
@@ -78,7 +76,7 @@ struct Waiting {
 #[derive(Debug)]
 struct KnownShortage {
     counter: Counter,
-    /// This node has none at all.
+    /// This node has no spendable rights at all.
     has_none: bool,
     /// When to try again even if nothing has changed.
     retry_at: Time,
@@ -101,19 +99,19 @@ impl RightsQueue {
         times.min()
     }
 
-    /// Notes an event that concerns the requests that wait in a vnode: they are tried again.
+    /// Marks all requests that wait in a vnode for a retry.
     fn wake(&mut self, id: VnodeId) {
         let waiting = self.waiting.iter_mut();
         let concerned = waiting.filter(|waiting| waiting.request.vnode == id);
         concerned.for_each(|waiting| waiting.changes = None);
     }
 
-    /// Does a request wait for rights in this vnode?
+    /// Returns true if a search for rights is under way in this vnode.
     pub(crate) fn is_waiting_in(&self, id: VnodeId) -> bool {
         self.searches.are_in(id)
     }
 
-    /// A peer has answered something: it may be asked for rights again.
+    /// Notes that `peer` has answered a clock comparison, and may be asked for rights again.
     pub(crate) fn handle_answer_of(&mut self, peer: NodeId) {
         self.searches.unresponsive.remove(&peer);
     }
@@ -122,8 +120,8 @@ impl RightsQueue {
         now < deadline && self.waiting.len() < MAX_WAITING
     }
 
-    /// Gives up all requests, because the batch could not be written: they get the same answer as
-    /// those in the batch.
+    /// Moves all requests to `pending` after a failed batch, to be refused with the batch's own
+    /// requests.
     pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
         self.searches.clear();
         for waiting in self.waiting.drain(..) {
@@ -134,7 +132,7 @@ impl RightsQueue {
         }
     }
 
-    /// Ends a call. If it was made for requests that wait for rights, they are tried again.
+    /// Handles the end of a call. If the call belongs to a search, wakes that vnode's requests.
     pub(crate) fn end_call(&mut self, tag: u64, from: NodeId, reply: Option<&PeerReply>) {
         let is_acked = reply == Some(&PeerReply::Acked);
         if let Some(id) = self.searches.end_call(tag, is_acked) {
@@ -145,13 +143,13 @@ impl RightsQueue {
         }
     }
 
-    /// Does an owner answer, so that it can grant rights and tell what it holds?
+    /// Returns true if `owner` is reachable and has not left a call about rights unanswered.
     pub(crate) fn is_responsive(&self, owner: NodeId, peers: &Peers) -> bool {
         peers.is_reachable(owner) && !self.searches.unresponsive.contains(&owner)
     }
 }
 
-/// The parts of a replica that move rights between owners.
+/// The parts of the vnode manager that move rights between owners.
 pub(crate) struct RightsHandler<'a> {
     pub(crate) queue: &'a mut RightsQueue,
     /// The requests that are refused if the batch fails.
@@ -163,7 +161,8 @@ pub(crate) struct RightsHandler<'a> {
 }
 
 impl RightsHandler<'_> {
-    /// Handles a spend that its vnode has refused: it waits if more rights may come.
+    /// Queues a spend that its vnode has refused if more rights may arrive, or else sends the
+    /// refusal.
     pub(crate) fn handle_refused_spend(
         &mut self,
         id: VnodeId,
@@ -202,14 +201,14 @@ impl RightsHandler<'_> {
         Ok(())
     }
 
-    /// Tries the waiting requests again for which something has changed.
+    /// Retries the waiting requests whose rights have changed or whose timer has expired.
     pub(crate) fn retry(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         if self.queue.waiting.is_empty() {
             self.queue.searches.clear();
             return Ok(());
         }
         self.release_synced(batch)?;
-        // Where one request finds no rights, none of the same counter would.
+        // Once a request finds no rights at all, skip the later requests for the same counter.
         let mut exhausted: BTreeMap<Counter, Time> = BTreeMap::new();
         let mut waiting = std::mem::take(&mut self.queue.waiting).into_iter();
         while let Some(mut next) = waiting.next() {
@@ -224,7 +223,7 @@ impl RightsHandler<'_> {
                 self.queue.waiting.push(next);
                 continue;
             }
-            // If this batch fails, the request is answered with it.
+            // If this batch fails, the request must be refused too.
             let pending = next.request.pending();
             if !self.pending.contains(&pending) {
                 self.pending.push(pending);
@@ -249,8 +248,8 @@ impl RightsHandler<'_> {
         Ok(())
     }
 
-    /// Answers a request if this node has enough rights, or if nothing is under way that could
-    /// bring more. Otherwise returns it: it waits.
+    /// Answers a request if this node has enough rights, or if nothing under way could bring more.
+    /// Otherwise returns the request for the caller to queue.
     fn try_request(
         &mut self,
         request: RightsRequest,
@@ -259,7 +258,7 @@ impl RightsHandler<'_> {
         let id = request.vnode;
         let deadline = request.deadline;
         let shortage = match &request.work {
-            // After a pause of the process, stock would go to a client that has given up.
+            // After a process pause, do not spend rights for a client that has already given up.
             Work::Spend(spend) if spend.until <= batch.now.time => {
                 let refused = Err(WriteError::Refused(Refusal::Overloaded));
                 self.answer_spend(id, spend, refused, deadline, batch)?
@@ -289,7 +288,8 @@ impl RightsHandler<'_> {
         Ok(self.waiting(request, shortage))
     }
 
-    /// Answers a spend with its result, unless it lacks rights that may come before the deadline.
+    /// Sends a spend's `result`, or returns the shortage instead if the missing rights may arrive
+    /// before `deadline`.
     fn answer_spend(
         &mut self,
         id: VnodeId,
@@ -321,8 +321,8 @@ impl RightsHandler<'_> {
         })
     }
 
-    /// Gets rights for a refused write, if it is a spend that found too few. Returns what to wait
-    /// for, and says in the refusal which rights are out of reach.
+    /// Searches for rights if a write was refused for lack of rights. Returns the shortage to wait
+    /// on, and updates `refusal` with the rights held by unreachable owners.
     fn find_rights_for(
         &mut self,
         id: VnodeId,
@@ -347,7 +347,7 @@ impl RightsHandler<'_> {
         }))
     }
 
-    /// Grants what this node can spare to another owner that lacks rights.
+    /// Grants spare rights to the owner `to`, and replicates the grant.
     fn grant(
         &mut self,
         to: NodeId,
@@ -390,13 +390,13 @@ impl RightsHandler<'_> {
     }
 }
 
-/// Returns when to refuse a request for whose answer nobody waits after `until`.
+/// Returns when to refuse a request whose caller gives up at `until`.
 fn deadline(now: Time, until: Time) -> Time {
-    // A refusal must still arrive in time.
+    // Leave a quarter of the time for the refusal to reach the caller.
     now.after((until.since(now) / 4 * 3).min(MAX_WAIT))
 }
 
 /// The longest time that a request waits, however long its client would.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// The most requests that wait at a time. One more is refused, and its client retries.
+/// The maximum queue length. Further requests are refused, and their clients retry.
 const MAX_WAITING: usize = 256;

@@ -1,14 +1,15 @@
-//! Releases what this node added to a bounded counter at once, because a request waits for it.
+//! Releases reserved rights early, because a request is waiting. The rights that this node adds to
+//! a bounded counter stay reserved until every owner holds the additions durably.
 //!
 //! ```text
 //!   this node                     every other owner
-//!   Again(events, synced) ------> syncs them; if it lacks some, it pulls them first
+//!   Again(events, synced) ------> pulls any missing events, and syncs
 //!                         <------ Acked
-//!   Compare(this vnode)   ------> tells its clock, and which part of it is on the disk
+//!   Compare(this vnode)   ------> reports its clock and its durable clock
 //! ```
 //!
-//! Meanwhile this node syncs them too. So it takes two round trips and one sync. Then the vnode
-//! decides by the same rules as when it trims its event log (`rights`).
+//! This node syncs in parallel, so a release takes two round trips and one sync. The vnode then
+//! applies the same rules as when trimming its event log (`rights`).
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// What is under way to release what was added to one counter.
+/// The progress of releasing one counter's reserved rights.
 #[derive(Debug, Default)]
 pub(super) struct Release {
     /// The events that all owners were asked to sync.
@@ -34,19 +35,19 @@ pub(super) struct Release {
 }
 
 impl Release {
-    /// Ends a call. Returns whether it was one of these.
+    /// Ends the call `tag`. Returns false if the call does not belong to this release.
     pub(super) fn end_call(&mut self, tag: u64, is_acked: bool) -> bool {
         let is_ended = self.calls.remove(&tag).is_some();
         self.is_refused |= is_ended && !is_acked;
         is_ended
     }
 
-    /// Have all owners synced what they were asked to?
+    /// Returns true if syncs were requested and all calls have ended, successfully or not.
     fn is_synced(&self) -> bool {
         !self.events.is_empty() && self.calls.is_empty()
     }
 
-    /// When the first call that is under way has taken too long.
+    /// Returns when the oldest call in flight becomes overdue.
     fn overdue_at(&self) -> Time {
         let since = self.calls.values().map(|&(_, since)| since).min();
         since.map_or(Time::NEVER, |since| since.after(UNRESPONSIVE_AFTER))
@@ -54,8 +55,8 @@ impl Release {
 }
 
 impl RightsHandler<'_> {
-    /// Has every owner sync what this node added to a counter. Returns when to try the request
-    /// again that waits for it; `None` if nothing of it can be released now.
+    /// Asks every owner to sync this node's additions to a counter. Returns when to retry the
+    /// waiting request; `None` if no rights can be released now.
     pub(super) fn release_added(
         &mut self,
         (id, counter): &Counter,
@@ -94,8 +95,8 @@ impl RightsHandler<'_> {
         Some(release.overdue_at())
     }
 
-    /// An owner has synced what it was asked to, or has not. If it has, its clock is compared at
-    /// once.
+    /// Handles an owner's reply to a sync request. On success, compares clocks at once to learn the
+    /// owner's durable clock.
     pub(crate) fn handle_synced_there(
         &mut self,
         from: NodeId,
@@ -108,7 +109,8 @@ impl RightsHandler<'_> {
         }
     }
 
-    /// Releases what every owner is known to hold by now, of the counters for which it was asked.
+    /// For each counter whose sync calls have ended, releases the additions that every owner is
+    /// known to hold.
     pub(super) fn release_synced(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let releases = self.queue.searches.releases();
         let synced = releases.filter(|(_, release)| release.is_synced());
@@ -127,5 +129,5 @@ impl RightsHandler<'_> {
     }
 }
 
-/// An owner that has not synced after so long counts as out of reach, until it answers something.
+/// An owner that takes longer to sync counts as unreachable until it answers a comparison.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(1);

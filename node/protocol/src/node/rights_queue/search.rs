@@ -7,9 +7,8 @@
 //!   PullKey         ------>  brings that row for certain, if it has not come yet
 //! ```
 //!
-//! The owner with the most rights is asked first, and then as many others as are needed; those in
-//! other regions last. If an
-//! owner does not answer at once, the next one is asked too.
+//! The owner with the most rights is asked first, then as many more owners as needed. Owners in
+//! other regions come last. If an owner does not reply promptly, the next owner is asked too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,40 +28,40 @@ use ring::{NodeId, VnodeId};
 /// A bounded counter of a vnode.
 pub(super) type Counter = (VnodeId, KeyPrefix);
 
-/// Calls under way by their tags: who was called, and when.
+/// The peer and the start time of each call in flight, by tag.
 pub(super) type Calls = BTreeMap<u64, (NodeId, Time)>;
 
 /// The searches for rights that are under way.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
     by_counter: BTreeMap<Counter, Search>,
-    /// Owners that have left a call about rights open, until they answer something else.
+    /// Owners that left a call about rights unanswered. A successful comparison removes the entry.
     pub(super) unresponsive: BTreeSet<NodeId>,
 }
 
-/// What is under way to get rights of one counter.
+/// The progress of obtaining rights for one counter.
 #[derive(Debug, Default)]
 pub(super) struct Search {
     calls: Calls,
-    /// What each owner had granted to this node when it was asked last. An owner that has granted
-    /// nothing since then has nothing to spare.
+    /// Each owner's total grants to this node when last asked. An owner whose total has not changed
+    /// since then has nothing to spare.
     granted: BTreeMap<NodeId, u64>,
     pub(super) release: Release,
 }
 
-/// Whom to ask for rights now.
+/// The next step of a search.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Asks {
-    /// These owners, each for what is lacking then.
+    /// The owners to ask now, each with the amount to request.
     ask: Vec<(Holder, u64)>,
-    /// How many rights the owners have that were asked not long ago.
+    /// The total rights of the owners that are asked now or were asked recently.
     expected: u64,
     /// When to look at the search again.
     retry_at: Option<Time>,
     unresponsive: Vec<NodeId>,
 }
 
-/// What was done for a spend that found too few rights.
+/// The result of searching for rights on behalf of a spend.
 #[derive(Debug)]
 pub(super) struct Searched {
     pub(super) counter: Counter,
@@ -73,29 +72,27 @@ pub(super) struct Searched {
 }
 
 impl Searches {
-    /// Is one under way in this vnode?
+    /// Returns true if a search is under way in this vnode.
     pub(super) fn are_in(&self, id: VnodeId) -> bool {
         self.by_counter.keys().any(|(of, _)| *of == id)
     }
 
-    /// Ends those for other counters than these.
+    /// Ends the searches for all counters except `counters`.
     pub(super) fn retain(&mut self, counters: &BTreeSet<&Counter>) {
         self.by_counter
             .retain(|counter, _| counters.contains(counter));
     }
 
-    /// Ends all.
     pub(super) fn clear(&mut self) {
         self.by_counter.clear();
     }
 
-    /// Returns the counters and what is under way to release rights of each.
     pub(super) fn releases(&self) -> impl Iterator<Item = (&Counter, &Release)> {
         let searches = self.by_counter.iter();
         searches.map(|(counter, search)| (counter, &search.release))
     }
 
-    /// Ends a call. Returns the vnode for whose rights it was made, if it was.
+    /// Ends the call `tag`. Returns the vnode of its search; `None` if no search made the call.
     pub(super) fn end_call(&mut self, tag: u64, is_acked: bool) -> Option<VnodeId> {
         let mut searches = self.by_counter.iter_mut();
         searches.find_map(|((id, _), search)| {
@@ -106,7 +103,7 @@ impl Searches {
 }
 
 impl Search {
-    /// Chooses as many owners as have what is lacking, the one with the most rights first.
+    /// Chooses owners, in the order of `shortage.holders`, until their rights cover the shortage.
     fn plan(&self, now: Time, shortage: &Shortage, is_responsive: impl Fn(NodeId) -> bool) -> Asks {
         let mut plan = Asks::default();
         for &holder in &shortage.holders {
@@ -115,6 +112,7 @@ impl Search {
             let retry_at = match called.map(|&(_, at)| at) {
                 Some(at) if now < at.after(NEXT_OWNER_AFTER) => at.after(NEXT_OWNER_AFTER),
                 Some(at) if now < at.after(UNRESPONSIVE_AFTER) => {
+                    // Keep waiting for this slow owner, but stop counting on its rights.
                     plan.retry_before(at.after(UNRESPONSIVE_AFTER));
                     continue;
                 }
@@ -146,7 +144,7 @@ impl Asks {
 }
 
 impl RightsHandler<'_> {
-    /// Gets rights for a spend that this node refuses. `None` if the whole counter has too few.
+    /// Searches for rights for a refused spend. `None` if the counter as a whole has too few.
     pub(super) fn search_rights(
         &mut self,
         id: VnodeId,
@@ -176,6 +174,7 @@ impl RightsHandler<'_> {
             if plan.expected >= shortage.lacking {
                 return plan.retry_at;
             }
+            // Grants will not cover the shortage, so also release this node's reserved rights.
             let released_at = handler.release_added(&counter, &mut search.release, batch);
             plan.retry_at.into_iter().chain(released_at).min()
         });
@@ -186,8 +185,8 @@ impl RightsHandler<'_> {
         }))
     }
 
-    /// Releases reserved rights so that another owner can be granted what it lacks. Returns when to
-    /// try the grant again; `None` if there are enough rights, or no more to be had.
+    /// Releases reserved rights to satisfy another owner's request. Returns when to retry the
+    /// grant; `None` if there are enough rights already, or no more are available.
     pub(super) fn release_for_owner(
         &mut self,
         grant: &Grant,
@@ -208,7 +207,7 @@ impl RightsHandler<'_> {
         Ok(None)
     }
 
-    /// Works on the search for a counter, which begins if there is none.
+    /// Runs `work` on the counter's search, creating the search if necessary.
     fn with_search<T>(
         &mut self,
         counter: &Counter,
@@ -251,8 +250,8 @@ impl RightsHandler<'_> {
         plan
     }
 
-    /// Another owner has answered a request for rights, or will not. If it has granted some, its
-    /// row arrives by itself; a pull makes sure of it.
+    /// Handles the end of a request for rights. The granting owner replicates its row without
+    /// retries, so this node also pulls the key.
     pub(crate) fn handle_granted(
         &mut self,
         from: NodeId,
@@ -273,7 +272,8 @@ impl RightsHandler<'_> {
         }
     }
 
-    /// Returns the refusal of a spend. If some owner is out of reach, it says how many rights are.
+    /// Turns `refusal` into `OutOfReach` if an owner is unresponsive, reporting how many rights the
+    /// unresponsive owners hold.
     fn refusal(&self, id: VnodeId, refusal: Rejected, holders: &[Holder]) -> Rejected {
         let owners = self.vnodes.other_owners(id);
         let away = owners
@@ -295,7 +295,7 @@ impl RightsHandler<'_> {
 
 /// After this long without an answer the next owner is asked, too.
 const NEXT_OWNER_AFTER: Duration = Duration::from_millis(50);
-/// After this long without an answer an owner counts as out of reach, until it answers something.
+/// An owner that takes longer to reply counts as unreachable until it answers a comparison.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_owners_are_asked_as_have_what_is_lacking() {
+    fn owners_are_asked_until_their_rights_cover_the_shortage() {
         let search = Search::default();
         let start = Duration::ZERO;
         assert_eq!(asked(&search, start, &shortage(5, &[7, 3])), [(1, 5)]);
