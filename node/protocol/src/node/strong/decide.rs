@@ -1,4 +1,5 @@
-//! What a command does to the top proposal of its key, and what its answer is if a quorum votes.
+//! Applies a command to its key's top proposal, which has the greatest ballot. The results are the
+//! next proposal, and the response to send once a quorum has voted.
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
@@ -17,10 +18,10 @@ use crate::partition::vnode::Vnode;
 use crdt::OpId;
 use wire::{LeaseAction, Precondition, StrongAction, StrongResponse, StrongTtl};
 
-/// What has become of a command at the proposer.
+/// The result of applying a command at the proposer.
 #[derive(Debug)]
 pub(super) enum Attempt {
-    /// It has this answer if the round reaches a quorum.
+    /// The voting round, and the response to send if the round reaches a quorum.
     Round(Box<Round>, StrongResponse),
     Refused(StrongError),
     /// The key has a proposal of a later term.
@@ -30,13 +31,13 @@ pub(super) enum Attempt {
 /// The next proposal of a key.
 struct Draft {
     proposal: Proposal,
-    /// It has to be written, and not only voted for.
+    /// The proposal must be written. If false, the round votes on the existing proposal.
     is_new: bool,
     /// The outcome of a write, for its record.
     decision: Option<Decision>,
 }
 
-/// How a command has put its contender into the queue of a lease, or kept it there.
+/// Whether a command added its contender to a lease's queue, or renewed an existing place.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
     Joined,
@@ -44,8 +45,8 @@ enum Presence {
 }
 
 impl Owner<'_, '_> {
-    /// Applies a command to the top proposal of its key. The next command builds on the result at
-    /// once, whether that has its votes or not.
+    /// Applies a command to the top proposal of its key. Commands are pipelined: the next command
+    /// builds on the result without waiting for its votes.
     pub(super) fn decide(&mut self, job: &mut Job, term: Term) -> Result<Attempt, Halt> {
         let row = job.command.row();
         let number = term.claim.term;
@@ -129,9 +130,9 @@ impl Owner<'_, '_> {
         Ok(Attempt::Round(Box::new(round), answer))
     }
 
-    /// Turns a value whose time to live has passed into a tombstone, so that nobody is told that it
-    /// is gone before that is decided. Returns the milliseconds that a value has left, and
-    /// stores them if that is due.
+    /// Turns an expired value into a tombstone, so that no client sees the expiry before a quorum
+    /// has decided it. For a live value, returns the remaining milliseconds, and periodically
+    /// stores that remainder in the proposal.
     fn expire_value(&mut self, row: &RowKey, draft: &mut Draft) -> Option<u64> {
         let Content::Expiring(..) = draft.proposal.content else {
             return None;
@@ -156,7 +157,7 @@ impl Owner<'_, '_> {
         None
     }
 
-    /// Decides a write, unless its record says that an earlier attempt has.
+    /// Decides a write, or repeats the recorded outcome of an earlier attempt.
     fn write(
         &self,
         command: &StrongCommand,
@@ -178,6 +179,8 @@ impl Owner<'_, '_> {
         mutant!(StrongRetryApplied => {
             return Ok(written(draft.write(content, condition), Try::First));
         });
+        // An earlier attempt counts only if the current proposal descends from its ballot.
+        // Otherwise that attempt has lost, and the write is applied again.
         let mut decisions = record.into_iter().flat_map(|record| record.decisions);
         if let Some(first) =
             decisions.find(|decision| draft.proposal.lineage.contains(decision.ballot))
@@ -237,8 +240,8 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Notes a lease's next proposal. Wakes the waiter whose turn it is, and tells a new waiter
-    /// when a contender may expire.
+    /// Updates the timers for a lease's new proposal, and wakes the first contender's job. `job` is
+    /// set to wake when the next contender expires.
     fn note_lease(&mut self, job: &mut Job, row: &RowKey, proposal: &Proposal) {
         let now = self.now();
         self.state.leases.observe(row, proposal, now);
@@ -264,6 +267,7 @@ impl Draft {
         }
     }
 
+    /// Applies the write if `condition` holds, and records the decision either way.
     fn write(&mut self, content: Content, condition: Precondition) -> Decision {
         let proposal = &mut self.proposal;
         let is_applied = condition.holds_for(proposal.version);
@@ -282,7 +286,7 @@ impl Draft {
             version: proposal.version,
         };
         mutant!(RefusalUnrecorded => if !is_applied { return decision });
-        // A refusal is recorded too. Otherwise a late attempt could succeed after it was reported.
+        // Record a refusal too, or a late attempt could succeed after the client saw the refusal.
         self.is_new = true;
         self.decision = Some(decision);
         decision
@@ -336,8 +340,8 @@ impl Draft {
             queue.move_to_front(id);
         }
 
-        // The version of a lease is its fencing token, or 0 until the first contender is heard.
-        // A holder that has just expired and joins again gets a new one.
+        // A lease's version is its fencing token, or 0 until the first contender acquires or
+        // renews. A holder that has just expired and rejoins gets a new token.
         let has_rejoined = presence == Some(Presence::Joined) && first_before == Some(id);
         if queue.first() != first_before || has_rejoined {
             self.proposal.version = 0;
@@ -355,7 +359,7 @@ impl Draft {
     }
 }
 
-/// Returns what a write gives its key.
+/// Returns the content that a write stores; a tombstone if there is no `value`.
 fn content_of(value: Option<&ByteBuf>, ttl_ms: Option<u64>) -> Content {
     match (value.map(|value| Bytes::copy_from_slice(value)), ttl_ms) {
         (Some(value), Some(ttl_ms)) => Content::Expiring(value, ttl_ms),
@@ -364,20 +368,22 @@ fn content_of(value: Option<&ByteBuf>, ttl_ms: Option<u64>) -> Content {
     }
 }
 
-/// A proposal of a later term may be chosen, although its claim has not arrived here.
+/// Forbids overwriting a proposal of a later term, which may have been chosen even though its claim
+/// has not arrived here.
 fn may_overwrite(top_term: u32, term: u32) -> bool {
     mutant!(LaterTermOverwritten => return true);
     top_term <= term
 }
 
-/// Votes for a proposal of an earlier term prove nothing: a rival with a greater ballot may still
-/// be at an owner that has not voted.
+/// Returns true if the top proposal must be rewritten in the current term. Votes for an earlier
+/// term's proposal prove nothing: an owner that has not voted may hold a rival with a greater
+/// ballot.
 fn must_propose_again(top_term: u32, term: u32) -> bool {
     mutant!(EarlierTermTrusted => return false);
     top_term != term
 }
 
-/// Versions are ballots, so they still grow when the tombstone of a key is gone.
+/// Uses the ballot as the version, so versions keep growing after a key's tombstone is purged.
 #[cfg_attr(
     not(feature = "mutants"),
     expect(unused_variables, reason = "only the deliberate bug counts")

@@ -1,12 +1,12 @@
 //! The commands of clients, from their arrival to their answer.
 //!
 //! ```text
-//!   Queued ──> Voting ──> the answer, or Parked until it is the turn of a waiter for a lease
+//!   Queued ──> Voting ──> the answer, or Parked while waiting for a lease
 //!     ├──────> Forwarded ──> the proposer's answer
 //!     └── again after a takeover, a change of owners, or a forward that failed
 //! ```
 //!
-//! A command that is queued again is a retry: a write counts once by its record.
+//! A requeued command is a retry: the operation's record ensures that a write applies only once.
 
 use std::time::Duration;
 
@@ -32,8 +32,9 @@ pub(super) struct Job {
     pub(super) command: StrongCommand,
     since: Time,
     until: Time,
-    /// When a waiter for a lease is to look at the queue again.
+    /// When a job that waits for a lease should recheck the queue.
     pub(super) wakes_at: Time,
+    /// The command was proposed or forwarded, so a failure leaves its outcome unknown.
     may_be_applied: bool,
     step: Step,
 }
@@ -43,9 +44,9 @@ pub(super) struct Job {
 pub(super) enum Origin {
     /// This node's coordinator, under this ticket.
     Client(u64),
-    /// A peer that has forwarded it in this call.
+    /// A peer that forwarded the command, with the id of its call.
     Peer(NodeId, u64),
-    /// Nobody: it is housekeeping.
+    /// Housekeeping, which needs no answer.
     Maintenance,
 }
 
@@ -55,7 +56,7 @@ enum Step {
     Queued,
     Forwarded {
         call: (NodeId, u64),
-        /// When the proposer is suspected if it has not answered.
+        /// When to suspect the proposer if no reply has arrived.
         overdue_at: Time,
     },
     Voting(Box<Round>, StrongResponse),
@@ -74,7 +75,7 @@ impl Origin {
 }
 
 impl Job {
-    /// Returns when a waiter gets the answer that it is not first yet.
+    /// Returns when to stop waiting for a lease, early enough to reply before the deadline.
     fn waits_until(&self) -> Time {
         let left = self.until.since(self.since);
         self.since
@@ -107,9 +108,10 @@ impl Owner<'_, '_> {
         self.state.jobs.insert(self.state.last_job, job);
     }
 
-    /// Takes every job as far as it can go now.
+    /// Advances every job as far as possible, and drives any takeover.
     pub(super) fn advance_jobs(&mut self, next: &mut Next) -> Result<(), Halt> {
-        // A proposal can wake waiters that were already passed, and a takeover frees all jobs.
+        // Repeat, because a proposal can wake jobs earlier in the order, and a completed takeover
+        // unblocks all jobs.
         loop {
             let term = if self.state.jobs.is_empty() {
                 None
@@ -140,7 +142,8 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Returns whether the job was proposed.
+    /// Advances one job, and answers if the job is done or has timed out. Returns true if a voting
+    /// round was started.
     fn advance_job(
         &mut self,
         number: u64,
@@ -166,7 +169,7 @@ impl Owner<'_, '_> {
         match std::mem::take(&mut job.step) {
             Step::Done(result) => self.answer(&job, result),
             _ if job.until <= self.now() => {
-                // A proposer without a quorum would keep out an owner that has one.
+                // A proposer that cannot reach a quorum must make way for an owner that can.
                 let silence = self.now().since(job.since.max(self.state.decided_at));
                 if is_voting && silence >= self.state.view.patience / 2 {
                     self.step_down(None);
@@ -182,7 +185,8 @@ impl Owner<'_, '_> {
         begun.map(|()| is_proposed)
     }
 
-    /// Continues a job that waits for something. It is queued again if that will not come.
+    /// Advances a job that waits for votes, a lease or the proposer. Requeues the job if the term,
+    /// view or proposer that it depends on has changed.
     fn continue_job(&mut self, number: u64, job: &mut Job, term: Option<Term>, next: &mut Next) {
         let now = self.now();
         let view = self.state.view.digest;
@@ -208,7 +212,7 @@ impl Owner<'_, '_> {
                 call,
                 mut overdue_at,
             } if term.is_none() && self.other_proposer().is_none_or(|node| node == call.0) => {
-                // The call stays open: a proposer that is only slow still answers it.
+                // Keep the call open, since a proposer that is merely slow will still reply.
                 if overdue_at <= now {
                     self.state.suspect = Some(call.0);
                     overdue_at = now.after(self.state.view.patience);
@@ -223,7 +227,8 @@ impl Owner<'_, '_> {
         };
     }
 
-    /// Holds back the answer that another client has the lease, until that may have changed.
+    /// Delays the answer that another client holds the lease. The job is requeued when the holder
+    /// may have changed, and answered when its wait is over.
     fn park(&self, job: &Job, answer: StrongResponse, next: &mut Next) -> Step {
         if job.waits_until() <= self.now() {
             Step::Done(Ok(answer))
@@ -243,8 +248,8 @@ impl Owner<'_, '_> {
         term: Option<Term>,
         next: &mut Next,
     ) -> Result<(), Halt> {
-        // The waiter may have released its place since the first attempt, and must not join again.
-        // If it is still there, it asks anew.
+        // The waiter may have released its place since the first attempt, so a retry only renews
+        // and never rejoins the queue. A client that is still waiting sends a new request.
         if job.may_be_applied && !job.command.action.wait().is_zero() {
             job.command.action = StrongAction::Lease(LeaseAction::Renew);
         }
@@ -332,6 +337,8 @@ impl Owner<'_, '_> {
         self.state.jobs.insert(number, job);
     }
 
+    /// Returns a forwarded job's next step. If the proposer could not decide, suspects the proposer
+    /// and requeues the job.
     fn after_forward(&mut self, proposer: NodeId, reply: Option<PeerReply>) -> Step {
         let result = match reply {
             Some(PeerReply::Strong(StrongReply::Decided(result))) => {

@@ -1,15 +1,15 @@
-//! When leases expire. One node's steady clock means nothing to another, so no time is stored.
+//! Lease expiry. Steady clocks of different nodes are not comparable, so no deadline is stored.
 //!
 //! Every renewal gives its contender a new number, and each owner counts the time to live from
-//! when it first **saw** that number. That is after the client has sent the renewal, so no owner
-//! ends a lease early. The voters count too, so a takeover does not start the time again.
+//! first **seeing** that number. That is after the client sent the renewal, so no owner ends a
+//! lease early. Voters run the timers too, so a takeover does not restart the countdown.
 //!
-//! The proposer records an expiry as soon as it is due. If there is no proposer, or one that has
-//! restarted since the renewal, another owner takes over a little later and does so.
+//! The proposer records an expiry as soon as it is due. If there is no proposer, or the proposer
+//! has restarted since the renewal, another owner takes over a little later and records the expiry.
 //!
-//! A value that expires is timed in the same way. Its version takes the place of the renewal. An
-//! owner that restarts counts from the stored time to live, so the proposer stores what is left of
-//! it now and then, under the same version.
+//! Expiring values are timed in the same way, with the version in place of the renewal number. A
+//! restarted owner counts from the stored time to live, so the proposer periodically stores the
+//! remaining time, under the same version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,14 +25,14 @@ use common::time::Time;
 use crdt::OpId;
 use wire::{LeaseAction, StrongAction};
 
-/// The leases of a partition that one owner knows of.
+/// An owner's timers for the leases and expiring values of a partition.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     known: BTreeMap<RowKey, Lease>,
-    /// When to look at each of them again.
+    /// When to check each row of `known` next.
     timers: BTreeSet<(Time, RowKey)>,
     scan: Scan,
-    /// Those that the proposer should have ended by now.
+    /// The rows whose expiry the proposer should have handled by now.
     overdue: BTreeSet<RowKey>,
 }
 
@@ -47,17 +47,17 @@ struct Lease {
 struct Sighting {
     id: OpId,
     renewal: u64,
-    /// The time to live that is stored, and when this owner first saw it.
+    /// The stored time to live, first seen by this owner at `since`.
     ttl: Duration,
     since: Time,
-    /// Earlier than those two say if the time has been counted from an earlier proposal.
+    /// The expiry. May precede `since + ttl` if the countdown began with an earlier proposal.
     end: Time,
 }
 
-/// The search for the leases that were stored without a vote since the start.
+/// The progress of the index scan that finds leases which this process has not seen in a vote.
 #[derive(Debug)]
 enum Scan {
-    /// It continues at this entry of the index.
+    /// The scan resumes at this index entry.
     From(Vec<u8>),
     Done,
 }
@@ -74,7 +74,8 @@ impl Sighting {
         self.end
     }
 
-    /// Returns how long after `since` the proposer ends it, or stores what is left of its time.
+    /// Returns how long after `since` the proposer must record the expiry or, for a long-lived
+    /// value, store the remaining time.
     fn period(&self) -> Duration {
         let step = (self.ttl / 10).clamp(SHORTEST_STEP, LONGEST_STEP);
         if self.id == NO_CONTENDER && 2 * step <= self.ttl {
@@ -91,7 +92,8 @@ impl Sighting {
 }
 
 impl Leases {
-    /// Notes the top proposal of a row.
+    /// Updates a row's timers from its top proposal. A renewal that was seen before keeps its
+    /// countdown.
     pub(super) fn observe(&mut self, row: &RowKey, top: &Proposal, now: Time) {
         let before = self.known.remove(row);
         if let Some(before) = &before {
@@ -134,8 +136,8 @@ impl Leases {
         }
     }
 
-    /// Lets the next version of a value end exactly when this one would. What is stored is rounded
-    /// up, which would add up over many writes.
+    /// Carries a value's exact expiry over to its next `version`. The stored time to live is
+    /// rounded up, and the error would accumulate over many writes.
     pub(super) fn keep_expiry(&mut self, row: &RowKey, version: u64) {
         let known = self.known.get_mut(row).into_iter();
         for sighting in known.flat_map(|lease| &mut lease.sightings) {
@@ -143,7 +145,7 @@ impl Leases {
         }
     }
 
-    /// Returns when the proposer has something to do about a row.
+    /// Returns when the proposer must next record an expiry or a remaining time for `row`.
     pub(super) fn next_due(&self, row: &RowKey) -> Time {
         let times = self.sightings(row).map(Sighting::due_at);
         times.min().unwrap_or(Time::NEVER)
@@ -168,27 +170,27 @@ impl Leases {
         self.timers.first().map_or(Time::NEVER, |&(at, _)| at)
     }
 
-    /// Is something in this row being timed?
+    /// Returns true if `row` has a timer.
     pub(super) fn contains(&self, row: &RowKey) -> bool {
         self.known.contains_key(row)
     }
 
-    /// May a proposer give out this lease, or let this key expire?
+    /// Returns true if `row` already has a timer, or another timer fits within `MAX_LEASES`.
     pub(super) fn has_room_for(&self, row: &RowKey) -> bool {
         self.known.len() < MAX_LEASES || self.known.contains_key(row)
     }
 
-    /// Should this owner take over to end a lease?
+    /// Returns true if this owner should take over to end an expired lease.
     pub(super) fn are_overdue(&self) -> bool {
         !self.overdue.is_empty()
     }
 
-    /// Takes no lease for overdue until its timer is due again.
+    /// Clears the overdue marks. A lease can become overdue again when its timer next fires.
     pub(super) fn forget_overdue(&mut self) {
         self.overdue.clear();
     }
 
-    /// Searches the partition again, because rows may have come by a transfer.
+    /// Restarts the index scan, because a transfer may have brought new rows.
     pub(super) fn rescan(&mut self) {
         self.scan = Scan::default();
     }
@@ -210,7 +212,7 @@ impl Leases {
 }
 
 impl Owner<'_, '_> {
-    /// Notes what is stored in a row.
+    /// Reads `row` and updates its timers. A row of a dropped bucket counts as empty.
     pub(super) fn observe_lease(&mut self, row: &RowKey) -> Result<(), Halt> {
         let is_dropped = self.vnodes.dropped().has_key(row.as_bytes());
         let top = self.read(|vnode, stage| vnode.strong_rows().top(row, stage))?;
@@ -220,7 +222,7 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Notes the row of a vote, unless it is certain that nothing in it expires.
+    /// Updates the timers of a vote's row. Skips the read if nothing in the row can expire.
     pub(super) fn observe_vote(&mut self, vote: &Vote) -> Result<(), Halt> {
         let changes = vote.delta.iter().flat_map(|delta| &delta.changes);
         let mut versions = changes.flat_map(|change| change.delta.versions().values());
@@ -238,7 +240,9 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Sees to it that the leases which have expired are ended.
+    /// Handles the lease timers that have fired. The proposer queues a read, which records the
+    /// expiry. Any other owner marks the lease overdue after a grace period, which triggers a
+    /// takeover.
     pub(super) fn expire_leases(&mut self, next: &mut Next) -> Result<(), Halt> {
         self.scan_leases(next)?;
         let now = self.now();
@@ -250,7 +254,7 @@ impl Owner<'_, '_> {
             let is_proposer = self.term()?.is_some();
             let leases = &mut self.state.leases;
             let view = &self.state.view;
-            // The others step in one after the other, all before a second period is over.
+            // Followers step in at staggered times, all before a second period is over.
             let turn = |sighting: &Sighting| match is_proposer {
                 true => sighting.due_at(),
                 false => sighting
@@ -282,7 +286,8 @@ impl Owner<'_, '_> {
         overdue.iter().try_for_each(|row| self.observe_lease(row))
     }
 
-    /// Lets a new proposer end the leases that have expired.
+    /// Removes the follower's grace period from all timers, after this node has become the
+    /// proposer.
     pub(super) fn hurry_leases(&mut self) {
         let leases = &mut self.state.leases;
         leases.forget_overdue();
@@ -313,11 +318,11 @@ impl Owner<'_, '_> {
     }
 }
 
-/// The bounds of the time after which the progress of a value's time to live is stored.
+/// Bounds on the interval at which a value's remaining time to live is stored.
 const SHORTEST_STEP: Duration = Duration::from_secs(5);
 const LONGEST_STEP: Duration = Duration::from_secs(3_600);
 
-/// How long a waiter keeps its place without being heard. It asks at least every 3 seconds.
+/// How long a waiter keeps its place without renewing. Clients renew at least every 3 seconds.
 const WAITER_TTL_MS: u32 = 8_000;
 
 /// Stands for the contender in the sighting of a value.

@@ -1,14 +1,15 @@
-//! The work that needs to hear **all** owners: a vnode recovers its votes, and the first owner
+//! The work that needs replies from **all** owners: a vnode recovers its votes, and the first owner
 //! purges tombstones.
 //!
 //! A new, emptied or restored vnode may have voted before. Every proposer holds its own claims and
-//! proposals, so the others together have all that it has voted for. Owners that were
-//! emptied look like those of a new bucket. So nobody votes at first until all have stored a
-//! marker that says so ([`Voting::Founder`]): after that, an owner without a marker has lost it.
+//! proposals, so the other owners together have everything that the vnode voted for. Emptied owners
+//! look like the owners of a new bucket. To tell the two cases apart, voting starts only after all
+//! owners have stored a marker ([`Voting::Founder`]). From then on, a missing marker means lost
+//! data.
 //!
-//! A tombstone is purged at the second survey after all owners had it on their disks. The first one
-//! shows that no owner will vote for an earlier proposal, and the second one fetches those that
-//! were still on their way. Any of them would bring the key back.
+//! A tombstone is purged at the second survey after becoming durable at all owners. The first
+//! survey shows that no owner will vote for an earlier proposal, and the second fetches the earlier
+//! proposals that were still in flight. Any such proposal would resurrect the key.
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use crdt::{Dot, OpId};
 use ring::NodeId;
 use wire::{Durability, StrongAction};
 
-/// How far the maintenance of a partition is.
+/// The progress of a partition's vote recovery and tombstone purge.
 #[derive(Debug, Default)]
 pub(super) struct Maintenance {
     /// When to look for work next.
@@ -39,7 +40,7 @@ pub(super) struct Maintenance {
     survey: Option<Survey>,
     /// The earliest time for the next survey of the purge.
     purge_at: Time,
-    /// What the last one has found.
+    /// The result of the purge's previous survey.
     settled: Option<Settled>,
     pass: Option<Pass>,
 }
@@ -48,20 +49,20 @@ pub(super) struct Maintenance {
 #[derive(Debug)]
 struct Survey {
     calls: SurveyCall,
-    /// When it is given up.
+    /// The survey's deadline.
     until: Time,
 }
 
 /// A pass over the index of tombstones.
 #[derive(Debug)]
 struct Pass {
-    /// The tombstones in it may be purged.
+    /// Only tombstones included here may be purged.
     settled: Settled,
     /// The entry at which the pass continues.
     from: Vec<u8>,
 }
 
-/// What all owners had on their disks.
+/// The events and the claimed term that were durable at all owners.
 #[derive(Debug)]
 struct Settled {
     dots: DotSet,
@@ -69,7 +70,7 @@ struct Settled {
 }
 
 impl Settled {
-    /// Did all owners have this proposal, and a claim that is no older?
+    /// Returns true if all owners had this proposal, and a claim of at least its term.
     fn includes(&self, top: &Top) -> bool {
         self.dots.contains(top.dot) && top.proposal.ballot.term() <= self.term
     }
@@ -93,12 +94,14 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
+    /// Starts vote recovery if the vnode is not a voter. Otherwise advances the purge, if this node
+    /// is the first owner.
     fn look_for_work(&mut self) -> Result<(), Halt> {
         let now = self.now();
         let vnode = self.vnode()?;
         let has_room = self.vnodes.conditions.room.takes_writes();
         if !vnode.is_voter() {
-            // Until then the transfer does the work, at the pace that the operator has set.
+            // Leave the bulk of the data to the transfer, which respects the operator's rate limit.
             let has_data =
                 (!vnode.is_catching_up() || vnode.is_filled()) && !vnode.full_sync().is_under_way();
             self.state.maintenance.look_at = now.after(4 * ASK_AGAIN);
@@ -146,6 +149,8 @@ impl Owner<'_, '_> {
         });
     }
 
+    /// Sends the survey's due calls. The survey completes once all owners have replied and the
+    /// vnode has pulled their events.
     fn continue_survey(&mut self, next: &mut Next) -> Result<(), Halt> {
         let now = self.now();
         let survey = self.state.maintenance.survey.take();
@@ -174,7 +179,8 @@ impl Owner<'_, '_> {
         call: (NodeId, u64),
         reply: Option<PeerReply>,
     ) {
-        // An owner that answers at all is about to agree. Others may be away for long.
+        // An owner that replied at all will soon be able to answer. A silent owner may be down for
+        // long.
         let pause = if reply.is_some() {
             4 * ASK_AGAIN
         } else {
@@ -217,7 +223,7 @@ impl Owner<'_, '_> {
             return self.set_voting(Some(Voting::Voter));
         });
         if is_new && all().any(|voting| voting == Voting::Unknown) {
-            // Others may vote as soon as they hear of the marker.
+            // Other owners may vote as soon as they learn of the marker, so sync first.
             if own == Voting::Unknown {
                 self.batch.barrier = Durability::Synced;
             }
@@ -238,6 +244,8 @@ impl Owner<'_, '_> {
         })
     }
 
+    /// Computes the state that is durable at all owners, and starts a purge pass if an earlier
+    /// survey exists. Does nothing unless all owners are voters.
     fn end_survey_of_purge(&mut self, calls: &SurveyCall) -> Result<(), Halt> {
         if !calls
             .answers()
@@ -262,7 +270,7 @@ impl Owner<'_, '_> {
         }
         let next = self.now().after(self.purge_pause());
         let maintenance = &mut self.state.maintenance;
-        // Only what the survey before this one has found may go.
+        // Purge by the previous survey's result, and keep this result for the next pass.
         maintenance.pass = maintenance.settled.replace(settled).map(|settled| Pass {
             settled,
             from: Vec::new(),
@@ -272,7 +280,7 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Looks at the next entries of the index, and removes the tombstones that may go.
+    /// Processes the next index entries: removes purgeable tombstones, and drops stale entries.
     fn purge(&mut self, mut pass: Pass) -> Result<(), Halt> {
         let entries = self.next_index_entries(&pass.from, ENTRIES_PER_STEP)?;
         for entry in &entries {
@@ -283,7 +291,8 @@ impl Owner<'_, '_> {
             };
             match top.proposal.content {
                 Content::Value(_) => self.batch.stage.delete(Table::Meta, entry.clone()),
-                // One that was never chosen may have come without a vote.
+                // A proposal that was never chosen may have arrived without a vote, and lack a
+                // timer.
                 Content::Lease(_) | Content::Expiring(..) => self.observe_lease(&row)?,
                 Content::None => {
                     if self.has_outlived_retries(top.dot) && pass.settled.includes(&top) {
@@ -300,7 +309,7 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Can no write be retried that this proposal has in its lineage?
+    /// Returns true if no write in the lineage of the proposal `dot` can still be retried.
     fn has_outlived_retries(&self, dot: Dot) -> bool {
         mutant!(PurgedEarly => return true);
         let is_old =
@@ -347,7 +356,7 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Has the proposer read a key.
+    /// Queues an internal command, which makes the proposer read a key and record any expiry.
     pub(super) fn add_maintenance_job(&mut self, prefix: KeyPrefix, action: StrongAction) {
         let operation = OpId {
             client: 0,

@@ -1,21 +1,22 @@
-//! Strong keys: each one is a register that a majority of its owners agrees on.
+//! Strong keys: each key is a register that a majority of its owners agrees on.
 //!
 //! Proposals are ordinary versions of rows ([`crate::proposals`]), so pulls, transfers and scrubs
-//! carry them. To store one decides nothing: only **votes** do. One promise covers all keys of a
-//! partition. Any owner can claim it, and is the **proposer** until it learns of a greater claim.
+//! carry them. Storing a proposal decides nothing: only **votes** do. One promise covers all keys
+//! of a partition. Any owner can claim a term, and is the **proposer** until it learns of a greater
+//! claim.
 //!
 //! ```text
-//!   takeover   Survey ──> pull ──> claim the next term ──> Vote ──> pull what the voters have
-//!   write      apply it to the top proposal, write the result with the next ballot ──> Vote
-//!   read       Vote for the top proposal; one of an earlier term is proposed again first
+//!   takeover   Survey ──> pull ──> claim the next term ──> Vote ──> pull the voters' events
+//!   write      change the top proposal, write the result with the next ballot ──> Vote
+//!   read       Vote for the top proposal, proposing it again first if its term is earlier
 //!   elsewhere  Forward to the proposer, or through a relay; take over if that fails
 //! ```
 //!
-//! A quorum is this node and a majority of every live list of owners. Votes wait for the sync in
-//! the background, so other buckets do not wait for a disk because of them.
+//! A quorum must include this node, and a majority of the owners in every live layout. Votes wait
+//! for a background sync, so strong keys do not make other buckets wait for the disk.
 //!
 //! - The proposer applies a command to the proposal with the greatest **ballot**, and sends the
-//!   result while it syncs it. It does not wait before the next command. So a read or a write takes
+//!   result in parallel with its own sync. Commands are pipelined. So a read or a write takes
 //!   one round trip, also on a cold key.
 //! - An owner votes if it knows no greater claim, has the same view of the owners, and has the
 //!   proposal on its disk.
@@ -23,7 +24,7 @@
 //!   regions (`takeover.rs`).
 //! - The record of a write has its ballot and outcome. A retry gets that outcome if the ballot is
 //!   in the **lineage** of the current proposal; otherwise the first attempt has lost.
-//! - A new, emptied or restored vnode votes only after it has fetched what all other owners have,
+//! - A new, emptied or restored vnode votes only after fetching the events of all other owners,
 //!   and only if half of the owners still remember their votes (`maintenance.rs`).
 //! - A delete proposes a tombstone. A lease is a queue in one row (`leases.rs`).
 //!
@@ -57,7 +58,7 @@ use partition::{Halt, Owner, Partition};
 use quorum_call::View;
 use ring::{NodeId, VnodeId};
 
-/// What a replica remembers about its partitions with strong keys.
+/// The vnode manager's in-memory state for partitions with strong keys.
 #[derive(Debug, Default)]
 pub(crate) struct StrongKeys {
     partitions: BTreeMap<VnodeId, Partition>,
@@ -70,7 +71,7 @@ pub(crate) struct StrongKeys {
     takeovers: u64,
 }
 
-/// The parts of a replica that decide about strong keys.
+/// The parts of the vnode manager that run consensus on strong keys.
 pub(crate) struct StrongHandler<'a> {
     pub(crate) keys: &'a mut StrongKeys,
     pub(crate) pending: &'a mut Vec<Pending>,
@@ -86,7 +87,7 @@ impl StrongKeys {
         at_once.or_else(|| self.timers.first().map(|&(at, _)| at))
     }
 
-    /// Does a vote wait for the disk?
+    /// Returns true if a vote is waiting for a disk sync.
     pub(crate) fn awaits_sync(&self) -> bool {
         !self.unsynced.is_empty()
     }
@@ -96,7 +97,7 @@ impl StrongKeys {
         self.due.append(&mut self.unsynced);
     }
 
-    /// Adds all requests that wait here to those of a failed batch. Every vnode restarts.
+    /// Moves all waiting requests to `pending` after a failed batch, which restarts every vnode.
     pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
         for (&id, partition) in &mut self.partitions {
             pending.extend(partition.take_waiting());
@@ -110,7 +111,8 @@ impl StrongKeys {
 }
 
 impl StrongHandler<'_> {
-    /// Follows a new ring or scope. From this input on, votes are given by the new view.
+    /// Adopts a new ring or scope. Later votes use the new view, and requests for partitions that
+    /// this node no longer owns are refused.
     pub(crate) fn handle_topology(&mut self, batch: &mut Batch<'_>) {
         let topology = &self.vnodes.topology;
         let owned = self.vnodes.owned().filter(|&id| topology.is_strong(id));
@@ -197,7 +199,7 @@ impl StrongHandler<'_> {
         Ok(())
     }
 
-    /// Lets the partitions continue to which something has happened, or whose time has come.
+    /// Drives the partitions that received an input or whose timer has fired.
     pub(crate) fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let keys = &mut *self.keys;
         keys.due.extend(self.vnodes.started.drain(..));
@@ -219,11 +221,12 @@ impl StrongHandler<'_> {
                 self.keys.unsynced.insert(id);
             }
         }
+        // `owner` has marked each driven partition as due again.
         self.keys.due.clear();
         Ok(())
     }
 
-    /// Returns this node as the owner of a partition, which is driven at the end of the batch.
+    /// Borrows a partition's state, and marks the partition to be driven at the end of the batch.
     fn owner<'a, 'b>(&'a mut self, id: VnodeId, batch: &'a mut Batch<'b>) -> Option<Owner<'a, 'b>> {
         let state = self.keys.partitions.get_mut(&id)?;
         self.keys.due.insert(id);
@@ -241,15 +244,16 @@ impl StrongHandler<'_> {
     }
 }
 
-/// Refuses a request that has waited. If the batch fails, it is refused with the others.
+/// Refuses a waiting request. The entry in `pending` ensures a refusal even if the batch fails.
 fn refuse(waiting: Pending, refusal: Refusal, pending: &mut Vec<Pending>, batch: &mut Batch<'_>) {
     pending.push(waiting);
     batch.outputs.push(waiting.refused(refusal));
 }
 
-/// The pause before an owner is asked again that has not helped.
+/// The delay before retrying an owner that gave no usable reply.
 const ASK_AGAIN: Duration = Duration::from_millis(25);
-/// How long a proposer counts as active after it was heard, and how long it may take to answer.
+/// How long a proposer counts as active after its last message, and how long a reply may take.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// The same with several regions, where a forwarded command takes two round trips between them.
+/// Replaces `PATIENCE` with several regions, where a forwarded command takes two cross-region round
+/// trips.
 const PATIENCE_ACROSS_REGIONS: Duration = Duration::from_secs(1);

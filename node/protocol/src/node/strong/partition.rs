@@ -1,4 +1,4 @@
-//! What an owner remembers about the strong keys of one partition, and what all its work needs.
+//! An owner's state for the strong keys of one partition, and shared access to its vnode and peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,25 +22,26 @@ use crdt::{Clock, Hlc};
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// The state of one partition. None of it is stored: a vnode that restarts begins as a follower.
+/// The in-memory state of one partition. A restarted vnode begins as a follower.
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) view: Arc<View>,
     /// The nonce of the actor of the vnode that this state belongs to.
     incarnation: Option<u64>,
     pub(super) role: Role,
-    /// The proposer that was heard last, and when. The greatest claim is no guide to it: that may
-    /// be a loser's. The time is zero for one that another owner has named, and for a relay.
+    /// The last known proposer, and the time of its last message. The greatest claim does not
+    /// identify the proposer, since that claim may have lost. The time is zero for a relay, and for
+    /// a proposer known only from another owner.
     pub(super) heard: Option<(NodeId, Time)>,
-    /// A proposer that has not carried out a forwarded command, and was not heard since.
+    /// A proposer that failed to carry out a forwarded command, and has been silent since.
     pub(super) suspect: Option<NodeId>,
-    /// Until then this node, which has taken over before, tries a relay before it does so again.
+    /// Until this time after a takeover, this node tries a relay before taking over again.
     pub(super) relays_until: Time,
-    /// After a claim that has lost against another one, no takeover begins before this time.
+    /// The earliest start of a takeover after losing to a competing claim.
     pub(super) claims_again_at: Time,
     /// When a round of this node has last reached a quorum.
     pub(super) decided_at: Time,
-    /// From when on the first owner takes the term back from another proposer.
+    /// When the first owner may take the term back from another proposer.
     pub(super) returns_at: Time,
     /// The commands in progress, in the order of their arrival.
     pub(super) jobs: BTreeMap<u64, Job>,
@@ -48,7 +49,7 @@ pub(super) struct Partition {
     pub(super) votes: Vec<HeldVote>,
     pub(super) maintenance: Maintenance,
     pub(super) leases: Leases,
-    /// When the next pull may begin; never while one is under way.
+    /// When the next pull may begin; `Time::NEVER` while a pull is in flight.
     next_pull: Time,
     pub(super) timer: Time,
 }
@@ -69,13 +70,13 @@ pub(super) struct Owner<'a, 'b> {
 /// Why an owner cannot continue.
 #[derive(Debug)]
 pub(super) enum Halt {
-    /// Its vnode is out of use, or refuses.
+    /// The vnode is out of use, or has refused the operation.
     Refused(Refusal),
     /// The batch fails.
     Failed(SourceError),
 }
 
-/// When an owner has something to do next, and whether it waits for the disk.
+/// An owner's next wake-up time, and whether a disk sync is awaited.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Next {
     pub(super) at: Time,
@@ -120,7 +121,7 @@ impl Partition {
         self
     }
 
-    /// Forgets all that depends on the vnode. Returns the requests that have waited.
+    /// Resets the state that depends on the vnode's incarnation. Returns the waiting requests.
     pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
         self.incarnation = None;
         self.role = Role::Follower;
@@ -136,7 +137,8 @@ impl Partition {
 }
 
 impl Owner<'_, '_> {
-    /// Does all that can be done now.
+    /// Advances votes, maintenance, lease timers and jobs. If the vnode is unusable, refuses all
+    /// waiting requests and retries in a second.
     pub(super) fn drive(&mut self) -> Result<Next, SourceError> {
         let mut next = Next {
             at: Time::NEVER,
@@ -161,7 +163,8 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Starts afresh if the vnode has restarted: it may have forgotten what was not on the disk.
+    /// Binds the state to the vnode's current incarnation. A restarted vnode may have lost unsynced
+    /// writes, so the waiting requests are then refused.
     pub(super) fn attach(&mut self) -> Result<(), Halt> {
         let incarnation = self.vnode()?.actor().nonce;
         if self.state.incarnation == Some(incarnation) {
@@ -197,15 +200,18 @@ impl Owner<'_, '_> {
             .ok_or_else(|| Halt::Refused(self.vnodes.refusal(self.id)))
     }
 
-    /// May it vote and propose? Not in the middle of a full sync, which brings rows before the
-    /// records that go with them. Nor while it catches up: a machine that was restored from a
-    /// snapshot looks like one that has crashed.
+    /// Returns true if this owner may vote and propose.
+    ///
+    /// A vnode is not ready during a full sync, which brings rows before their records. Nor is a
+    /// vnode ready while catching up: a machine restored from a snapshot looks like a crashed
+    /// machine.
     pub(super) fn is_ready(&self) -> bool {
         let is_ready = |vnode: &Vnode| vnode.is_voter() && vnode.may_be_compared();
         self.vnodes.conditions.room.takes_writes() && self.vnode().is_ok_and(is_ready)
     }
 
-    /// Should this node leave proposing to the other owners, because it is sick and they are not?
+    /// Returns true if this node should leave proposing to the other owners: it lags or is short of
+    /// disk space, and the healthy owners form a majority.
     pub(super) fn steps_back(&self) -> bool {
         let others = &self.state.view.others;
         let able = || {
@@ -281,8 +287,8 @@ impl Owner<'_, '_> {
             .call(peer, Purpose::Strong(self.id, purpose), request, self.batch)
     }
 
-    /// Returns whether the vnode has seen all that those had who answered. If not, it pulls:
-    /// anti-entropy would too, but only after its next comparison.
+    /// Returns true if the vnode's clock covers the clock in every reply. Otherwise pulls the
+    /// missing events now, without waiting for anti-entropy's next comparison.
     pub(super) fn covers<T>(
         &mut self,
         calls: &QuorumCall<T>,
@@ -331,7 +337,8 @@ impl Owner<'_, '_> {
             });
             absorbed?.unwrap_or_default();
         }
-        // What a peer has trimmed comes by a full sync, which anti-entropy begins.
+        // Back off if the pull brought nothing. Events that the peer has trimmed need a full sync,
+        // which anti-entropy starts.
         let pause = if seen(self) > before {
             Duration::ZERO
         } else {
@@ -346,6 +353,6 @@ fn flatten<T>(result: Result<Result<T, Refusal>, SourceError>) -> Result<T, Halt
     result.map_err(Halt::Failed)?.map_err(Halt::Refused)
 }
 
-/// How long the first owner leaves the term to another proposer. While it has the term, no request
-/// needs to be forwarded.
+/// How long the first owner leaves the term to another proposer. Clients ask the first owner first,
+/// so taking the term back avoids forwarding.
 pub(super) const RETURN_AFTER: Duration = Duration::from_secs(30);

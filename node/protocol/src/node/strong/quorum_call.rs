@@ -1,4 +1,4 @@
-//! Who owns a partition, and one question to all of them.
+//! A partition's owners, and the tracking of a request sent to every owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use common::quorum::{LiveOwners, Quorum};
 use common::time::Time;
 use ring::{NodeId, Ring, VnodeId};
 
-/// The owners of a partition, as one of them sees them.
+/// This node's view of a partition's owners.
 #[derive(Debug)]
 pub(super) struct View {
     pub(super) here: NodeId,
     owners: LiveOwners,
-    /// A hash of the live lists, and of the removed nodes in them. Only owners with the same one
-    /// answer each other: a node that has missed a change would count a quorum that is none.
+    /// A hash of the owners in each live layout, and of which are removed. Owners answer each other
+    /// only if their digests match: a node that missed a change would count a false quorum.
     pub(super) digest: u64,
     /// The other owners that are not removed.
     pub(super) others: Vec<NodeId>,
@@ -36,12 +36,12 @@ pub(super) struct QuorumCall<T> {
     peers: Vec<(NodeId, Asked<T>)>,
 }
 
-/// A survey.
+/// A request for every other owner's clocks, greatest claim and voting status.
 pub(super) type SurveyCall = QuorumCall<Box<Standing>>;
 
 #[derive(Debug)]
 enum Asked<T> {
-    /// It is to be asked at this time.
+    /// The owner is to be asked at this time.
     Due(Time),
     /// The call with this tag is under way.
     Waiting(u64),
@@ -82,30 +82,30 @@ impl View {
         })
     }
 
-    /// Does another node have the same view?
+    /// Returns true if another node's `digest` describes the same view.
     pub(super) fn is(&self, digest: u64) -> bool {
         mutant!(ViewsIgnored => return true);
         self.digest == digest
     }
 
-    /// Is this node one of the owners that reads ask? Only those may propose.
+    /// Returns true if reads are routed to this node. Only such owners may propose.
     pub(super) fn serves(&self) -> bool {
         self.owners.read().contains(self.here)
     }
 
-    /// Returns a part of a duration that is another for each owner.
+    /// Returns a fraction of `whole` that differs for each owner, to stagger their timers.
     pub(super) fn share_of(&self, whole: Duration) -> Duration {
         let before = self.others.iter().filter(|&&node| node < self.here).count();
         let count = |owners: usize| u32::try_from(owners).unwrap_or(u32::MAX);
         whole / count(self.others.len() + 1) * count(before)
     }
 
-    /// Is this node the owner that clients ask first?
+    /// Returns true if this node is the owner that clients ask first.
     pub(super) fn is_first(&self) -> bool {
         self.owners.read().first() == self.here
     }
 
-    /// Has an owner been removed that no layout has replaced yet?
+    /// Returns true if a live layout still lists a removed owner.
     pub(super) fn lacks_an_owner(&self) -> bool {
         self.others.len() + 1 < self.owners.all().len()
     }
@@ -122,7 +122,7 @@ impl<T> QuorumCall<T> {
         }
     }
 
-    /// Asks the owners for which it is time. `call` returns the tag of its call.
+    /// Calls each owner that is due. `call` sends the request and returns its tag.
     pub(super) fn ask(&mut self, now: Time, mut call: impl FnMut(NodeId) -> u64) {
         for (peer, asked) in &mut self.peers {
             if matches!(asked, Asked::Due(at) if *at <= now) {
@@ -131,7 +131,7 @@ impl<T> QuorumCall<T> {
         }
     }
 
-    /// Is this call one of its own?
+    /// Returns true if the call with this peer and tag belongs to this request and is in flight.
     pub(super) fn awaits(&self, (from, tag): (NodeId, u64)) -> bool {
         let mut peers = self.peers.iter();
         peers.any(|(peer, asked)| {
@@ -139,7 +139,7 @@ impl<T> QuorumCall<T> {
         })
     }
 
-    /// Notes how a call has ended. An owner without an answer is asked `again`.
+    /// Records a call's result. Without an `answer`, the owner is retried at the time `again`.
     pub(super) fn handle(&mut self, call: (NodeId, u64), answer: Option<T>, again: Time) {
         if self.awaits(call)
             && let Some((_, asked)) = self.peers.iter_mut().find(|(peer, _)| *peer == call.0)
@@ -159,7 +159,8 @@ impl<T> QuorumCall<T> {
         self.answers().count() == self.peers.len()
     }
 
-    /// Are those that have answered, with this node, a majority of every live list?
+    /// Returns true if this node and the owners that have answered form a majority in every live
+    /// layout.
     pub(super) fn has_quorum(&self) -> bool {
         let View { here, owners, .. } = &*self.view;
         let counts = |node| node == *here || self.answers().any(|(peer, _)| peer == node);

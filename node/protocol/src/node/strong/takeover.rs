@@ -1,9 +1,9 @@
 //! How an owner becomes the proposer of a partition.
 //!
-//! It surveys the others first, and claims a term only if a quorum is not busy with another
-//! proposer. An owner that cannot reach the proposer sends its commands through one that can, the
-//! **relay**. So two owners that cannot talk to each other do not depose each other in turn. That
-//! is only for progress: safety rests on the votes for the claim.
+//! The owner first surveys the other owners, and claims a term only if a quorum is not busy with
+//! another proposer. An owner that cannot reach the proposer sends its commands through a
+//! **relay**, an owner that can. So two owners that cannot reach each other do not keep deposing
+//! each other. The survey only ensures progress: safety rests on the votes for the claim.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use common::time::Time;
 use crdt::Clock;
 use ring::NodeId;
 
-/// What an owner does in its partition beside voting.
+/// An owner's role in its partition. Owners vote in every role.
 #[derive(Debug, Default)]
 pub(super) enum Role {
     #[default]
@@ -29,7 +29,7 @@ pub(super) enum Role {
     Proposer(Term),
 }
 
-/// The question whether the other owners would vote for a claim.
+/// A pre-vote, which asks whether the other owners would vote for a claim.
 #[derive(Debug)]
 pub(super) struct Survey {
     calls: SurveyCall,
@@ -40,9 +40,10 @@ pub(super) struct Survey {
 /// Why an owner wants the term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reason {
-    /// It has commands, and no proposer carries them out. Only this reason yields to a busy one.
+    /// Commands are waiting, and no proposer serves them. Only this reason yields to an active
+    /// proposer.
     Commands,
-    /// It is the first owner, and takes the term back.
+    /// The first owner takes the term back.
     Return,
     /// No proposer has ended a lease that has expired.
     Lease,
@@ -60,12 +61,13 @@ pub(super) struct Candidacy {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Term {
     pub(super) claim: Claim,
-    /// The number of its proposals so far.
+    /// The number of ballots issued in this term.
     sequence: u32,
 }
 
 impl Owner<'_, '_> {
-    /// Returns the term of this node, if it has one that is not outdated.
+    /// Returns this node's term as proposer. Steps down and returns `None` if the term is
+    /// superseded or exhausted, or this node should no longer propose.
     pub(super) fn term(&mut self) -> Result<Option<Term>, Halt> {
         let Role::Proposer(term) = self.state.role else {
             return Ok(None);
@@ -93,7 +95,7 @@ impl Owner<'_, '_> {
         Some(Ballot::new(term.claim.term, term.sequence))
     }
 
-    /// Gives up the term or the claim, because there is a greater one.
+    /// Gives up the term or claim, and remembers the new `proposer` if known.
     pub(super) fn step_down(&mut self, proposer: Option<NodeId>) {
         self.state.role = Role::Follower;
         if let Some(proposer) = proposer.filter(|&node| node != self.state.view.here) {
@@ -101,7 +103,8 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Notes that another owner proposes or claims in a term that this one knows nothing against.
+    /// Records a vote request from `proposer` in a `term` that no known claim supersedes. Steps
+    /// down if this node's own term is earlier.
     pub(super) fn hear(&mut self, proposer: NodeId, term: u32) {
         self.state.heard = Some((proposer, self.now()));
         self.state.suspect.take_if(|suspect| *suspect == proposer);
@@ -118,15 +121,15 @@ impl Owner<'_, '_> {
         (is_follower && is_trusted).then_some(node)
     }
 
-    /// Returns the node to forward a peer's command to. It has to be one that this node has heard
-    /// itself: then terms grow along the way, which cannot be a circle.
+    /// Returns the node to forward a peer's command to. Only a proposer that has contacted this
+    /// node directly qualifies: terms then grow along the forwarding path, which rules out cycles.
     pub(super) fn proposer_for(&self, peer: NodeId) -> Option<NodeId> {
         let is_heard = self.state.heard.is_some_and(|(_, at)| at > Time::default());
         self.other_proposer()
             .filter(|&node| is_heard && node != peer)
     }
 
-    /// Continues a takeover, or begins one if commands wait for it. Returns whether this node has
+    /// Continues a takeover, or starts one if there is a [`Reason`]. Returns true if this node has
     /// just become the proposer.
     pub(super) fn take_over(&mut self, has_commands: bool, next: &mut Next) -> Result<bool, Halt> {
         let now = self.now();
@@ -181,6 +184,8 @@ impl Owner<'_, '_> {
         self.survey(survey, next)
     }
 
+    /// Advances the pre-vote. Once a quorum is willing and its events are here, writes a claim for
+    /// the next term. Returns the next role.
     fn survey(&mut self, mut survey: Survey, next: &mut Next) -> Result<Role, Halt> {
         let calls = &mut survey.calls;
         let view = self.state.view.digest;
@@ -192,7 +197,8 @@ impl Owner<'_, '_> {
             next.wake(calls.next_due());
             return Ok(Role::Surveying(survey));
         }
-        // A proposer that is idle just now would take the term back with its next command.
+        // After a recent takeover, try a relay once: an unreachable proposer that is merely idle
+        // would take the term back with its next command.
         if survey.reason == Reason::Commands
             && self.now() < std::mem::take(&mut self.state.relays_until)
             && let Some((relay, _)) = calls.answers().next()
@@ -201,7 +207,7 @@ impl Owner<'_, '_> {
             next.wake(self.now());
             return Ok(Role::Follower);
         }
-        // An owner that is far behind would stop the partition for as long as it pulls.
+        // Pull before claiming, or an owner that is far behind would block the partition meanwhile.
         if !self.has_fetched(calls, |answer| &answer.clock, next)? {
             return Ok(Role::Surveying(survey));
         }
@@ -240,6 +246,7 @@ impl Owner<'_, '_> {
         )
     }
 
+    /// Collects the votes for a claim, and pulls the voters' events. Returns the next role.
     fn claim(&mut self, mut candidacy: Box<Candidacy>, next: &mut Next) -> Result<Role, Halt> {
         let Candidacy {
             claim,
@@ -247,7 +254,7 @@ impl Owner<'_, '_> {
             until,
         } = &mut *candidacy;
         next.wake(*until);
-        // Every chosen proposal is at one of the voters.
+        // Quorums overlap, so the voters together hold every chosen proposal.
         if !self.collect(round, StrongPurpose::Takeover, next)
             || !self.has_fetched(&round.calls, |clock| clock, next)?
         {
@@ -289,7 +296,8 @@ impl Owner<'_, '_> {
             Role::Claiming(mut candidacy) if candidacy.round.calls.awaits(call) => {
                 let is_outvoted =
                     matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
-                // Two owners that claim in step would outvote each other again and again.
+                // Stagger the retries, or two owners claiming in lockstep would keep outvoting each
+                // other.
                 if reply == Some(PeerReply::Strong(StrongReply::Outvoted(None))) {
                     let view = &self.state.view;
                     self.state.claims_again_at = self.now().after(view.share_of(view.patience / 2));
@@ -306,7 +314,8 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Returns the answer to a survey, if that owner would vote for a claim of this one.
+    /// Returns the survey reply if `from` would vote for this node's claim. If `from` is busy with
+    /// another proposer, notes where to forward commands instead.
     fn willing(
         &mut self,
         from: NodeId,
@@ -326,6 +335,7 @@ impl Owner<'_, '_> {
             self.state.suspect.take_if(|suspect| *suspect == from);
         }
         if self.other_proposer().is_none() {
+            // If forwarding to that proposer has failed, use `from` as a relay.
             let is_suspected = self.state.suspect == Some(proposer);
             let next = if is_suspected { from } else { proposer };
             self.state.heard = Some((next, Time::default()));

@@ -1,4 +1,4 @@
-//! Giving votes, and collecting them.
+//! Casting and collecting votes.
 
 use super::ASK_AGAIN;
 use super::partition::{Halt, Next, Owner};
@@ -39,7 +39,8 @@ impl HeldVote {
 }
 
 impl Owner<'_, '_> {
-    /// Answers a survey.
+    /// Reports this owner's clocks, greatest claim and voting status, and any active proposer.
+    /// Abstains if the views differ.
     pub(super) fn answer_survey(&mut self, view: u64) -> Result<StrongReply, Halt> {
         if !self.state.view.is(view) {
             return Ok(StrongReply::Abstained);
@@ -74,7 +75,8 @@ impl Owner<'_, '_> {
         Ok(StrongReply::Standing(Box::new(answer)))
     }
 
-    /// Stores what a proposer has sent, and votes for it. `None` if the vote waits for the disk.
+    /// Stores a claim or proposal, and decides the vote. Returns `None` for a vote in favour, which
+    /// [`Self::release_votes`] sends once the version is durable.
     pub(super) fn vote(
         &mut self,
         from: NodeId,
@@ -87,6 +89,7 @@ impl Owner<'_, '_> {
         }
         self.attach()?;
         let is_claim = vote.row.strong() == Some(StrongRow::Term);
+        // A claim was just stored, and must not count as its own rival.
         let rival = self.read(|vnode, stage| {
             vnode
                 .strong_rows()
@@ -102,11 +105,13 @@ impl Owner<'_, '_> {
             return Ok(Some(StrongReply::Outvoted(proposer)));
         }
         self.hear(from, vote.term);
+        // Report a refusal only now, so that a deposed proposer learns of the greater claim first.
         stored?;
         self.observe_vote(vote)?;
         if !self.is_ready() || !self.state.view.is(vote.view) {
             return Ok(Some(StrongReply::Abstained));
         }
+        // A new proposer needs each voter's clock, to pull the proposals of earlier terms.
         let clock = if is_claim {
             self.vnode()?.clock().clone()
         } else {
@@ -123,7 +128,8 @@ impl Owner<'_, '_> {
         Ok(None)
     }
 
-    /// Stores the delta of a vote. What is missing is pulled, and the proposer asks again.
+    /// Stores the delta of a vote request. If the version to vote on is missing, pulls the key and
+    /// refuses; the proposer then retries.
     fn store(&mut self, from: NodeId, vote: &Vote) -> Result<(), Halt> {
         if let Some(delta) = &vote.delta {
             let stored =
@@ -145,7 +151,8 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Sends the votes whose dots are on the disk.
+    /// Sends the votes whose dots are durable. Abstains from the rest if the disk accepts no
+    /// writes.
     pub(super) fn release_votes(&mut self, next: &mut Next) -> Result<(), Halt> {
         let can_sync = self.vnodes.conditions.room.takes_writes();
         let vnode = self
@@ -176,7 +183,7 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Begins a round for a new version of a row, or else for the one with this dot, if any.
+    /// Creates a round that votes on `change`, or else on the existing version `dot`, if any.
     pub(super) fn new_round(
         &self,
         term: u32,
@@ -208,8 +215,9 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Asks for the votes that are missing. Returns whether the round has a quorum. The others sync
-    /// while this node does: its own vote, which every quorum needs, comes last if need be.
+    /// Requests the missing votes. Returns true once a quorum has voted and the version is durable
+    /// locally. All owners sync in parallel, so the local vote, which every quorum needs, may come
+    /// last.
     pub(super) fn collect(
         &mut self,
         round: &mut Round,
@@ -233,7 +241,7 @@ impl Owner<'_, '_> {
         is_durable && calls.has_quorum()
     }
 
-    /// Counts the answer to a request for a vote.
+    /// Records the reply to a vote request, and steps down if the voter knows a superseding claim.
     pub(super) fn count(
         &mut self,
         round: &mut Round,
@@ -254,7 +262,8 @@ impl Owner<'_, '_> {
     }
 }
 
-/// Does the greatest other claim forbid a vote in this term?
+/// Returns true if `rival`, the term of the greatest other claim, forbids a vote in `term`. A claim
+/// also loses a tie, so that no term is granted twice.
 fn is_outvoted(term: u32, rival: u32, is_claim: bool) -> bool {
     mutant!(StoredProposalCounts => return is_claim && rival >= term);
     mutant!(TermGrantedTwice => return rival > term);
