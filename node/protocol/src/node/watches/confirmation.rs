@@ -1,8 +1,8 @@
-//! Holds a page back until `r` owners have all that it shows. Otherwise the loss of one node could
-//! leave a cursor that no owner can continue.
+//! Holds a page back until `r` owners have all events that the page shows. Otherwise the loss of
+//! one node could leave a cursor that no owner can continue.
 //!
-//! The pages of a vnode share their calls: each owner is asked about the whole clock, once at a
-//! time. One that lacks events pulls them before it answers. Only owners in this region count.
+//! The pages of a vnode share their calls: each owner is asked about the whole clock, with one call
+//! in flight. An owner pulls any missing events before replying. Only owners in this region count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,11 +24,11 @@ use wire::Durability;
 pub(super) struct Unconfirmed {
     by_vnode: BTreeMap<VnodeId, Round>,
     bytes: usize,
-    /// When to look at all of them again, and to ask the owners that have refused.
+    /// When to recheck all pages, and to retry the owners that have refused.
     next_look: Option<Time>,
 }
 
-/// The pages of one vnode, and what the other owners have said while there were any.
+/// The waiting pages of one vnode, and the confirmations received for these pages.
 #[derive(Debug, Default)]
 struct Round {
     pages: Vec<Held>,
@@ -45,8 +45,9 @@ struct Held {
 
 #[derive(Debug, Default)]
 struct Owner {
+    /// The events that the owner has confirmed.
     holds: DotSet,
-    /// What the call in flight asks about.
+    /// The events that the call in flight would confirm.
     asked: Option<DotSet>,
     has_refused: bool,
 }
@@ -73,7 +74,8 @@ impl Unconfirmed {
 }
 
 impl Round {
-    /// Returns how many owners hold what a page shows, and how many must.
+    /// Returns how many owners hold a page's events, including this node, and how many are
+    /// required.
     fn count(&self, held: &Held, vnode: &Vnode) -> (usize, usize) {
         mutant!(ShownUnconfirmed => return (1, 1));
         let shown = &held.page.position.shown;
@@ -87,6 +89,7 @@ impl Round {
         )
     }
 
+    /// Asks each owner in this region to confirm the events not known to be durable there.
     fn ask(&mut self, vnode: &Vnode, peers: &mut Peers, batch: &mut Batch<'_>) {
         let id = vnode.id();
         let clock = vnode.clock().dots();
@@ -112,7 +115,7 @@ impl Round {
 }
 
 impl WatchHandler<'_> {
-    /// Answers a poll with a page as soon as enough owners hold what it shows.
+    /// Answers a poll with `page` as soon as enough owners hold the page's events.
     pub(super) fn confirm(
         &mut self,
         ticket: u64,
@@ -134,7 +137,8 @@ impl WatchHandler<'_> {
             r,
             until,
         });
-        // Thousands of polls of one key may be woken together.
+        // Thousands of polls of one key may wake together, and `advance` visits every page. So
+        // later pages wait for the next reply or timer.
         if round.pages.len() == 1 {
             self.advance(poll.vnode, batch);
         }
@@ -152,7 +156,7 @@ impl WatchHandler<'_> {
         let Some(owner) = round.and_then(|round| round.owners.get_mut(&from)) else {
             return;
         };
-        // An owner says `Dropped` only of events that it holds.
+        // An owner replies `Dropped` only if its clock covers the events.
         let holds = matches!(
             reply,
             Some(PeerReply::Acked | PeerReply::Refused(Refusal::Dropped))
@@ -164,7 +168,7 @@ impl WatchHandler<'_> {
         self.advance(id, batch);
     }
 
-    /// Looks at all pages, if it is time for that.
+    /// Rechecks all pages and retries refused calls, if the timer has fired.
     pub(super) fn confirm_due(&mut self, batch: &mut Batch<'_>) {
         let unconfirmed = &mut self.watches.unconfirmed;
         if unconfirmed
@@ -184,7 +188,7 @@ impl WatchHandler<'_> {
         }
     }
 
-    /// Answers the polls of a vnode that are confirmed or overdue, and asks about the others.
+    /// Answers a vnode's confirmed or overdue polls, and requests confirmations for the rest.
     fn advance(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
         let Some(mut round) = self.watches.unconfirmed.by_vnode.remove(&id) else {
             return;
@@ -229,6 +233,6 @@ fn neighbours(vnode: &Vnode) -> impl Iterator<Item = (NodeId, &PeerView)> {
     vnode.peers().filter(|(_, view)| !view.is_distant)
 }
 
-/// The bytes of all pages that wait. Further polls wait unread.
+/// The memory limit for waiting pages. At the limit, further polls stay queued and unread.
 const MAX_BYTES: usize = 32 << 20;
 const LOOK_EVERY: Duration = Duration::from_millis(50);

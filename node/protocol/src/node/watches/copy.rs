@@ -1,5 +1,5 @@
-//! Copies the entries that a journal lacks from the other owners, so that a new or refilled owner
-//! can continue the cursors that they could.
+//! Copies missing journal entries from the other owners, so that a new or refilled owner can
+//! continue the same cursors as its peers.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(super) struct Copies {
 }
 
 impl Watches {
-    /// Lets a vnode ask for what its journals lack.
+    /// Queues a vnode to request its missing journal entries, unless a request is in flight.
     pub(crate) fn copy_soon(&mut self, id: VnodeId) {
         if !self.copies.in_flight.contains(&id) {
             self.copies.due.insert(id);

@@ -1,7 +1,7 @@
 //! Keeps a watcher from believing an owner that lacks acknowledged writes.
 //!
-//! A watcher that has not caught up polls without waiting. Such a poll first hears the clocks of r
-//! owners, and is served once this vnode has their events. Quorums overlap, so "caught up" then
+//! A watcher that has not caught up polls without waiting. Such a poll first queries the clocks of
+//! r owners, and is served once this vnode has their events. Quorums overlap, so "caught up" then
 //! covers every write that a majority had acknowledged before the poll.
 //!
 //! Polls that wait save that round trip. The regular comparisons of clocks show within seconds that
@@ -19,11 +19,11 @@ use common::time::Time;
 use crdt::Clock;
 use ring::VnodeId;
 
-/// The polls that hear other owners, by their tickets.
+/// The clock queries of polls, by ticket.
 #[derive(Debug, Default)]
 pub(super) struct Freshness {
     hearings: BTreeMap<u64, Hearing>,
-    /// The ready polls that have heard nobody, because their vnode served no polls.
+    /// The ready polls that skipped their clock query, because their vnode was not serving polls.
     unheard: BTreeSet<u64>,
     next_look: Time,
     next_lag_check: Time,
@@ -32,7 +32,7 @@ pub(super) struct Freshness {
 #[derive(Debug)]
 struct Hearing {
     poll: Box<Poll>,
-    /// The clocks of other owners, and how many of them this vnode has to cover.
+    /// The clocks received from other owners. This vnode must cover `required` of these clocks.
     clocks: Vec<Clock>,
     required: usize,
     until: Time,
@@ -51,7 +51,8 @@ impl Freshness {
 }
 
 impl WatchHandler<'_> {
-    /// Takes a poll. It is served at the end of the batch, or of a later one.
+    /// Queues a poll, after a clock query if necessary. The poll is served at the end of this batch
+    /// or a later batch.
     pub(crate) fn handle_poll(&mut self, ticket: u64, poll: Box<Poll>, batch: &mut Batch<'_>) {
         if !poll.needs_current_owner || poll.wait_until.is_some() {
             return self.watches.ready.push_back((ticket, poll));
@@ -81,7 +82,8 @@ impl WatchHandler<'_> {
         self.serve_if_heard(ticket);
     }
 
-    /// Has the vnode of a ready poll caught up since the poll skipped its hearing?
+    /// Returns true if the poll skipped its clock query, and its vnode has since begun serving
+    /// polls. Clears the poll's mark.
     pub(super) fn needs_late_hearing(&mut self, ticket: u64, poll: &Poll) -> bool {
         self.watches.freshness.unheard.remove(&ticket) && self.is_served(poll)
     }
@@ -102,6 +104,7 @@ impl WatchHandler<'_> {
         }
     }
 
+    /// Moves a poll to the ready queue if its vnode covers enough of the queried clocks.
     fn serve_if_heard(&mut self, ticket: u64) {
         let vnodes = &self.replication.vnodes;
         let is_heard = |_: &u64, hearing: &mut Hearing| {
@@ -123,7 +126,8 @@ impl WatchHandler<'_> {
             .extend(heard.map(|(ticket, hearing)| (ticket, hearing.poll)));
     }
 
-    /// Ends the hearings that are complete or hopeless, and the waits at vnodes that lag.
+    /// Ends the clock queries that are complete, overdue or at a lagging vnode. Once a second, also
+    /// wakes the polls that wait at lagging vnodes.
     pub(super) fn check_freshness(&mut self, batch: &mut Batch<'_>) {
         let now = batch.now.time;
         if self
@@ -148,7 +152,7 @@ impl WatchHandler<'_> {
             self.watches.freshness.next_lag_check = now.after(Duration::from_secs(1));
             for id in Vec::from_iter(self.watches.waiting.vnodes()) {
                 if self.lags(id, u8::from(id.n) / 2 + 1, now) {
-                    // Each poll is judged by its own r when it is served.
+                    // Serving a poll repeats this check with the poll's own r.
                     let polls = self.watches.waiting.take_concerned(id, |_| true);
                     self.watches.ready.extend(polls);
                 }
@@ -156,7 +160,7 @@ impl WatchHandler<'_> {
         }
     }
 
-    /// Should a watcher ask another owner?
+    /// Returns true if the watcher should ask another owner.
     pub(super) fn must_leave(&self, poll: &Poll, now: Time) -> bool {
         let Replication { vnodes, peers, .. } = &self.replication;
         let vnode = vnodes.get(&poll.vnode).filter(|vnode| vnode.serves_polls());
@@ -183,7 +187,8 @@ impl WatchHandler<'_> {
         }
     }
 
-    /// Does a vnode keep up with fewer than `r` owners of its region, itself included?
+    /// Returns true if the vnode keeps up with fewer than `r` owners of its region, itself
+    /// included.
     fn lags(&self, id: VnodeId, r: u8, now: Time) -> bool {
         let Replication { vnodes, peers, .. } = &self.replication;
         let Some(vnode) = vnodes.get(&id) else {

@@ -1,18 +1,18 @@
-//! The polls of watches in a replica.
+//! Serves the polls of watches in the vnode manager.
 //!
 //! ```text
-//!   poll ──> ready ── a page ──> unconfirmed ── r owners hold what it shows ──> the answer
+//!   poll ──> ready ── a page ──> unconfirmed ── r owners hold its events ──> the answer
 //!             ^  └── nothing new ──> waiting
 //!             └──── an event in its scope, or the end of its wait ────┘
 //! ```
 //!
-//! A watcher is a replica that only pulls. Its cursor is a clock, so any owner can continue it, and
-//! a node keeps nothing of it between two polls.
+//! A watcher is a replica that only pulls. The cursor is a clock, so any owner can continue the
+//! watch, and nodes keep no per-watcher state between polls.
 //!
-//! An owner refuses a cursor that its clock does not cover. Otherwise it looks up the other dots of
-//! its clock in the [journal](crate::journal), and reads those keys as they are now. A snapshot
-//! notes the clock first, and the changes since then follow it. Every change of the agreed state
-//! ends a poll that waits, so that its rights are checked again.
+//! An owner refuses a cursor that its clock does not cover. Otherwise the owner looks up the dots
+//! beyond the cursor in the [journal](crate::journal), and reads the current state of their keys. A
+//! snapshot records the clock first, and is followed by the changes since that clock. Every change
+//! of the agreed state ends the waiting polls, so that access rights are checked again.
 
 mod confirmation;
 mod copy;
@@ -32,10 +32,10 @@ use copy::Copies;
 use freshness::Freshness;
 use waiting::Waiting;
 
-/// The polls that a replica has not answered.
+/// The vnode manager's unanswered polls.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    /// Those to read a page for, in order.
+    /// The polls whose page can be read now, in order.
     ready: VecDeque<(u64, Box<Poll>)>,
     freshness: Freshness,
     waiting: Waiting,
@@ -44,7 +44,7 @@ pub(crate) struct Watches {
     gaps: u64,
 }
 
-/// The parts of a replica that watches work with.
+/// The parts of the vnode manager that serve watches.
 pub(crate) struct WatchHandler<'a> {
     pub(crate) watches: &'a mut Watches,
     pub(crate) pending: &'a mut Vec<Pending>,
@@ -89,7 +89,7 @@ impl Watches {
 }
 
 impl WatchHandler<'_> {
-    /// Ends all polls, so that their clients send them again.
+    /// Ends all polls, so that their clients poll again.
     pub(crate) fn interrupt(&mut self, batch: &mut Batch<'_>) {
         for ticket in self.watches.take_all() {
             self.answer(ticket, Ok(PollAnswer::Interrupted), batch);
@@ -103,7 +103,8 @@ impl WatchHandler<'_> {
         }
     }
 
-    /// Does what the batch has made possible. All writes wait, so it reads about one page.
+    /// Wakes and serves polls at the end of a batch. Reads only about one page, because all writes
+    /// wait meanwhile.
     pub(crate) fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         self.wake(batch);
         self.check_freshness(batch);
@@ -120,13 +121,15 @@ impl WatchHandler<'_> {
         Ok(())
     }
 
-    /// Makes the waiting polls ready that the batch concerns, or whose wait is over.
+    /// Moves waiting polls to the ready queue if the batch touched their scope or their wait is
+    /// over.
     fn wake(&mut self, batch: &Batch<'_>) {
         let Watches { ready, waiting, .. } = &mut *self.watches;
         let vnodes = &mut *self.replication.vnodes;
         for id in &batch.touched {
             let news = vnodes.get_mut(id).map(|vnode| (vnode.take_news(), &*vnode));
-            // Nothing is recorded of a bucket without a journal, as on a full disk.
+            // A bucket without a journal, as on a full disk, records no changes: wake all its
+            // polls.
             ready.extend(waiting.take_concerned(*id, |scope| {
                 news.as_ref().is_none_or(|(news, vnode)| {
                     news.concerns(scope) || vnode.journals().get(scope.bucket).is_none()
@@ -134,7 +137,8 @@ impl WatchHandler<'_> {
             }));
         }
         while let Some((ticket, mut poll)) = waiting.take_overdue(batch.now.time) {
-            // No event has concerned it, so the cursor of a quiet key never ages.
+            // No event touched the poll's scope, so the cursor can skip to the current clock. The
+            // cursor of a quiet key therefore never ages.
             if let Some(vnode) = vnodes.get(&poll.vnode) {
                 poll.start = Start::At(Position::after(vnode.clock().dots()));
             }
@@ -142,7 +146,8 @@ impl WatchHandler<'_> {
         }
     }
 
-    /// Reads the page for a poll. Returns how many keys it has.
+    /// Reads a poll's page. The poll then waits for confirmation or, if there is nothing new, for a
+    /// change. Returns the number of keys in the page.
     fn serve(
         &mut self,
         ticket: u64,
@@ -206,8 +211,8 @@ impl WatchHandler<'_> {
         vnodes.checked(poll.vnode, answer)
     }
 
-    /// Sees to it that all owners keep a journal for as long as a poll asks. The subscription is in
-    /// the clock of the page, so it is confirmed with that.
+    /// Writes a subscription if necessary, so that all owners keep a journal for as long as the
+    /// poll asks. The page's clock includes the subscription, so both are confirmed together.
     fn subscribe(&mut self, poll: &Poll, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let Replication {
             config,
@@ -241,5 +246,5 @@ impl WatchHandler<'_> {
     }
 }
 
-/// A poll takes about as long as reading so many keys.
+/// The fixed cost of a poll, in key reads.
 const POLL_COST: usize = 4;

@@ -6,8 +6,8 @@ use crate::base::messages::{Poll, PollScope};
 use common::time::Time;
 use ring::VnodeId;
 
-/// The polls that wait for a change. Those with one scope are looked at together, so a write costs
-/// the same however many clients watch one other key.
+/// The polls that wait for a change. Polls are grouped by scope, so the cost of a write does not
+/// grow with the number of clients that watch some other key.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     polls: BTreeMap<u64, (Time, Box<Poll>)>,
@@ -40,7 +40,7 @@ impl Waiting {
         in_use.map(|(&id, _)| id)
     }
 
-    /// Takes the polls of a vnode whose scope is concerned.
+    /// Removes and returns the vnode's polls whose scope satisfies `is_concerned`.
     pub(super) fn take_concerned(
         &mut self,
         id: VnodeId,
