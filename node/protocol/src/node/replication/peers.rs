@@ -159,6 +159,10 @@ impl Peers {
         batch: &mut Batch<'_>,
     ) {
         if let Some(state) = self.states.get_mut(&peer) {
+            debug_assert!(
+                state.compares_since.is_none(),
+                "one comparison per peer is in flight"
+            );
             let compared = fingerprints.iter();
             let compared = compared.map(|print| (print.vnode, print.incarnation));
             state.compared = compared.collect();
@@ -201,6 +205,12 @@ impl Peers {
             begun: batch.now.time,
             deadline: batch.now.time.after(self.call_timeout),
         };
+        debug_assert!(
+            self.calls
+                .last_key_value()
+                .is_none_or(|(&last, _)| last < tag),
+            "tags grow with each call"
+        );
         self.calls.insert(tag, call);
         tag
     }

@@ -50,6 +50,7 @@ impl Forwarded {
         let Some(acks) = self.0.get_mut(&(to, call)) else {
             return;
         };
+        debug_assert!(!acks.is_final(), "an answered write is no longer tracked");
         acks.awaited = acks.awaited.saturating_sub(1);
         acks.acked
             .extend((reply == Some(&PeerReply::Acked)).then_some(owner));

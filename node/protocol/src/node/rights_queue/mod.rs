@@ -180,6 +180,10 @@ impl RightsHandler<'_> {
         };
         let waiting = self.waiting(request, shortage);
         self.queue.waiting.extend(waiting);
+        debug_assert!(
+            self.queue.waiting.len() <= MAX_WAITING,
+            "the queue is bounded"
+        );
         Ok(())
     }
 
@@ -198,6 +202,10 @@ impl RightsHandler<'_> {
         };
         let waiting = self.try_request(request, batch)?;
         self.queue.waiting.extend(waiting);
+        debug_assert!(
+            self.queue.waiting.len() <= MAX_WAITING,
+            "the queue is bounded"
+        );
         Ok(())
     }
 

@@ -217,6 +217,7 @@ impl RightsHandler<'_> {
         let mut search = searches.remove(counter).unwrap_or_default();
         let done = work(self, &mut search);
         let searches = &mut self.queue.searches.by_counter;
+        debug_assert!(!searches.contains_key(counter), "a counter has one search");
         searches.insert(counter.clone(), search);
         done
     }
@@ -235,6 +236,7 @@ impl RightsHandler<'_> {
         let unresponsive = &mut self.queue.searches.unresponsive;
         unresponsive.extend(&plan.unresponsive);
         for &(holder, lacking) in &plan.ask {
+            debug_assert!(lacking > 0, "owners are asked only for missing rights");
             let grant = Grant {
                 vnode: *id,
                 prefix: prefix.clone(),

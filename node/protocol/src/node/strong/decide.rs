@@ -228,6 +228,10 @@ impl Owner<'_, '_> {
 
     /// Makes a recorded write an ancestor of all later proposals of its key.
     fn extend_lineage(&self, draft: &mut Draft) -> Result<(), StrongError> {
+        debug_assert!(
+            draft.is_new || draft.decision.is_none(),
+            "a decision needs a new proposal"
+        );
         let life_ms = self.config.limits.retry_window.record_life_ms();
         let Proposal {
             ballot, lineage, ..
@@ -269,6 +273,7 @@ impl Draft {
 
     /// Applies the write if `condition` holds, and records the decision either way.
     fn write(&mut self, content: Content, condition: Precondition) -> Decision {
+        debug_assert!(self.decision.is_none(), "a proposal decides one write");
         let proposal = &mut self.proposal;
         let is_applied = condition.holds_for(proposal.version);
         if is_applied {

@@ -248,6 +248,7 @@ impl Owner<'_, '_> {
         term: Option<Term>,
         next: &mut Next,
     ) -> Result<(), Halt> {
+        debug_assert!(matches!(job.step, Step::Queued), "only a queued job begins");
         // The waiter may have released its place since the first attempt, so a retry only renews
         // and never rejoins the queue. A client that is still waiting sends a new request.
         if job.may_be_applied && !job.command.action.wait().is_zero() {

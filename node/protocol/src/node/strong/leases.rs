@@ -134,6 +134,11 @@ impl Leases {
             self.timers.insert((timer, row.clone()));
             self.known.insert(row.clone(), Lease { sightings, timer });
         }
+        debug_assert_eq!(
+            self.timers.len(),
+            self.known.len(),
+            "each lease has one timer"
+        );
     }
 
     /// Carries a value's exact expiry over to its next `version`. The stored time to live is
@@ -208,6 +213,11 @@ impl Leases {
             self.timers.insert((until, row.clone()));
             lease.timer = until;
         }
+        debug_assert_eq!(
+            self.timers.len(),
+            self.known.len(),
+            "each lease has one timer"
+        );
     }
 }
 

@@ -142,6 +142,10 @@ impl Owner<'_, '_> {
     }
 
     fn begin_survey(&mut self) {
+        debug_assert!(
+            self.state.maintenance.survey.is_none(),
+            "one survey runs at a time"
+        );
         let until = self.now().after(self.config.call_timeout);
         self.state.maintenance.survey = Some(Survey {
             calls: QuorumCall::new(&self.state.view),

@@ -218,6 +218,7 @@ impl Owner<'_, '_> {
                 return Ok(Role::Follower);
             }
         }
+        debug_assert_eq!(calls.view.digest, view, "the survey used the current view");
         let own = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
         let promised = calls
             .answers()
@@ -253,6 +254,10 @@ impl Owner<'_, '_> {
             round,
             until,
         } = &mut *candidacy;
+        debug_assert_eq!(
+            round.vote.term, claim.term,
+            "the votes are for the claimed term"
+        );
         next.wake(*until);
         // Quorums overlap, so the voters together hold every chosen proposal.
         if !self.collect(round, StrongPurpose::Takeover, next)

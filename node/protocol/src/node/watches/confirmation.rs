@@ -208,6 +208,10 @@ impl WatchHandler<'_> {
                     continue;
                 }
             };
+            debug_assert!(
+                bytes <= self.watches.unconfirmed.bytes,
+                "every waiting page is accounted for"
+            );
             self.watches.unconfirmed.bytes -= bytes;
             self.answer(ticket, result, batch);
         }

@@ -33,6 +33,10 @@ impl WatchHandler<'_> {
             && vnodes.takes_growth()
             && let Some(id) = copies.due.pop_first()
         {
+            debug_assert!(
+                !copies.in_flight.contains(&id),
+                "one copy per vnode is in flight"
+            );
             let next = vnodes
                 .get(&id)
                 .and_then(|vnode| vnode.next_copy(|owner| peers.is_reachable(owner)));

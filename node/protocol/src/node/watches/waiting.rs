@@ -70,6 +70,10 @@ impl Waiting {
 
     pub(super) fn take(&mut self, ticket: u64) -> Option<(u64, Box<Poll>)> {
         let (until, poll) = self.polls.remove(&ticket)?;
+        debug_assert!(
+            self.by_time.contains(&(until, ticket)),
+            "every waiting poll has a timer"
+        );
         self.by_time.remove(&(until, ticket));
         let scopes = self.by_scope.get_mut(&poll.vnode)?;
         let tickets = scopes.get_mut(&poll.scope)?;

@@ -66,6 +66,10 @@ impl RefillMeter {
     pub(crate) fn report(&self, now: Time, vnodes: &Vnodes) -> Option<Refill> {
         refilling(vnodes).next()?;
         let oldest = self.samples.front().unwrap_or(&self.total);
+        debug_assert!(
+            oldest.rows <= self.total.rows && oldest.parts <= self.total.parts,
+            "the totals only grow during a refill"
+        );
         let elapsed_ms = now.since(oldest.at).as_millis().max(1_000);
         let per_second =
             |count: u64| u64::try_from(u128::from(count) * 1_000 / elapsed_ms).unwrap_or(u64::MAX);

@@ -121,6 +121,13 @@ impl AntiEntropy<'_> {
             return Ok(());
         };
         wanted.add_to(self.pending);
+        debug_assert!(
+            self.pulls
+                .wanted
+                .front()
+                .is_none_or(|next| next.run.is_none()),
+            "only the oldest request holds pages"
+        );
         let now = batch.now.time;
         let page = match now.since(wanted.arrived) < self.config.call_timeout {
             true => self.page(&wanted.sync, &self.config.limits, batch)?,

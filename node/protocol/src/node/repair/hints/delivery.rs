@@ -182,6 +182,7 @@ impl Hints {
             return;
         };
         if is_acked {
+            debug_assert!(!dots.is_empty(), "a delivery is never empty");
             self.delivered += dots.len();
             store.acked.entry(owner).or_default().join(&dots);
             // The owner may lack more: the size of one delivery is limited.
@@ -226,6 +227,10 @@ impl HintStore {
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<Option<Absorb>, SourceError> {
+        debug_assert!(
+            !self.in_flight.contains_key(&owner),
+            "one delivery per owner is in flight"
+        );
         let mut peers = self.vnode.peers();
         let Some((_, view)) = peers.find(|(peer, _)| *peer == owner) else {
             return Ok(None);

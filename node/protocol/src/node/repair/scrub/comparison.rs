@@ -79,6 +79,7 @@ impl Comparison {
 
     /// Moves on to the next range, starting with a single digest of all its rows.
     pub(super) fn begin_range(&mut self, rows: NextRows) {
+        debug_assert!(self.tasks.is_empty(), "the previous range is finished");
         let NextRows { from, to, is_last } = rows;
         self.next_row = Some(to.clone());
         self.is_last = is_last;
@@ -87,6 +88,7 @@ impl Comparison {
 
     /// Takes the next task. Returns the request for the other owners.
     pub(super) fn ask(&mut self, others: &[NodeId]) -> Option<PeerRequest> {
+        debug_assert!(self.question.is_none(), "one task is in flight at a time");
         let task = self.tasks.pop()?;
         let request = task.request(self.id.vnode);
         self.question = Some(Question {
@@ -102,6 +104,10 @@ impl Comparison {
     /// Requeues a failed task, or abandons the task after `MAX_FAILURES` attempts. Returns true if
     /// the task was abandoned.
     pub(super) fn fail(&mut self, task: Task) -> bool {
+        debug_assert!(
+            self.question.is_none(),
+            "a failed task is no longer in flight"
+        );
         self.failures += 1;
         let is_given_up = self.failures >= MAX_FAILURES;
         if is_given_up {

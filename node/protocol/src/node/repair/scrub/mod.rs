@@ -149,6 +149,7 @@ impl Scrub {
         mut comparison: Comparison,
         vnodes: &Vnodes,
     ) -> Option<(ComparisonId, PeerRequest)> {
+        debug_assert!(self.current.is_none(), "one vnode is compared at a time");
         let id = comparison.id;
         let request = comparison.ask(&vnodes.other_owners(id.vnode));
         self.current = Some(comparison);

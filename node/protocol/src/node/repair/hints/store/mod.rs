@@ -147,6 +147,7 @@ impl HintStore {
             (done, own.into_changes())
         };
         for (table, key, value) in changes.iter() {
+            debug_assert_ne!(table, Table::Hints, "a hint store has no hints of its own");
             let at = key_of(id, Some(table), key);
             match value {
                 Some(value) => {
@@ -230,6 +231,7 @@ fn number_of(key: &[u8]) -> u64 {
 }
 
 fn prefix_of(number: u64) -> Vec<u8> {
+    debug_assert!(number <= END, "the number fits into a vnode prefix");
     let bytes = number.to_be_bytes();
     bytes.into_iter().skip(bytes.len() - PREFIX).collect()
 }
