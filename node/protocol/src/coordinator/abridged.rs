@@ -1,10 +1,11 @@
 //! Reads of keys that are too large only because of rows that users cannot see.
 //!
-//! Reset counters and expired windows stay until every owner has them, and replies normally carry
-//! them. If the owners refuse a read as too large, the read starts again without those rows.
+//! Reset counters and the rows of expired lifetimes are kept until every owner has seen them, and
+//! replies normally include these hidden rows. If the owners refuse a read as too large, the
+//! coordinator retries without the hidden rows.
 //!
-//! The join takes a row that was left out for a removed one. That is right, unless another owner
-//! has extended its window, or added to its total, and the sender has not heard of that yet.
+//! The join treats an omitted row as removed. That is correct unless another owner has extended the
+//! lifetime or added to the counter's total, and the sender has not seen that update yet.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ pub(super) fn outdated(replies: &BTreeMap<NodeId, RowsRead>, now_ms: u64) -> Vec
     outdated.map(|(&owner, _)| owner).collect()
 }
 
-/// May the row of another owner build on something that a reply has left out?
+/// Returns true if `other`, a row from another owner, may build on rows that `reply` omitted.
 fn may_revive(other: &KeyedRow, reply: &RowsRead, now_ms: u64) -> bool {
     let own = reply
         .rows
@@ -35,7 +36,9 @@ fn may_revive(other: &KeyedRow, reply: &RowsRead, now_ms: u64) -> bool {
     let has_ended = |row| extremum::end(row).is_some_and(|end| end.has_passed(now_ms));
     is_news
         && match other.key.window() {
+            // The sender hid the rows of a lifetime that the other owner has extended.
             Some(_) => own.is_some_and(has_ended) && !has_ended(&other.row),
+            // The sender may have hidden a reset share that the other owner has added to.
             None => other.key.leaf() == Leaf::Share && own.is_none(),
         }
 }

@@ -1,14 +1,14 @@
 //! Admission control: limits how many operations a node coordinates at a time.
 //!
 //! The number of operations in flight is the throughput times the latency (Little, *A Proof for the
-//! Queuing Formula L = λW*, 1961). So if a node has no more in flight than it recently finished in
-//! a quarter of a second, no operation waits for much longer than that, whatever the load. It
-//! refuses the others at once, before it has done anything, and the clients retry after a pause. If
-//! it accepted all of them, it would finish none before its client had given up and retried: the
-//! node would only do work that no client waits for, even after the load has fallen.
+//! Queuing Formula L = λW*, 1961). Limiting that number to the operations recently finished in a
+//! quarter of a second therefore keeps latency near a quarter of a second, whatever the load.
+//! Excess operations are refused before any work is done, and clients retry after a pause. Without
+//! the limit, every operation would finish after its client had given up and retried, so the node
+//! would do only useless work, even after the load has fallen.
 //!
-//! While the store lags with its compaction, the node accepts fewer writes. It accepts none before
-//! the store would stall all of them.
+//! While compaction lags, the node admits fewer and fewer writes, and stops admitting writes before
+//! the store would stall.
 
 use std::time::Duration;
 
@@ -69,7 +69,8 @@ impl Admission {
         *self.count_of(self.window) += 1;
     }
 
-    /// Returns how many operations may be in flight.
+    /// Returns the limit on operations in flight: the highest count of a recent window, but at
+    /// least [`ALWAYS`].
     fn limit(&mut self, now: Time) -> usize {
         self.advance_to(now);
         self.succeeded.into_iter().fold(ALWAYS, usize::max)
@@ -97,10 +98,10 @@ impl Admission {
 
 /// About how long an accepted operation may have to wait.
 const WINDOW: Duration = Duration::from_millis(250);
-/// The best of the last windows counts. Together they are a second long, so a short stall does not
-/// lower the limit.
+/// The number of windows remembered. The limit follows the best window of the last second, so a
+/// short stall has no effect.
 const WINDOWS: usize = 4;
-/// The lowest limit. It holds after an idle time, and where each operation takes long.
+/// The lowest limit, which applies after an idle period and when every operation is slow.
 const ALWAYS: usize = 1_024;
 
 #[cfg(test)]
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_accepts_what_it_finishes_in_a_quarter_of_a_second() {
+    fn the_limit_is_the_throughput_of_a_quarter_of_a_second() {
         let mut admission = Admission::default();
         for ms in 1_000..1_250 {
             (0..20).for_each(|_| admission.handle_success(at(ms)));

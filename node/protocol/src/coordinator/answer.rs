@@ -1,4 +1,4 @@
-//! Makes the answer of a read from the replies of several owners.
+//! Builds the answer to a read from the replies of several owners.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use crdt::dots::DotSet;
 use crdt::{Context, Dot};
 use ring::NodeId;
 
-/// Joins the replies into an answer. `answered` is the number of owners that count. The answer
-/// takes the session's events out of the operation.
+/// Joins the replies into an answer. `answered` is the number of owners that count towards the
+/// quorum. Moves the session's events out of `operation`.
 pub(crate) fn answer(
     operation: &mut ReadOperation,
     mut replies: BTreeMap<NodeId, RowsRead>,
@@ -31,6 +31,7 @@ pub(crate) fn answer(
     };
     let session = operation.session.take();
     let seen = session.map_or_else(DotSet::default, |seen| seen_after(seen, &replies));
+    // Owners may end a page at different keys. The answer ends with the shortest page.
     let until = replies.values().filter_map(|reply| reply.until.clone());
     let until = if reverse { until.max() } else { until.min() };
     let sampled = replies.values().filter_map(|reply| reply.sampled).min();
@@ -72,7 +73,7 @@ pub(crate) fn answer(
         joined.finish()
     };
     if let Some(until) = &until {
-        // Some replica stopped here, so its missing rows beyond it say nothing.
+        // An owner's page ended here, so the join would mistake later rows for removed.
         rows.retain(|key, _| match reverse {
             false => key.as_bytes() <= &until[..],
             true => key.as_bytes() >= &until[..],
@@ -96,9 +97,11 @@ pub(crate) fn answer(
     }
 }
 
-/// Returns what a session has seen after it is shown the join of these replies. If a single reply
-/// shows everything in the join, only the clock of that reply counts: the session has seen nothing
-/// of what the others had besides.
+/// Returns the events that a session has seen after reading the join of `replies`.
+///
+/// If a single reply shows exactly the versions of the join, only the smallest such clock is added.
+/// The session has observed none of the other owners' extra events, and need not wait for them
+/// later.
 fn seen_after(mut seen: DotSet, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet {
     let mut joined = Joined::default();
     for reply in replies.values() {

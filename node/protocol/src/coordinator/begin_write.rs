@@ -1,4 +1,5 @@
-//! How a write begins: at once, or after a [`Hearing`]. Its vnode may also send it back for one.
+//! Starts a write, either at once or after a clock query ([`Hearing`]). The local vnode may also
+//! hand a write back and demand a clock query.
 
 use crate::coordinator::hearing::Hearing;
 use crate::coordinator::in_flight::InFlight;
@@ -30,13 +31,14 @@ impl Coordinator {
         self.hearing(now, ticket, operation, reachable, owners)
     }
 
-    /// Replaces a write that its vnode has sent back by a hearing.
+    /// Starts the clock query that the local vnode has demanded for a write.
     pub(super) fn hear_first(&mut self, now: Time, ticket: u64, command: Command) {
         let Some(InFlight::Write(write)) = self.in_flight.remove(&ticket) else {
             return;
         };
         let operation = write.into_operation(command);
         let (here, vnode) = (self.node, operation.vnode);
+        // The ring may have changed while the write was queued at the vnode manager.
         let ring = self.ring.as_ref();
         let owners = ring.and_then(|ring| LiveOwners::in_scope(ring, vnode, here, operation.scope));
         let Some(owners) = owners.filter(|owners| owners.read().contains(here)) else {
@@ -71,7 +73,7 @@ impl Coordinator {
         InFlight::Hearing(Box::new(hearing))
     }
 
-    /// Replaces a hearing that is over by its write.
+    /// Replaces a completed clock query with the write that was waiting for the clocks.
     pub(super) fn end_hearing(&mut self, now: Time, ticket: u64) {
         if let Some(InFlight::Hearing(hearing)) = self.in_flight.remove(&ticket) {
             let (operation, owners, reachable) = hearing.into_write();

@@ -5,9 +5,9 @@
 //!                                                  └─ otherwise ──> a read of all r owners
 //! ```
 //!
-//! Rows reflect every event in their clock. So the rows of a peer whose clock is covered here would
-//! add nothing to the join. This node reads last, so that a write on its way rarely makes the
-//! difference.
+//! Rows reflect every event in their replica's clock. If the local clock covers a peer's clock,
+//! that peer's rows would add nothing to the join. The local read comes last, so that a write still
+//! in transit rarely forces the fallback.
 
 use std::collections::BTreeMap;
 
@@ -27,14 +27,15 @@ pub(crate) struct ClocksFirst {
     ticket: u64,
     here: NodeId,
     operation: ReadOperation,
-    /// The read of all `r` owners, which has asked nobody yet.
+    /// The ordinary quorum read, prepared but not yet sent.
     fallback: Option<Box<Read>>,
     /// The peers whose clocks have not arrived.
     awaited: NodeSet,
-    /// The join of those that have.
+    /// The join of the clocks received so far.
     seen: Clock,
     own: Option<RowsRead>,
-    /// An owner has failed, is catching up, takes too long, or has seen more.
+    /// The fallback must take over: an owner failed, is catching up, is too slow, or has events
+    /// that this node lacks.
     has_failed: bool,
     /// When the clocks must have arrived.
     clocks_until: Time,
@@ -42,7 +43,8 @@ pub(crate) struct ClocksFirst {
 }
 
 impl ClocksFirst {
-    /// Asks the peers that `fallback` would ask. It takes over at `until`.
+    /// Requests the clocks of the peers that `fallback` would read from. The fallback takes over at
+    /// `until` at the latest.
     pub(super) fn begin(
         now: Time,
         ticket: u64,
@@ -62,7 +64,7 @@ impl ClocksFirst {
         for peer in awaited.iter() {
             out.read(now, ticket, peer, request.clone(), operation.deadline);
         }
-        // A hung peer must not delay the read of a row for longer than it would delay the fallback.
+        // A hung peer must not delay a single-key read for longer than the usual hedge delay.
         let is_of_row = matches!(operation.selection, Selection::Row(_) | Selection::Key(_));
         let until = until.min(operation.deadline);
         Self {
@@ -113,20 +115,20 @@ impl ClocksFirst {
         }
     }
 
-    /// Handles the time that [`ClocksFirst::poll_timeout`] named.
+    /// Handles the expiry of the timer from [`ClocksFirst::poll_timeout`].
     pub(super) fn handle_timeout(&mut self, now: Time) {
         self.has_failed |= self.poll_timeout() <= now;
     }
 
-    /// Returns the read that takes over, if the clocks do not help.
+    /// Returns the ordinary quorum read once the shortcut has failed.
     pub(super) fn poll_fallback(&mut self, now: Time, out: &mut Outbox) -> Option<Box<Read>> {
         let mut read = self.fallback.take_if(|_| self.has_failed)?;
         if !self.awaited.is_empty() {
-            // The read would take a late clock without rows for the removal of all of them.
+            // A late clock reply has no rows, so the fallback would consider all rows removed.
             out.ignore_replies(self.ticket);
         }
         if let Some(own) = self.own.take()
-            // A read asks this node first.
+            // Reuse the local rows. The fallback's first request is always to this node.
             && let Some(here) = read.poll_transmit()
         {
             read.handle_rows(now, here, Ok(own));
@@ -134,7 +136,7 @@ impl ClocksFirst {
         Some(read)
     }
 
-    /// Returns the answer once there is one.
+    /// Returns the local rows as the answer, once the local clock covers the peers' clocks.
     pub(super) fn poll_result(&mut self) -> Option<ReadDone> {
         let own = self.own.take_if(|_| !self.has_failed)?;
         let answered = self.operation.r;

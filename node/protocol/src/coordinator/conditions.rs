@@ -1,4 +1,4 @@
-//! What the coordinator is told about the state of its peers and of its own node.
+//! Updates the coordinator's view of the health of its peers and of this node.
 
 use super::{Coordinator, PeerHealth};
 use common::gate::{Feature, Gate};
@@ -23,8 +23,8 @@ impl Coordinator {
         self.peers.set_health(peer, health);
     }
 
-    /// Lets all clients send their polls again, because what was checked before may no longer hold:
-    /// their rights, their bucket, its owners, or that this node hears of all changes.
+    /// Makes all clients resend their polls, because earlier checks may be out of date: access
+    /// rights, the bucket, the owners, or whether this node still receives all changes.
     pub fn interrupt_polls(&mut self) {
         self.polls.interrupt(&mut self.outbox);
     }

@@ -5,16 +5,16 @@ use std::time::Duration;
 /// The coordinator's timeouts and limits.
 #[derive(Debug, Clone)]
 pub struct CoordinatorConfig {
-    /// How long a read waits for an owner before it asks the next one too. Default 50 ms.
+    /// How long a read waits for an owner before also asking the next owner. Default 50 ms.
     pub ask_next_after: Duration,
     /// How long a sloppy write waits for a reachable owner before a stand-in takes its place.
     /// Default 500 ms.
     pub stand_in_after: Duration,
-    /// The age from which on a read repairs a difference. A younger version is still on its way.
-    /// Default 500 ms.
+    /// The minimum age of a version that triggers read repair. Younger versions are presumed to be
+    /// still in transit. Default 500 ms.
     pub repair_after: Duration,
-    /// The longest value, in bytes, that every owner sends. A longer one is sent by one owner, and
-    /// the others only name its version. Default 4 KiB.
+    /// The longest value, in bytes, that every owner sends. For a longer value, all owners but the
+    /// first send only the version. Default 4 KiB.
     pub bodies_up_to: u32,
     /// The most operations in flight; more are refused as overload. Usually the limit is lower: see
     /// the coordinator's admission control. Default 16,384.

@@ -1,12 +1,13 @@
-//! Versions that a read must not show before the owners have compared them.
+//! Unconfirmed versions, which a read must not return until the owners have exchanged them.
 //!
-//! An owner may hold an attempt that nobody waited for, while the others have its retry and have
-//! deleted that since. Only a vnode that has both can tell, and sometimes only one that gets the
-//! attempt last ([`crate::partition::retries`]). So a read trusts a version if `r` owners show it,
-//! or if it is so young that it is on its way to them.
+//! An owner may hold an abandoned attempt of a write, while the other owners applied the retry and
+//! have since deleted the value. Only a vnode that has seen both attempts can detect this, and
+//! sometimes only if the abandoned attempt arrives last ([`crate::partition::retries`]). So a read
+//! trusts a version only if `r` owners have the version, or if the write is recent enough to be
+//! still in transit.
 //!
 //! ```text
-//!   doubt ──> ask the other owners ──> they pull the version ──> ask them again ──> the answer
+//!   unconfirmed ──> read the other owners ──> owners pull the version ──> read again ──> answer
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,20 +29,21 @@ use wire::Durability;
 
 type Replies = BTreeMap<NodeId, RowsRead>;
 
-/// Doubtful versions, by an owner that shows them.
+/// Unconfirmed versions, keyed by the owner that returned them.
 type Doubtful = BTreeMap<NodeId, DotSet>;
 
-/// How far a read has come with its doubts.
+/// A read's progress in resolving unconfirmed versions. The read alternates between waiting for
+/// rows and waiting for pulls.
 #[derive(Debug)]
 pub(super) struct Doubts {
     /// The pulls that have not ended. `None` while the read waits for rows.
     pulls: Option<usize>,
-    /// When the read stops waiting for either. `None` once it has.
+    /// When the current wait ends. `None` once that time has passed.
     until: Option<Time>,
-    /// The next wait. It doubles, so that it soon exceeds a round trip.
+    /// The length of a wait. Doubles with each round of pulls, so as to soon exceed a round trip.
     patience: Duration,
     failed_pulls: u8,
-    /// The present wait does not end when a pull is refused.
+    /// A refused pull does not shorten the current wait.
     outlasts_refusals: bool,
 }
 
@@ -57,23 +59,25 @@ impl Doubts {
         }
     }
 
-    /// Returns whether the present wait goes on. `awaits_rows` says that an owner has not answered.
+    /// Returns true if the current wait continues. `awaits_rows` means that some owner has not
+    /// replied yet.
     pub(super) fn is_waiting(&self, awaits_rows: bool) -> bool {
         self.until.is_some() && self.pulls.map_or(awaits_rows, |pulls| pulls > 0)
     }
 
-    /// Returns whether the owners were asked to pull, and not for their rows since.
+    /// Returns true if the last requests sent were pulls rather than reads.
     pub(super) fn is_pulling(&self) -> bool {
         self.pulls.is_some()
     }
 
-    /// Returns whether the owners cannot pull, for instance because a disk is full. The read then
-    /// does without those that show doubtful versions, if it can.
+    /// Returns true if too many pulls have failed, for example because a disk is full. The read
+    /// then drops the replies with unconfirmed versions, provided that a quorum remains.
     pub(super) fn is_hopeless(&self) -> bool {
         self.failed_pulls >= MOST_FAILED_PULLS
     }
 
-    /// Lets this node pull the doubtful versions of others, and the others pull those of this node.
+    /// Starts a round of pulls: this node fetches the peers' unconfirmed versions, and the peers
+    /// fetch this node's.
     pub(super) fn pull(
         &mut self,
         now: Time,
@@ -112,7 +116,7 @@ impl Doubts {
         }
         self.patience = self.patience.saturating_mul(2);
         self.pulls = Some(pulls);
-        // An owner also refuses while its pull is under way, so the last tries give that time.
+        // An owner also refuses while still pulling, so the last rounds wait despite refusals.
         self.outlasts_refusals = self.failed_pulls >= MOST_FAILED_PULLS - 3;
         self.until = Some(now.after(match self.outlasts_refusals {
             true => TIME_FOR_A_PULL,
@@ -143,14 +147,14 @@ impl Doubts {
     }
 }
 
-/// Returns the doubtful versions in the replies to a read.
+/// Returns the unconfirmed versions in the replies to a read.
 pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64) -> Doubtful {
     let mut doubtful = Doubtful::new();
     mutant!(DoubtfulVersionShown => return doubtful);
     let reverse = match &operation.selection {
         Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => false,
         Selection::Range(range) => range.reverse,
-        // Each owner chooses other rows.
+        // Each owner picks different rows, so the replies cannot be compared.
         Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => return doubtful,
     };
     let mut pairs = replies.values().zip(replies.values().skip(1));
@@ -180,6 +184,8 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
             rare.extend(versions.map(|(&dot, version)| (holder, dot, version)));
         }
     }
+    // A young version is presumed to be in transit, unless several actors have written versions for
+    // the same operation, which proves a retry.
     rare.retain(|(.., version)| {
         let is_duplicate = actors
             .get(&version.op)
@@ -200,7 +206,7 @@ fn row_in<'a>(reply: &'a RowsRead, key: &RowKey) -> Option<&'a Row> {
     reply.rows.get(at).map(|keyed| &keyed.row)
 }
 
-/// Has one of the owners seen a version, and does not show it?
+/// Returns true if some owner has seen `dot` but no longer has that version.
 fn is_removed(key: &RowKey, dot: Dot, replies: &Replies) -> bool {
     replies.values().any(|reply| match row_in(reply, key) {
         Some(row) if row.versions().contains_key(&dot) => false,
@@ -209,7 +215,8 @@ fn is_removed(key: &RowKey, dot: Dot, replies: &Replies) -> bool {
     })
 }
 
-/// Will the answer show a version that fewer than `r` intact owners have?
+/// Returns true if the version survives the join although fewer than `r` intact owners have seen
+/// its dot.
 fn is_rare(key: &RowKey, dot: Dot, r: u8, replies: &Replies) -> bool {
     let shows = |reply: &&RowsRead| {
         reply.clock.contains(dot)
@@ -220,8 +227,8 @@ fn is_rare(key: &RowKey, dot: Dot, r: u8, replies: &Replies) -> bool {
     witnesses.filter(shows).count() < r.into() && !is_removed(key, dot, replies)
 }
 
-/// Returns the versions of a row that share their operation, if other owners have removed only some
-/// of them.
+/// Returns a row's aliases (versions written by the same operation) if other owners have removed
+/// some of the aliases but not all.
 fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -> Vec<Dot> {
     let versions = || {
         row.versions()
@@ -239,7 +246,8 @@ fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -
         .collect()
 }
 
-/// The age up to which a version is on its way. No client sends a write to a second node sooner.
+/// The age up to which a version is presumed to be in transit. No client sends a write to a second
+/// node sooner.
 const YOUNG_MS: u64 = 40;
 const MOST_FAILED_PULLS: u8 = 7;
 const TIME_FOR_A_PULL: Duration = Duration::from_millis(250);

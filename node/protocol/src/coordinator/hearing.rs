@@ -1,4 +1,4 @@
-//! A hearing: before a write, the coordinator reads the clocks of w owners and pulls missing
+//! A clock query: before a write, the coordinator reads the clocks of w owners and pulls missing
 //! events.
 //!
 //! ```text
@@ -9,8 +9,8 @@
 //! operation. If the pull fails, the vnode decides whether the write is still safe
 //! (`vnode/plan/disagreement.rs`).
 //!
-//! Removals and writes that depend on the key's state always begin with a hearing. The vnode may
-//! also request a hearing for a retry, for an offer to a full row, and for a write over another
+//! Removals and writes that depend on the key's state always begin with a clock query. The vnode
+//! may also request a query for a retry, for an offer to a full row, and for a write over another
 //! client's recent write (`vnode/plan/late_attempts.rs`).
 //!
 //! The removal of a range searches for all events of its context, but for at most half of the
@@ -31,7 +31,7 @@ use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{LayoutId, NodeId};
 
-/// A write that waits until it has heard enough owners.
+/// The clock query that precedes a write.
 #[derive(Debug)]
 pub(crate) struct Hearing {
     ticket: u64,
@@ -41,11 +41,11 @@ pub(crate) struct Hearing {
     owners: LiveOwners,
     /// The reachable owners, best first.
     reachable: Vec<NodeId>,
-    /// How many owners must be heard.
+    /// How many owners must reply.
     required: u8,
     /// The events in the contexts of ranges that no owner has reported yet.
     sought: DotSet,
-    /// When the write stops searching for those events. `None` if no event is sought.
+    /// When to stop searching for `sought`. `None` if no event is sought.
     sought_until: Option<Time>,
     asked: NodeSet,
     /// The owners that were asked and have not answered.
@@ -56,13 +56,14 @@ pub(crate) struct Hearing {
     /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
     /// answered.
     pulls: Option<Vec<NodeId>>,
-    /// The events that a full disk has not pulled, because they belong to other keys.
+    /// Events of other keys, which the local replica skipped because the disk is full.
     unrelated: DotSet,
     failed: Option<OperationError>,
 }
 
 impl Hearing {
-    /// Returns whether the quorum of a write that `here` coordinates has other owners to hear.
+    /// Returns true if `here` is an owner and the write's quorum needs other owners as well, so
+    /// that there are clocks to query.
     pub(super) fn is_possible(
         operation: &WriteOperation,
         owners: &LiveOwners,
@@ -75,7 +76,7 @@ impl Hearing {
             && owners.read().contains(here)
     }
 
-    /// Returns whether the write has to hear owners first, whatever its vnode holds.
+    /// Returns true if the write needs a clock query regardless of the local vnode's state.
     pub(super) fn is_needed(operation: &WriteOperation, owners: &LiveOwners, here: NodeId) -> bool {
         mutant!(RemovalIgnoresOwners => return false);
         let command = &operation.command;
@@ -133,7 +134,7 @@ impl Hearing {
     }
 
     fn ask_quorum(&mut self, now: Time, out: &mut Outbox) {
-        // The replica takes its inputs in order, so its clock is older than those of the others.
+        // The vnode manager handles inputs in order, so the local clock predates the peers' clocks.
         self.ask(now, self.here, out);
         for owner in self.reachable.clone() {
             let is_asked = |node| self.asked.contains(node);
@@ -259,7 +260,7 @@ impl Hearing {
         self.pull(out);
     }
 
-    /// Handles the time that [`Hearing::poll_timeout`] named.
+    /// Handles the expiry of the timer from [`Hearing::poll_timeout`].
     pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         if now >= self.operation.deadline {
             self.fail(
@@ -278,7 +279,7 @@ impl Hearing {
         }
     }
 
-    /// Stops waiting for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts older than `layout`.
     pub(super) fn forget_before(&mut self, layout: LayoutId) {
         self.owners.forget_before(layout);
     }
@@ -289,7 +290,7 @@ impl Hearing {
         earlier.fold(self.operation.deadline, Time::min)
     }
 
-    /// Returns the failure, if any. A failed hearing has written nothing.
+    /// Returns the failure, if any. Nothing has been written when a clock query fails.
     pub(super) fn failure(&self) -> Option<OperationError> {
         self.failed
     }
@@ -306,6 +307,7 @@ impl Hearing {
         (self.operation, self.owners, self.reachable)
     }
 
+    /// Summarises the replies for the vnode that will plan the write.
     fn heard(&self) -> Heard {
         let mut by_any = DotSet::default();
         for reply in self.replies.values() {
@@ -314,8 +316,8 @@ impl Hearing {
         if !self.unrelated.is_empty() {
             by_any = by_any.difference(&self.unrelated);
         }
-        // An empty new disk must not make every event look disputed, so a complete quorum overrules
-        // it.
+        // An empty new disk must not make every event look disputed, so owners that are catching up
+        // are ignored if the others form a quorum.
         let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
         let counted = self.replies.values();
         let counted = counted.filter(|reply| !has_quorum || !reply.catching_up);
@@ -393,7 +395,8 @@ impl Hearing {
     }
 }
 
-/// Returns how many owners a write must hear. A sloppy write must work without any other owner.
+/// Returns how many owners must report their clocks. A sloppy write must work without any other
+/// owner.
 fn required(operation: &WriteOperation) -> u8 {
     match operation.sloppy {
         true => 0,

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!   Read ── enough owners have answered ──> the answer
-//!     └──── of a monotonic read ──> Confirmation ── r owners hold what it shows ──> the answer
+//!     └──── of a monotonic read ──> Confirmation ── r owners hold the result ──> the answer
 //!
 //!   Hearing ── the clocks of w owners ──> Write ── w owners have it ──> the answer
-//!      ↑────── its vnode sends it back ─────┘
+//!      ↑────── the vnode needs a query ─────┘
 //! ```
 
 use std::time::Duration;
@@ -33,13 +33,11 @@ pub(crate) enum InFlight {
     ClocksFirst(Box<ClocksFirst>),
     /// A read that waits for its owners.
     Read(Box<Read>),
-    /// A monotonic read that has its answer and waits for enough owners to hold it.
+    /// A monotonic read, waiting until enough owners hold the result.
     Confirmation(Box<Confirmation>),
-    /// A write that asks what the owners have.
+    /// A write, waiting for the owners' clocks.
     Hearing(Box<Hearing>),
-    /// A write.
     Write(Box<Write>),
-    /// An inspection.
     Inspect(Box<Inspect>),
 }
 
@@ -62,7 +60,7 @@ impl InFlight {
         }
     }
 
-    /// Handles a peer's answer whether it has stored, or pulled, what it was sent.
+    /// Handles a peer's acknowledgement of a write or pull. `acked` is false if the call failed.
     pub(crate) fn handle_ack(&mut self, now: Time, from: NodeId, acked: bool, out: &mut Outbox) {
         match self {
             Self::Write(write) => write.handle_ack(from, acked, out),
@@ -72,7 +70,7 @@ impl InFlight {
         }
     }
 
-    /// Handles events that a full disk has not pulled, because they belong to other keys.
+    /// Records events of other keys, which an owner with a full disk skipped during a pull.
     pub(crate) fn handle_unrelated(&mut self, events: &DotSet) {
         match self {
             Self::Hearing(hearing) => hearing.handle_unrelated(events),
@@ -81,7 +79,7 @@ impl InFlight {
         }
     }
 
-    /// Handles a relay's answer which owners have a write.
+    /// Handles a relay's list of the owners that have stored a write.
     pub(crate) fn handle_relayed(&mut self, relay: NodeId, acked: &[NodeId], out: &mut Outbox) {
         if let Self::Write(write) = self {
             write.handle_relayed(relay, acked, out);
@@ -106,7 +104,7 @@ impl InFlight {
         }
     }
 
-    /// Stops waiting for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts older than `layout`.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         match self {
             Self::Write(write) => write.forget_before(layout),
@@ -117,7 +115,7 @@ impl InFlight {
         }
     }
 
-    /// Handles the answer of this node's replica whether it holds what it was asked to.
+    /// Handles the local replica's answer to [`Input::Hold`].
     pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
         match self {
             Self::Write(write) => write.handle_held(now, held, out),
@@ -135,7 +133,7 @@ impl InFlight {
         }
     }
 
-    /// Handles the time that [`InFlight::poll_timeout`] named.
+    /// Handles the expiry of the timer from [`InFlight::poll_timeout`].
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         match self {
             Self::ClocksFirst(read) => read.handle_timeout(now),
@@ -155,8 +153,8 @@ impl InFlight {
         }
     }
 
-    /// Sends the requests of a read. Once a read has its answer, it repairs the replicas that
-    /// differ. A monotonic read begins its confirmation instead.
+    /// Sends a read's pending requests. Once the read has an answer, starts read repair or, for a
+    /// monotonic read, the confirmation.
     pub(crate) fn advance_read(
         &mut self,
         now: Moment,
@@ -189,7 +187,7 @@ impl InFlight {
         }
     }
 
-    /// Returns the result once there is one.
+    /// Returns the result, or `None` while the operation is still running.
     pub(crate) fn poll_result(&mut self) -> Option<OperationResult> {
         match self {
             Self::ClocksFirst(read) => read.poll_result().map(Ok).map(OperationResult::Read),
@@ -216,8 +214,8 @@ impl InFlight {
     }
 }
 
-/// Lets each owner that lacks a version of the key pull it. Versions younger than `repair_after`
-/// are still on their way.
+/// Performs read repair: tells each stale owner to pull the key. Versions younger than
+/// `repair_after` are presumed to be still in transit.
 fn repair(now: Moment, ticket: u64, read: &Read, repair_after: Duration, out: &mut Outbox) {
     let repair_after_ms = u64::try_from(repair_after.as_millis()).unwrap_or(u64::MAX);
     let young_ms = now.wall_ms.saturating_sub(repair_after_ms);

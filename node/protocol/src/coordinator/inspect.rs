@@ -1,4 +1,4 @@
-//! An inspection: asks every owner for the rows that it stores of a key.
+//! An inspection: fetches a key's stored rows from every owner, without joining the replies.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ impl Inspect {
         self.replies.insert(from, rows);
     }
 
-    /// Ends the inspection at its deadline: the other owners have not answered.
+    /// At the deadline, records a timeout for every owner that has not replied.
     pub(crate) fn handle_timeout(&mut self, now: Time) {
         if now >= self.deadline {
             let timed_out = OperationError::TooFewAnswers {
@@ -69,7 +69,7 @@ impl Inspect {
         }
     }
 
-    /// Returns the replies once there is one for every owner.
+    /// Returns the replies in preference-list order, once every owner has replied or failed.
     pub(crate) fn poll_result(&mut self) -> Option<OwnerReplies> {
         let replies = self
             .owners

@@ -12,9 +12,10 @@ use crdt::{Context, Row};
 
 /// The join of the answers of some replicas.
 ///
-/// Each row is filled with the clock of its replica before it is joined. A row that a replica does
-/// not have counts as an empty row filled in the same way: every version of it that the clock has
-/// seen is gone. The clocks that fill the rows are the same for all rows, so they are kept once.
+/// Each row is *filled* before the join: the replica's clock is added to the row's context. A row
+/// that a replica lacks counts as an empty row filled in the same way, so every version that the
+/// replica's clock covers is removed. The clocks are the same for all rows, and are stored only
+/// once.
 #[derive(Debug, Default)]
 pub(crate) struct Joined {
     /// The rows in the order of their keys, not filled.
@@ -33,13 +34,16 @@ pub(crate) struct JoinedRows {
 }
 
 impl Joined {
-    /// Joins the answer of one more replica. Its rows are in the order of their keys.
+    /// Joins another replica's reply, whose rows must be sorted by key.
     pub(crate) fn add(&mut self, reply: RowsRead) {
         let clock = Context::of(reply.clock.dots().bases());
         let seen = &self.seen;
         let none = Row::default();
         let mut mine = self.rows.iter_mut().peekable();
         let mut new = reply.rows;
+        // Merge the two sorted lists. A row on only one side is joined with an empty row, which
+        // drops the versions that the other side has seen and removed. Only rows with new keys stay
+        // in `new`.
         new.retain_mut(|theirs| {
             while let Some(keyed) = mine.next_if(|keyed| keyed.key < theirs.key) {
                 keyed.row.join_filled(seen, &none, &clock);
@@ -82,11 +86,12 @@ impl Joined {
         self.rows.iter().map(|keyed| (&keyed.key, &keyed.row))
     }
 
-    /// Returns what readers see of the join.
+    /// Returns the rows that are visible to a client, and the client's contexts.
     pub(crate) fn finish(mut self) -> JoinedRows {
         self.hide_cleared();
         let rows = self.rows.into_iter().map(|keyed| (keyed.key, keyed.row));
         let mut rows: BTreeMap<RowKey, Row> = rows.collect();
+        // Compute the context first, so that rows which are dropped below still contribute.
         let context = context_of_reader(&self.seen, &rows);
         rows.retain(|_, row| !row.versions().is_empty());
         apply_windows(&mut rows);
@@ -98,8 +103,8 @@ impl Joined {
     }
 }
 
-/// Joins two replies that show one version of a node's rights. They differ if only one of the
-/// owners knows of a duplicate in it, and has left that out.
+/// Makes two copies of the same version of a node's rights equal. The copies differ if only one
+/// owner has detected a duplicate operation and left the duplicate out.
 fn join_rights(mine: &mut KeyedRow, theirs: &mut Row) {
     if mine.key.leaf() == Leaf::Rights
         && mine.row.versions().keys().eq(theirs.versions().keys())
@@ -113,14 +118,14 @@ fn join_rights(mine: &mut KeyedRow, theirs: &mut Row) {
     }
 }
 
-/// Returns the context of a client that has read these rows. `bases` is the context of a client
-/// that has read none of them.
+/// Returns the context of a client that has read `rows`. `bases` is the context of a client that
+/// has read no row.
 #[must_use]
 pub fn context_of_reader(bases: &Context, rows: &BTreeMap<RowKey, Row>) -> Context {
     let mut context = bases.clone();
     for (key, row) in rows {
-        // A row's context may name events of other rows that the sender of this row had seen. It
-        // speaks for this row alone. But a value is the only row of its key.
+        // A row's context may name events of other rows, and is valid for this row alone. Handing
+        // that context to the client is safe only for a value, which is the sole row of its key.
         if key.leaf() == Leaf::Value && !key.is_in_field() {
             context.join(row.context());
         }
@@ -131,8 +136,9 @@ pub fn context_of_reader(bases: &Context, rows: &BTreeMap<RowKey, Row>) -> Conte
 
 /// Collects the versions that any replica shows in a listing of keys.
 ///
-/// A listing has only a few rows of each key, and not the same ones from every replica. So a
-/// missing row says nothing. If one replica has a newer version than another, the listing has both.
+/// A listing has only a few rows of each key, and replicas may pick different rows, so a missing
+/// row does not imply a removal. If a replica has a newer version than another, the listing keeps
+/// both versions.
 pub(crate) fn join_listings(replies: impl Iterator<Item = RowsRead>) -> BTreeMap<RowKey, Row> {
     let mut joined: BTreeMap<RowKey, Row> = BTreeMap::new();
     for keyed in replies.flat_map(|reply| reply.rows) {

@@ -1,7 +1,8 @@
 //! Reads of large values: one owner sends the value, and the others only name its version.
 //!
 //! Versions under the same dot are equal, so a value need not travel twice. If the answer would
-//! show a version whose value no owner has sent, the read asks an owner of that version for it.
+//! show a version whose value no owner has sent, the read fetches the value from an owner of that
+//! version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ pub(crate) fn missing_values(replies: &BTreeMap<NodeId, RowsRead>) -> DotSet {
     missing
 }
 
-/// Returns the owners that have one of these versions and left out its value.
+/// Returns the owners that omitted the value of any version in `dots`.
 pub(crate) fn left_out_by(replies: &BTreeMap<NodeId, RowsRead>, dots: &DotSet) -> Vec<NodeId> {
     let has_one = |reply: &RowsRead| dots.iter().any(|dot| reply.left_out.contains(dot));
     let owners = replies.iter().filter(|(_, reply)| has_one(reply));

@@ -1,11 +1,12 @@
-//! Owners that refused a write for a reason that passes.
+//! Retries replication to owners that refused a write for a transient reason.
 //!
-//! While the owners of a key change, a new owner may not have heard of the newest layout, or lack
-//! the increments that a write builds on. It is asked again after a short while. Then it pulls what
-//! it lacks from here, and acknowledges that.
+//! During a ring change, a new owner may not know the newest layout yet, or may lack the increments
+//! that a write builds on. The coordinator asks again after a pause. The owner then pulls the
+//! missing events from this node and acknowledges the write.
 //!
-//! The increments of a busy counter also overtake each other. A client would just repeat such a
-//! write, but may then get a later state. So a write that returns its value asks again too.
+//! The increments of a busy counter can also arrive out of order. The client could retry such a
+//! write, but might then see a later state. So writes that return the new value use this mechanism
+//! too.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ pub(crate) struct LateOwners {
 }
 
 impl LateOwners {
-    /// Adds an owner. Returns whether it will be asked again.
+    /// Schedules a retry for `owner`. Returns false if all rounds are used up.
     pub(super) fn add(&mut self, now: Time, owner: NodeId) -> bool {
         if self.asked >= MOST_ROUNDS {
             return false;
@@ -32,7 +33,7 @@ impl LateOwners {
         true
     }
 
-    /// Returns the owners to ask now, if it is time.
+    /// Takes the owners to retry, once the pause is over.
     pub(super) fn take_due(&mut self, now: Time) -> Option<Vec<NodeId>> {
         self.ask_at.take_if(|at| *at <= now)?;
         self.asked += 1;
@@ -45,7 +46,7 @@ impl LateOwners {
     }
 }
 
-/// The pause before the first round. It doubles with each round.
+/// The pause before the first round. Doubles with each round, up to seven times.
 const FIRST_PAUSE: Duration = Duration::from_millis(3);
 const MOST_ROUNDS: u32 = 14;
 

@@ -1,8 +1,7 @@
 //! Joins the names of a map's fields that several replicas show.
 //!
-//! A replica sends a few rows of each name, and another replica may send other rows of it. So a
-//! missing row says nothing while the replica shows the name. If it does not show the name, it has
-//! no row of it.
+//! A replica sends only a few rows for each field name, and replicas may pick different rows. So a
+//! missing row implies a removal only if the reply has no row of that name at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +11,14 @@ use crate::base::messages::{KeyedRow, RowsRead};
 use crdt::Row;
 use ring::NodeId;
 
-/// Adds to each reply the rows that other replicas sent of the names that it shows. Then the
-/// replies can be joined as if each had all rows. `map_depth` is the number of steps that lead to
-/// the map; with `None` there is no map, and the replies stay as they are.
+/// Completes each reply with the rows that other replicas sent for the same field names, so that
+/// the ordinary join applies. `map_depth` is the length of the path to the map. With `None` there
+/// is no map, and the replies are unchanged.
 ///
-/// After the join a name exists if every replica shows it, or if one that shows it has seen events
-/// that the others lack. It is gone if a replica that has seen all its rows does not show it. If
-/// two replicas each lack events of the other, a name may count because of a row that is gone.
+/// A name survives the join if every replica lists the name, or if a replica that does has seen
+/// events that the others lack. A name disappears if a replica has seen all of its rows and no
+/// longer lists the name. If two replicas each lack events of the other, a removed row may keep a
+/// name alive.
 pub(crate) fn share_names(replies: &mut BTreeMap<NodeId, RowsRead>, map_depth: Option<usize>) {
     let Some(depth) = map_depth.filter(|_| replies.len() > 1) else {
         return;

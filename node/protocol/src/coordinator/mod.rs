@@ -1,10 +1,9 @@
-//! Layer 4 coordinates the reads and writes of clients: which replicas are asked, which answers
-//! count, and what the client gets.
+//! Layer 4 coordinates clients' reads and writes: picks the replicas to ask, counts the replies and
+//! builds the answer.
 //!
-//! The server hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs
-//! of this node's [`Replica`](crate::node::replica::Replica) and the replies of peers. Then it
-//! carries out what [`Coordinator::poll_effect`] returns. The operations in flight lie in a table,
-//! so none of them needs a task or a lock.
+//! The server hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs of
+//! this node's [`Replica`](crate::node::replica::Replica) and the replies of peers. The server then
+//! drains [`Coordinator::poll_effect`]. Operations are table entries, and need no task or lock.
 //!
 //! Quorums are counted for each region and live layout. If a layout lacks owners in the
 //! coordinator's region, `local` counts as `each` there, since reads by that layout ask the other
@@ -85,24 +84,23 @@ pub struct Coordinator {
     node: NodeId,
     config: CoordinatorConfig,
     pub(crate) ring: Option<Ring>,
-    /// The last operation that began before the present ring was set.
+    /// The ticket of the last operation that began before the current ring was set.
     last_before_ring: u64,
     last_begun: u64,
     peers: Reachability,
     admission: Admission,
     in_flight: BTreeMap<u64, InFlight>,
-    /// The next timeout of each operation, and the same in the order of time.
+    /// Each operation's next timeout, by ticket. `timeouts` has the same entries by time.
     timeout_of: FxHashMap<u64, Time>,
     timeouts: BTreeSet<(Time, u64)>,
-    /// They count their votes by the replica's ring, so a change of the ring does not wait for
-    /// them.
+    /// Votes are counted by the vnode manager's ring, so ring changes do not wait for these.
     strong: StrongOperations,
     polls: Polls,
     outbox: Outbox,
 }
 
 impl Coordinator {
-    /// Creates the coordinator of `node`. It refuses all operations until it knows the ring.
+    /// Creates the coordinator of `node`. All operations are refused until the ring is set.
     #[must_use]
     pub fn new(node: NodeId, config: CoordinatorConfig) -> Self {
         let pace = LatencyTracker::new(config.ask_next_after);
@@ -123,8 +121,8 @@ impl Coordinator {
         }
     }
 
-    /// Replaces the ring. New operations are routed by it. Those in flight no longer wait for the
-    /// owners of layouts that are forgotten. With `None` this node coordinates nothing.
+    /// Sets the ring that routes new operations. Operations in flight stop waiting for the owners
+    /// of retired layouts. With `None`, this node coordinates nothing.
     pub fn set_ring(&mut self, ring: impl Into<Option<Ring>>) {
         let ring = ring.into();
         if let Some(oldest) = ring.as_ref().map(Ring::oldest) {
@@ -146,12 +144,12 @@ impl Coordinator {
         first.is_none_or(|(ticket, _)| *ticket > self.last_before_ring)
     }
 
-    /// Begins a client's operation. `ticket` is a new number; it comes back with the result.
+    /// Begins a client's operation. `ticket` must be unused, and is returned with the result.
     pub fn handle_operation(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         self.handle_request(now, ticket, operation, false);
     }
 
-    /// Works like [`Self::handle_operation`]. If the client `insists`, a lagging node serves it.
+    /// Like [`Self::handle_operation`], but even a lagging node serves a client that `insists`.
     pub(crate) fn handle_request(
         &mut self,
         now: Moment,
@@ -243,7 +241,7 @@ impl Coordinator {
         Some(owners)
     }
 
-    /// Returns whether an operation can reach its quorum in this region, and not in another one.
+    /// Returns true if the quorum is reachable in this region but not in some other region.
     fn lacks_other_region(&self, owners: &LiveOwners, operation: &ClientOperation) -> bool {
         let distant = &self.outbox.distant;
         let Some(quorum) = operation.strict_quorum().filter(|_| !distant.is_empty()) else {
@@ -299,8 +297,8 @@ impl Coordinator {
         self.advance(now, ticket);
     }
 
-    /// Refuses an operation on a strong key at once if no majority can be reached, so that its
-    /// client knows that nothing was proposed.
+    /// Begins a strong operation. Without a reachable majority, fails at once, so that the client
+    /// knows that nothing was proposed.
     fn begin_strong(
         &mut self,
         ticket: u64,
@@ -317,7 +315,7 @@ impl Coordinator {
             .finish(ticket, OperationResult::Strong(Err(error)));
     }
 
-    /// Refuses a poll if too few owners can be reached. It would wait here and hear of nothing.
+    /// Begins a poll, unless so few owners are reachable that changes would go unnoticed.
     fn begin_poll(
         &mut self,
         now: Time,
@@ -340,7 +338,6 @@ impl Coordinator {
             .finish(ticket, OperationResult::Polled(Err(error)));
     }
 
-    /// Returns a new read of the reachable owners, which are given best first.
     fn read(
         &mut self,
         now: Time,
@@ -377,7 +374,7 @@ impl Coordinator {
         Read::new(now, here, operation, parts, timeouts)
     }
 
-    /// Handles an output of this node's replica.
+    /// Handles an output of the vnode manager.
     pub fn handle_output(&mut self, now: Moment, output: Output) {
         match output {
             Output::Written { ticket, result } => {
@@ -483,7 +480,6 @@ impl Coordinator {
         });
     }
 
-    /// Handles the time that [`Coordinator::poll_timeout`] named.
     pub fn handle_timeout(&mut self, now: Moment) {
         self.strong.handle_timeout(now.time, &mut self.outbox);
         while let Some(&(time, ticket)) = self.timeouts.first() {
@@ -498,7 +494,6 @@ impl Coordinator {
         }
     }
 
-    /// Returns what the server must do next.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.outbox.poll_effect()
     }
@@ -510,7 +505,7 @@ impl Coordinator {
         first.into_iter().chain(self.strong.poll_timeout()).min()
     }
 
-    /// Tells an operation what has happened, and sends what it wants now.
+    /// Applies `handle` to an operation that is still in flight, then advances the operation.
     fn update(
         &mut self,
         now: Moment,
@@ -523,7 +518,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends what an operation wants now, and removes it once it has its result.
+    /// Sends an operation's pending requests, then finishes the operation or resets its timer.
     fn advance(&mut self, now: Moment, ticket: u64) {
         let Some(operation) = self.in_flight.get_mut(&ticket) else {
             return;
@@ -536,6 +531,7 @@ impl Coordinator {
         if let Some(result) = operation.poll_result() {
             let ended = self.in_flight.remove(&ticket);
             self.set_timeout(ticket, None);
+            // A key may be too large only because of hidden rows: retry once without these.
             if let OperationResult::Read(Err(OperationError::Refused(Refusal::TooLarge))) = result
                 && let Some(InFlight::Read(read)) = ended
                 && let Some(abridged) = read.into_abridged(now.wall_ms)
@@ -564,32 +560,28 @@ impl Coordinator {
         }
     }
 
-    /// Returns whether a peer counts as reachable: calls to it succeed, and it is not considered
-    /// down.
+    /// Returns true if calls to `peer` succeed and the peer is not considered down.
     #[must_use]
     pub fn is_reachable(&self, peer: NodeId) -> bool {
         self.peers.is_reachable(peer)
     }
 
-    /// Returns the number of operations in flight.
     #[must_use]
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// Returns the number of reads that were hedged.
     #[must_use]
     pub fn hedged(&self) -> u64 {
         self.outbox.hedged
     }
 
-    /// Returns how often an owner was asked for values that it had left out.
+    /// Returns how often an owner was asked again for omitted values.
     #[must_use]
     pub fn values_fetched(&self) -> u64 {
         self.outbox.values_fetched
     }
 
-    /// Returns the operation that a call in flight belongs to.
     #[must_use]
     pub fn operation_of(&self, call: u64) -> Option<u64> {
         self.outbox.operation_of(call)

@@ -1,11 +1,11 @@
-//! Confirms the answer of a monotonic read: it leaves when `r` owners hold everything that it
-//! shows. While owners change, that holds for the owners in each live layout.
+//! Confirms a monotonic read: the answer is sent only when `r` owners hold everything in the
+//! answer. During a ring change, each live layout needs `r` such owners.
 //!
-//! The answer is the join of several replicas, and perhaps none of them has all of it. If it left
-//! at once, the next read could ask other owners and show less. So every owner that lacks something
-//! pulls it and is read again, until `r` owners show no less than the answer (the write-back of
-//! Attiya, Bar-Noy and Dolev, *Sharing Memory Robustly in Message-Passing Systems*, J. ACM 42,
-//! 1995).
+//! The answer is the join of several replicas, and no single replica may have the whole result.
+//! Without confirmation, the next read could ask other owners and see an older state. So stale
+//! owners pull the missing events and are read again, until `r` owners show no less than the answer
+//! (the write-back of Attiya, Bar-Noy and Dolev, *Sharing Memory Robustly in Message-Passing
+//! Systems*, J. ACM 42, 1995).
 //!
 //! ```text
 //!   this node lacks something      it pulls from a peer that answered ──> read here again
@@ -13,10 +13,10 @@
 //! ```
 //!
 //! An owner holds the answer if its clock has every event that any of the joined clocks has, and
-//! its rows show no such event that the answer does not show. Its reply is as durable as the read
-//! asks. Clocks are those of the whole partition, so writes to other keys at the same moment often
-//! cost the extra round trips too. An owner with a full disk pulls only the events of the key, and
-//! names the others, which then no longer count.
+//! its rows show no such event that the answer does not show. The owner replies only at the
+//! durability that the read requests. Clocks cover the whole partition, so concurrent writes to
+//! other keys often cost the extra round trips too. An owner with a full disk pulls only the events
+//! of the key, and names the others, which then no longer count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -34,24 +34,23 @@ use crdt::kinds::Leaf;
 use ring::{LayoutId, NodeId};
 use wire::Durability;
 
-/// A monotonic read that has its answer and waits for `r` owners to hold it.
+/// A monotonic read that is waiting for `r` owners to hold the answer.
 #[derive(Debug)]
 pub(crate) struct Confirmation {
     ticket: u64,
     here: NodeId,
     operation: ReadOperation,
     done: Option<ReadDone>,
-    /// The events of the vnode that the owners which answered had seen.
+    /// The join of the clocks in the original replies.
     seen: DotSet,
     /// The versions that the answer shows.
     shown: BTreeSet<Dot>,
-    /// The peers that answered. This node pulls from them what it lacks.
+    /// The peers that replied to the read, from which this node can pull missing events.
     sources: BTreeSet<NodeId>,
-    /// The other owners. The first one is asked next.
+    /// The other reachable owners, in round-robin order.
     peers: VecDeque<NodeId>,
     /// The owners that hold the answer.
     holding: BTreeSet<NodeId>,
-    /// All owners.
     owners: LiveOwners,
     /// The pulls in flight, by peer, and when each began.
     pulling: BTreeMap<NodeId, Time>,
@@ -63,7 +62,7 @@ pub(crate) struct Confirmation {
     timed_out: bool,
 }
 
-/// The answer of a monotonic read before it is confirmed.
+/// The answer of a monotonic read, before confirmation.
 #[derive(Debug)]
 pub(crate) struct Unconfirmed {
     pub(crate) operation: ReadOperation,
@@ -77,8 +76,7 @@ pub(crate) struct Unconfirmed {
 }
 
 impl Confirmation {
-    /// Counts the owners that hold the answer already. If they are too few, it begins the first
-    /// round of pulls.
+    /// Counts the owners that already hold the answer, and starts pulls if there are too few.
     pub(crate) fn new(now: Moment, ticket: u64, answer: Unconfirmed, out: &mut Outbox) -> Self {
         let Unconfirmed {
             operation,
@@ -122,7 +120,7 @@ impl Confirmation {
 
     /// Returns whether an owner with these rows holds the answer.
     fn is_held(&self, wall_ms: u64, rows: &RowsRead) -> bool {
-        // No owner shows an expired version, and each removes it in its own time.
+        // Expired versions are invisible to clients, and owners remove them at different times.
         let is_expired = |expires_ms: Option<u64>| expires_ms.is_some_and(|at| at <= wall_ms);
         let rows_shown = rows.rows.iter();
         let rows_shown = rows_shown
@@ -131,11 +129,13 @@ impl Confirmation {
         let rows_shown = rows_shown.filter(|keyed| {
             !excerpt.is_some_and(|(excerpt, done)| done.unread.contains(excerpt, &keyed.key))
         });
-        // The slice of an owner may reach further than that of the answer.
+        // An owner's page may extend beyond the end of the answer.
         let until = self.done.as_ref().and_then(|done| done.until.as_ref());
         let rows_shown =
             rows_shown.filter(|keyed| until.is_none_or(|until| keyed.key.as_bytes() <= &until[..]));
         let mut versions = rows_shown.flat_map(|keyed| keyed.row.versions());
+        // A version in `seen` but not in `shown` was removed by the join, so an owner that still
+        // has the version is stale. Versions outside `seen` are newer than the answer.
         rows.clock.dots().covers(&self.seen)
             && versions.all(|(&dot, version)| {
                 is_expired(version.expires_ms)
@@ -148,8 +148,7 @@ impl Confirmation {
         self.seen = self.seen.difference(events);
     }
 
-    /// Handles an owner's answer whether it has pulled what it lacked. If it has, its rows are read
-    /// again.
+    /// Handles the end of a peer's pull. After a successful pull, reads the peer's rows again.
     pub(crate) fn handle_ack(&mut self, now: Time, owner: NodeId, acked: bool, out: &mut Outbox) {
         self.pulling.remove(&owner);
         if acked && !self.holding.contains(&owner) {
@@ -157,7 +156,7 @@ impl Confirmation {
         }
     }
 
-    /// Handles this replica's answer whether it has pulled what it lacked.
+    /// Handles the end of the local replica's pull.
     pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
         if let Some(from) = held.from {
             self.pulling.remove(&from);
@@ -165,8 +164,8 @@ impl Confirmation {
         if held.is_held {
             self.read(now, self.here, out);
         } else if self.refuses && !held.has_answered {
-            // A vnode that refuses reads pulls nothing either, and the other owners pull from it.
-            // So the read fails at once, and the client can use another coordinator.
+            // A vnode that refuses reads cannot pull either, and the other owners depend on pulling
+            // from here. Fail at once, so that the client can try another coordinator.
             self.timed_out = true;
         }
     }
@@ -187,7 +186,7 @@ impl Confirmation {
         }
     }
 
-    /// Handles the time that [`Confirmation::poll_timeout`] named.
+    /// Handles the expiry of the timer from [`Confirmation::poll_timeout`].
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         self.timed_out |= now >= self.operation.deadline;
         if now >= self.next_round_at {
@@ -195,9 +194,9 @@ impl Confirmation {
         }
     }
 
-    /// Lets this node pull first. Once it holds the answer, it lets as many other owners pull from
-    /// it as are needed, different ones in each round. A pull may bring thousands of events, so no
-    /// peer is asked twice while its pull may still end.
+    /// Starts a round of pulls. This node pulls first. Once the local replica holds the answer, as
+    /// many peers as the quorum still needs pull from here, taking turns between rounds. A pull may
+    /// bring thousands of events, so a peer is skipped while an earlier pull may still be running.
     fn begin_round(&mut self, now: Time, out: &mut Outbox) {
         let may_end = |since: &Time| now.since(*since) < LONGEST_PULL;
         let idle = self.peers.iter().copied();
@@ -205,7 +204,7 @@ impl Confirmation {
         let is_here = self.holding.contains(&self.here);
         let asked: Vec<NodeId> = if is_here {
             let needed = if self.owners.are_changing() || self.owners.spans_regions() {
-                // The ones that are asked first may all be in one layout or region.
+                // Ask all peers, since the first few may share a layout or region.
                 self.peers.len()
             } else {
                 usize::from(self.operation.r.saturating_sub(self.holding()))
@@ -252,12 +251,12 @@ impl Confirmation {
     }
 
     fn read(&self, now: Time, owner: NodeId, out: &mut Outbox) {
-        // The versions show what the owner holds, so it sends no values.
+        // Versions are enough to check an owner, so request no values.
         let read = self.operation.request(Some(0));
         out.read(now, self.ticket, owner, read, self.operation.deadline);
     }
 
-    /// Returns the result once there is one.
+    /// Returns the result, or `None` while the operation is still running.
     pub(crate) fn poll_result(&mut self) -> Option<Result<ReadDone, OperationError>> {
         if self.is_confirmed() {
             return self.done.take().map(Ok);
@@ -284,14 +283,14 @@ impl Confirmation {
         self.owners.count(Quorum::Write(r), holds)
     }
 
-    /// Stops waiting for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts older than `layout`.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         self.owners.forget_before(layout);
     }
 }
 
-/// The pause before an owner that does not hold the answer is asked again, since a message may be
-/// lost. It doubles with each round.
+/// The initial pause between rounds, which are repeated because messages may be lost. Doubles with
+/// each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 

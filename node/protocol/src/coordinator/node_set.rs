@@ -1,4 +1,4 @@
-//! A set of a few nodes, which needs no allocation. Each operation has several.
+//! A small set of nodes, stored inline because every operation has several such sets.
 
 use smallvec::SmallVec;
 
@@ -15,7 +15,7 @@ impl NodeSet {
         }
     }
 
-    /// Removes a node. Returns whether it was there.
+    /// Removes `node`, and returns true if the node was present.
     pub(super) fn remove(&mut self, node: NodeId) -> bool {
         let place = self.iter().position(|other| other == node);
         place.map(|place| self.0.swap_remove(place)).is_some()

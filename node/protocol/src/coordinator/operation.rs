@@ -1,4 +1,4 @@
-//! What a client asks of a coordinator, and what the coordinator answers.
+//! The operations that a coordinator accepts, and their results.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,6 @@ pub enum ClientOperation {
 /// The poll of a watch.
 #[derive(Debug, Clone)]
 pub struct PollOperation {
-    /// What is watched.
     pub poll: Box<Poll>,
     /// A hash of the client's name.
     pub client: u64,
@@ -47,7 +46,6 @@ pub struct PollOperation {
 /// An operation on a strong key or a lease.
 #[derive(Debug, Clone)]
 pub struct StrongOperation {
-    /// What to do.
     pub command: Box<StrongCommand>,
     /// The time until which the client waits.
     pub deadline: Time,
@@ -75,7 +73,7 @@ impl ClientOperation {
         }
     }
 
-    /// Returns the regions that need a quorum; `None` if the owners of all count together.
+    /// Returns the regions that need a quorum; `None` if owners count regardless of region.
     pub(crate) fn scope(&self) -> Option<Scope> {
         match self {
             Self::Read(read) => read.scope,
@@ -100,7 +98,7 @@ impl ClientOperation {
         matches!(self, Self::Write(write) if write.sloppy)
     }
 
-    /// Returns the result if `node` refuses the operation before it has done anything.
+    /// Returns the result of an operation that `node` refuses before doing any work.
     pub(crate) fn refused(&self, node: NodeId, error: OperationError) -> OperationResult {
         match self {
             Self::Read(_) => OperationResult::Read(Err(error)),
@@ -121,25 +119,25 @@ pub struct ReadOperation {
     pub selection: Selection,
     /// The number of owners that must answer.
     pub r: u8,
-    /// The regions in which they must. With `None` the owners of all regions count together.
+    /// The regions that each need `r` answers. With `None`, owners count regardless of region.
     pub scope: Option<Scope>,
     /// Reads this node's replica and no other.
     pub local: bool,
-    /// The selection may have many rows, or its row is not in memory. So it pays to compare clocks
-    /// before peers read theirs.
+    /// The selection may have many rows, or the row is not cached, so comparing clocks is cheaper
+    /// than having peers read their rows.
     pub is_costly: bool,
-    /// The keys of the bucket expire as a whole.
+    /// Keys in this bucket have a lifetime, and expire as a whole.
     pub with_windows: bool,
-    /// All owners can leave out hidden rows, if the key is too large with them.
+    /// All owners support omitting hidden rows, so a read that is too large can be retried.
     pub may_abridge: bool,
     /// The owners leave out the rows that are hidden at this time.
     pub shown_at_ms: Option<u64>,
     /// The key that read repair pulls where replicas differ. `None` leaves that to anti-entropy.
     pub repair: Option<KeyPrefix>,
-    /// The events of the vnode that the session has seen. The answer must include them.
+    /// The vnode's events that the session has seen, which the answer must reflect.
     pub session: Option<DotSet>,
-    /// For a monotonic read: how durably `r` owners must hold what the answer shows before the
-    /// answer leaves. `r` is more than half of the owners then.
+    /// For a monotonic read: how durably `r` owners must hold the answer before the client is
+    /// answered. `r` is a majority in that case.
     pub monotonic: Option<Durability>,
     /// The time until which the client waits.
     pub deadline: Time,
@@ -166,7 +164,8 @@ impl ReadOperation {
         }
     }
 
-    /// Does the read compare clocks first? Sessions and monotonic reads need the rows of all.
+    /// Returns true if peers are first asked only for their clocks. Sessions and monotonic reads
+    /// need the rows of every owner asked.
     pub(super) fn asks_clocks_first(&self) -> bool {
         self.is_costly
             && self.scope == Some(Scope::Local)
@@ -174,8 +173,8 @@ impl ReadOperation {
             && self.monotonic.is_none()
     }
 
-    /// Returns the request for one owner. The owner leaves out values that are longer than
-    /// `bodies_up_to`; with `None` it sends all of them.
+    /// Builds the request for an owner, which omits values longer than `bodies_up_to`. `None`
+    /// requests all values.
     pub(crate) fn request(&self, bodies_up_to: Option<u32>) -> ReadRows {
         // Owners may show different rows of the same field name, so none can send another's values.
         let is_of_names = matches!(self.selection, Selection::Names { .. });
@@ -198,20 +197,18 @@ impl ReadOperation {
 pub struct WriteOperation {
     /// The vnode of the keys.
     pub vnode: VnodeId,
-    /// The changes.
     pub command: Command,
     /// The number of nodes that must have the write: owners, and in a sloppy write stand-ins.
     pub w: u8,
-    /// The number of owners that must have it. It may be below `w` only in a sloppy write.
+    /// The number of owners that must have the write. Only a sloppy write accepts fewer than `w`.
     pub pw: u8,
-    /// The regions in which they must.
+    /// The regions that each need the quorum.
     pub scope: Scope,
     /// Lets stand-ins take the place of unreachable owners.
     pub sloppy: bool,
     /// How durable the write must be at each node that counts.
     pub durability: Durability,
-    /// The events of the vnode that the session has seen. This node must hold them before it
-    /// writes.
+    /// The vnode's events that the session has seen, which this node must hold before writing.
     pub session: Option<DotSet>,
     /// The time until which the client waits.
     pub deadline: Time,
@@ -220,15 +217,11 @@ pub struct WriteOperation {
 /// The result of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperationResult {
-    /// The result of a read.
     Read(Result<ReadDone, OperationError>),
-    /// The result of a write.
     Written(Result<WriteDone, OperationError>),
-    /// The result of an inspection.
     Inspected(OwnerReplies),
     /// The result of an operation on a strong key or a lease.
     Strong(Result<StrongResponse, OperationError>),
-    /// The result of a poll.
     Polled(Result<PollAnswer, OperationError>),
 }
 
@@ -247,7 +240,6 @@ impl OperationResult {
         None
     }
 
-    /// Returns whether the operation did what the client asked.
     pub(crate) fn is_success(&self) -> bool {
         match self {
             Self::Read(done) => done.is_ok(),
@@ -267,11 +259,11 @@ pub type OwnerReplies = Vec<(NodeId, Result<RowsRead, OperationError>)>;
 pub struct ReadDone {
     /// The joined rows.
     pub rows: BTreeMap<RowKey, Row>,
-    /// The last key up to which the rows are complete. `None` if all of them are here.
+    /// The last key up to which the rows are complete. `None` if the whole selection was read.
     pub until: Option<ByteBuf>,
-    /// The upper bound of the hashes of a sample. `None` if the rows are no sample.
+    /// The upper bound of the hashes in a sample. `None` unless the rows are a sample.
     pub sampled: Option<u64>,
-    /// What the samples of an excerpt leave open.
+    /// The parts of an excerpt that the owners' samples do not cover.
     pub unread: Unread,
     /// The context of a client that has read none of the rows.
     pub bases: Context,
@@ -288,33 +280,33 @@ pub struct ReadDone {
 pub struct WriteDone {
     /// The client's new context of each key, in the order of the command.
     pub contexts: Vec<Context>,
-    /// The increments of the client that those contexts leave out.
+    /// The client's increments that `contexts` leaves out.
     pub omitted: DotSet,
     /// The number of owners and stand-ins that have the write.
     pub acks: u8,
-    /// The number of stand-ins among them.
+    /// How many of the `acks` came from stand-ins.
     pub stand_ins: u8,
     /// The number of owners of the key.
     pub owners: u8,
-    /// The rows that the client asked for, as this node's replica showed them right after the
-    /// write. `None` too if it could not read them.
+    /// The local replica's rows right after the write. `None` if the client did not request the
+    /// rows, or if reading failed.
     pub rows: Option<BTreeMap<RowKey, Row>>,
-    /// The end of the first key, if the client asked for it and the key exists.
+    /// When the first key expires, if the client asked and the key exists.
     pub end: Option<End>,
     /// The time at which the rows and the end were read.
     pub at_ms: u64,
-    /// The operation had been entered before, so this was a retry.
+    /// The write was a retry of an operation that had already been applied.
     pub repeated: bool,
     /// The events that the session has seen after this write. Empty outside of a session.
     pub seen: DotSet,
 }
 
-/// Why an operation failed, and what that means for the data.
+/// Why an operation failed. The variants say whether data may have changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperationError {
     /// This node does not own the key. Nothing was done.
     NotOwner,
-    /// Too many operations are in flight, or this one arrived after its deadline. Nothing was done.
+    /// Too many operations are in flight, or the deadline had already passed. Nothing was done.
     Overloaded,
     /// This node does not keep up, and other owners do. Nothing was done.
     Lagging,
@@ -325,15 +317,14 @@ pub enum OperationError {
         /// The number of owners that the operation needs.
         required: u8,
     },
-    /// Enough owners can be reached in this node's region, but too few in another one. Nothing was
-    /// done.
+    /// The quorum is reachable in this node's region, but not in another region. Nothing was done.
     RegionUnavailable {
         /// An owner in that region.
         lacking: Option<NodeId>,
     },
     /// The key has fewer owners than the operation asks for. Nothing was done.
     TooFewOwners {
-        /// The number of its owners in this node's region.
+        /// The number of the key's owners in this node's region.
         owners: u8,
         /// The number of owners that the operation needs.
         required: u8,
@@ -347,7 +338,7 @@ pub enum OperationError {
         /// The number of nodes that the write needs.
         required: u8,
     },
-    /// An operation on a strong key has no answer.
+    /// An operation on a strong key failed.
     Strong(StrongFailure),
     /// The vnode rejected the write. Nothing was done.
     Rejected(Rejected),
@@ -362,12 +353,12 @@ pub enum OperationError {
         required: u8,
         /// The deadline passed. Otherwise the other owners failed.
         timed_out: bool,
-        /// An owner in the region that is meant, if the read spans several.
+        /// An owner in the region that lacks answers, if the read spans regions.
         lacking: Option<NodeId>,
     },
     /// Too few owners confirmed in time that they hold everything a monotonic read would show.
     Unconfirmed {
-        /// The number of owners that confirmed it.
+        /// The number of owners that hold the answer.
         holding: u8,
         /// The number of owners that the read needs.
         required: u8,
@@ -378,12 +369,12 @@ pub enum OperationError {
     /// All owners answered, and none holds an event that the session has seen and that an owner
     /// made. Nothing was done.
     SessionLost,
-    /// The deadline passed before this node knew whether its replica entered the write. The write
-    /// may be applied.
+    /// The deadline passed before the local replica reported a result. The write may be applied.
     Unknown,
     /// A delete has removed a part of its key, and has to be sent again.
     Unfinished,
-    /// The write is entered at this node, but too few nodes have it yet. It will reach all owners.
+    /// The write is applied locally but has too few acknowledgements. The write is not undone, and
+    /// will eventually reach all owners.
     BelowQuorum {
         /// The number of nodes that have the write.
         acks: u8,

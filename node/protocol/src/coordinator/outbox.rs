@@ -1,4 +1,4 @@
-//! What a coordinator sends: inputs to this node's replica, and calls to peers.
+//! The coordinator's outgoing messages: inputs for the vnode manager, and calls to peers.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,22 +14,21 @@ use crdt::dots::Archive;
 use ring::latency::{LatencyTracker, PeerRank};
 use ring::{NodeId, VnodeId};
 
-/// What the server must do for the coordinator.
+/// An action that the server must carry out for the coordinator.
 #[derive(Debug)]
 pub enum Effect {
-    /// Hand an input to this node's replica.
+    /// Hand an input to the vnode manager.
     Submit(Input),
     /// Send one request to some peers. Each reply comes back through
     /// [`Coordinator::handle_reply`](super::Coordinator::handle_reply).
     Call {
         /// The peers, each with the number of its call.
         calls: Vec<(NodeId, u64)>,
-        /// The request.
         request: PeerRequest,
         /// The time until which the coordinator waits for the replies.
         until: Time,
     },
-    /// Nothing: the next effect is a repair that this read has caused. For traces.
+    /// For tracing only: the next effect is a read repair caused by this read.
     Repairs {
         /// The server's number of the read, which may have been answered.
         ticket: u64,
@@ -40,7 +39,6 @@ pub enum Effect {
     Finished {
         /// The server's number of the operation.
         ticket: u64,
-        /// The result.
         result: OperationResult,
     },
 }
@@ -61,11 +59,11 @@ pub(crate) struct Outbox {
     /// All nodes accept a [`Need`](crate::base::messages::Need). Set before any request is
     /// accepted.
     pub(super) has_narrow_pulls: bool,
-    /// How fast those answer.
+    /// How fast the peers in other regions answer.
     distant_pace: LatencyTracker,
     /// The number of hedged reads.
     pub(crate) hedged: u64,
-    /// How often an owner was asked for values that it had left out.
+    /// How often an owner was asked again for omitted values.
     pub(crate) values_fetched: u64,
 }
 
@@ -81,7 +79,6 @@ struct Call {
 }
 
 impl Outbox {
-    /// Creates the outbox of `node`.
     pub(crate) fn new(node: NodeId, pace: LatencyTracker) -> Self {
         Self {
             node,
@@ -98,12 +95,12 @@ impl Outbox {
         }
     }
 
-    /// Returns this node.
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Returns whether a peer is in another region, and its rank there or here.
+    /// Returns whether `peer` is in another region, and the peer's latency rank. Local and distant
+    /// peers are ranked separately.
     pub(crate) fn rank(&self, now: Time, peer: NodeId) -> (bool, PeerRank) {
         let is_distant = self.distant.contains(&peer);
         let pace = if is_distant {
@@ -127,13 +124,14 @@ impl Outbox {
         }
     }
 
-    /// Records which archive a vnode of this node uses. Peers leave it out of their answers.
+    /// Records the archive that a local vnode uses, so that peers can omit that part of the clock
+    /// from their replies.
     pub(crate) fn set_archive(&mut self, vnode: VnodeId, used: Option<&Arc<Archive>>) {
         self.archives
             .extend(used.map(|used| (vnode, Arc::clone(used))));
     }
 
-    /// Hands an input to this node's replica.
+    /// Hands an input to the vnode manager.
     pub(crate) fn submit(&mut self, input: Input) {
         self.effects.push_back(Effect::Submit(input));
     }
@@ -200,7 +198,7 @@ impl Outbox {
         self.call(NO_OPERATION, &[peer], request, until);
     }
 
-    /// Keeps the replies to an operation's calls in flight from reaching it.
+    /// Detaches an operation from its outstanding calls. The replies still update peer latencies.
     pub(crate) fn ignore_replies(&mut self, ticket: u64) {
         let calls = self.calls.values_mut().filter(|call| call.ticket == ticket);
         calls.for_each(|call| call.ticket = NO_OPERATION);
@@ -226,8 +224,8 @@ impl Outbox {
         self.calls.get(&call).map(|call| call.ticket)
     }
 
-    /// Removes a call that has ended, and completes the clock in its reply. Returns its operation
-    /// and the peer.
+    /// Removes a finished call, records the latency, and restores the archived part of the reply's
+    /// clock. Clears `reply` if the clock cannot be restored. Returns the ticket and the peer.
     pub(crate) fn end_call(
         &mut self,
         now: Time,
@@ -283,8 +281,8 @@ impl Outbox {
     }
 }
 
-/// The number of no operation.
+/// The ticket of calls whose replies are ignored.
 const NO_OPERATION: u64 = u64::MAX;
 
-/// The round trip to another region that is assumed until it is measured.
+/// The assumed round trip to another region, until there are measurements.
 const LONGEST_CROSSING: Duration = Duration::from_millis(500);

@@ -1,5 +1,5 @@
-//! The polls of watches. The replica answers them ([`crate::watches`]), so the coordinator only
-//! limits them, and ends them when the cluster changes.
+//! Tracks the polls of watches. The vnode manager answers polls ([`crate::watches`]); the
+//! coordinator only limits their number and interrupts them when the cluster changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,13 +10,12 @@ use crate::base::messages::PollAnswer;
 use crate::node::batch::Input;
 use common::time::Time;
 
-/// The most polls in flight at one shard. They have a limit of their own, because most of them
-/// wait.
+/// The most polls in flight at a shard. Polls mostly sit idle, and so have a separate limit.
 pub const MAX_POLLS: usize = 65_536;
-/// The most of them that one client may have.
+/// The most polls that a single client may have in flight at a shard.
 pub const MAX_POLLS_OF_CLIENT: usize = MAX_POLLS / 4;
 
-/// The polls that the replica has not answered.
+/// The polls that the vnode manager has not answered.
 #[derive(Debug, Default)]
 pub(super) struct Polls {
     /// The client and the arrival time of each poll, by ticket.
@@ -25,7 +24,7 @@ pub(super) struct Polls {
 }
 
 impl Polls {
-    /// Hands a poll to the replica, unless there are too many.
+    /// Hands a poll to the vnode manager, or refuses the poll if there is no room.
     pub(super) fn begin(
         &mut self,
         now: Time,
@@ -44,8 +43,8 @@ impl Polls {
         }
     }
 
-    /// Returns whether there is room for a poll. Nodes do not hear of dropped watches, so at a
-    /// limit the oldest poll makes room. If its watch still exists, the watch polls again.
+    /// Registers a poll, and returns false if there is no room. Nodes are not told when a watch is
+    /// dropped, so at a limit the oldest poll is evicted. A watch that still exists polls again.
     fn admit(&mut self, now: Time, ticket: u64, client: u64, out: &mut Outbox) -> bool {
         let oldest = match self.tickets_of.get(&client) {
             Some(own) if own.len() >= MAX_POLLS_OF_CLIENT => own.first(),
@@ -89,7 +88,7 @@ impl Polls {
         out.finish(ticket, OperationResult::Polled(result));
     }
 
-    /// Ends all polls at once, so that none shows what its client may no longer read.
+    /// Ends all polls at once, so that no client receives data after losing access.
     pub(super) fn interrupt(&mut self, out: &mut Outbox) {
         if !self.client_of.is_empty() {
             out.submit(Input::InterruptPolls);

@@ -1,11 +1,11 @@
-//! Decides which owners an operation asks, and in which order. Two things count: whether this
-//! node's own calls reach a peer, and what the members have found out together.
+//! Decides which owners an operation asks, and in which order. The order depends on this node's own
+//! calls and on the cluster's failure detector.
 //!
 //! A peer whose calls fail here is avoided at once, whatever the other members report. A peer that
-//! is considered down is avoided too, although its connection may seem to stand for up to five
+//! is considered down is avoided too, although its connection may look alive for up to five
 //! seconds. A peer that is suspected, or that went down too often recently, is asked last. So is a
 //! peer that leaves this node's reads unanswered, or that lags. The faster of the other peers come
-//! first. Peers in other regions come after all.
+//! first. Peers in other regions come after all local peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +14,15 @@ use common::quorum::{LiveOwners, MOST_STAND_INS, Quorum};
 use ring::latency::PeerRank;
 use ring::{NodeId, PreferenceList, Ring, VnodeId};
 
-/// The health of a peer as the members report it. The better one is the smaller.
+/// The health of a peer as the members report it, ordered from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerHealth {
-    /// No member suspects it.
+    /// No member suspects the peer.
     #[default]
     Good,
-    /// It is suspected, or went down too often recently. It is asked last.
+    /// The peer is suspected or has been flapping, and is asked last.
     Suspect,
-    /// It is considered down, or was removed. It does not count as reachable.
+    /// The peer is considered down or was removed, and counts as unreachable.
     Down,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Reachability {
     connected: BTreeSet<NodeId>,
     /// The peers whose health is not good.
     health: BTreeMap<NodeId, PeerHealth>,
-    /// The vnodes of each peer that lag far behind those of this node.
+    /// For each peer, the vnodes that lag far behind the local replicas.
     lagging: BTreeMap<NodeId, BTreeSet<VnodeId>>,
     /// The peers agree that this node lags.
     pub(super) lags_here: bool,
@@ -56,7 +56,7 @@ impl Reachability {
         };
     }
 
-    /// Records the vnodes of a peer that lag far behind those of this node.
+    /// Records which of a peer's vnodes lag far behind the local replicas.
     pub(crate) fn set_lagging(&mut self, peer: NodeId, vnodes: BTreeSet<VnodeId>) {
         if vnodes.is_empty() {
             self.lagging.remove(&peer);
@@ -70,9 +70,7 @@ impl Reachability {
         self.connected.contains(&peer) && self.health_of(peer) != PeerHealth::Down
     }
 
-    /// Returns the reachable owners of a vnode, best first. This node comes first, and slow peers
-    /// come last. Of equal peers, the one with the next number after this node's is first. So the
-    /// reads of one node share packets, and those of all nodes are still spread evenly.
+    /// Returns the reachable owners of a vnode, best first: this node comes first, slow peers last.
     pub(crate) fn sort_owners(
         &self,
         here: NodeId,
@@ -91,6 +89,8 @@ impl Reachability {
             let (is_distant, rank) = rank(node);
             let health = self.health_of(node);
             let is_slow = rank.is_stalled();
+            // Ties go to the next node id after this node's. A node's reads then share packets,
+            // while the cluster's reads are still spread evenly.
             let distance = node.0.wrapping_sub(here.0);
             (
                 node != here,
@@ -105,7 +105,8 @@ impl Reachability {
         reachable
     }
 
-    /// Returns whether this node lags, and healthy owners can carry out an operation without it.
+    /// Returns true if the client should use another coordinator: this node lags, and healthy peers
+    /// can form both the quorum and a majority.
     pub(super) fn steps_back(&self, owners: &LiveOwners, operation: &ClientOperation) -> bool {
         if !self.lags_here {
             return false;
@@ -163,7 +164,7 @@ mod tests {
         order_at(peers, &LatencyTracker::new(Duration::from_millis(50)))
     }
 
-    /// Returns that order a second after the start.
+    /// Like `order`, but with the latencies in `pace`, a second after the start.
     fn order_at(peers: &Reachability, pace: &LatencyTracker) -> Vec<u64> {
         let owners = [4, 3, 5, 1].map(NodeId).into_iter();
         let rank = |node| (false, pace.rank(Duration::from_secs(1), node));
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_equal_owners_is_asked_first_by_one_other() {
+    fn reads_are_spread_evenly_over_equally_ranked_owners() {
         let mut peers = Reachability::default();
         let owners = [7, 2, 5].map(NodeId);
         owners

@@ -34,7 +34,7 @@ use common::time::{Moment, Time};
 use ring::latency::LatencyTracker;
 use ring::{LayoutId, NodeId, VnodeId};
 
-/// A read in flight. Feed it with `handle_*`, then drain every `poll_*`.
+/// A read in flight. After each `handle_*` call, drain every `poll_*` method.
 #[derive(Debug)]
 pub(crate) struct Read {
     operation: ReadOperation,
@@ -55,23 +55,23 @@ pub(crate) struct Read {
     /// The owners whose replicas refuse reads.
     refusing: BTreeSet<NodeId>,
     begun: Time,
-    /// When to ask one more owner if the budget allows it.
+    /// When to hedge by asking another owner, budget permitting.
     hedge_at: Option<Time>,
-    /// When to ask one more owner in any case.
+    /// When to ask another owner regardless of the budget.
     ask_next_at: Time,
     ask_next_after: Duration,
     /// The events that the session has seen and the replies lack.
     session: Option<Box<MissingEvents>>,
-    /// The longest value, in bytes, that owners other than the first one send.
+    /// The longest value, in bytes, that owners other than the first send.
     bodies_up_to: u32,
     /// Every owner that is asked from now on sends all values.
     wants_all_values: bool,
-    /// The owners that were asked again for values that they had left out.
+    /// The owners that were asked again for omitted values.
     asked_for_values: BTreeSet<NodeId>,
-    /// The reachable owners of all live layouts, which confirm what a monotonic read shows. `None`
-    /// for other reads.
+    /// The reachable owners of all live layouts, which confirm the answer of a monotonic read.
+    /// `None` for other reads.
     confirmed_by: Option<Vec<NodeId>>,
-    /// `None` unless the answer waits for the owners to compare their versions.
+    /// Set while unconfirmed versions hold back the answer.
     doubts: Option<Box<Doubts>>,
     refused: Option<OperationError>,
     timed_out: bool,
@@ -84,7 +84,7 @@ pub(crate) struct ReadParts {
     pub(crate) reachable: Vec<NodeId>,
     pub(crate) session: Option<MissingEvents>,
     pub(crate) confirmed_by: Option<Vec<NodeId>>,
-    /// The longest value, in bytes, that owners other than the first one send.
+    /// The longest value, in bytes, that owners other than the first send.
     pub(crate) bodies_up_to: u32,
 }
 
@@ -172,7 +172,7 @@ impl Read {
         })
     }
 
-    /// Stops waiting for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts older than `layout`.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         self.live.forget_before(layout);
     }
@@ -211,7 +211,7 @@ impl Read {
         if self.has_session_events() {
             return self.ask_for_values();
         }
-        // Enough owners have answered, but they lack what the session has seen: ask the others.
+        // The quorum has answered but lacks events that the session has seen: ask further owners.
         if self.outstanding.is_empty() {
             self.owners.append(&mut self.beyond);
             self.ask_next();
@@ -271,7 +271,7 @@ impl Read {
         }
     }
 
-    /// Handles the time that [`Read::poll_timeout`] named.
+    /// Handles the expiry of the timer from [`Read::poll_timeout`].
     pub(crate) fn handle_timeout(&mut self, now: Time) {
         self.doubts
             .iter_mut()
@@ -288,7 +288,7 @@ impl Read {
         }
     }
 
-    /// Returns the owner that a hedge would ask, if it is time for one.
+    /// Returns the owner to ask if a hedge is due.
     pub(crate) fn poll_hedge(&self, now: Time) -> Option<NodeId> {
         let next = self.owners.get(self.asked).copied();
         next.filter(|_| self.hedge_at.is_some_and(|at| at <= now))
@@ -299,8 +299,8 @@ impl Read {
         self.outstanding.iter()
     }
 
-    /// Sends the hedge if the budget allows it. Otherwise the read waits until the owners that it
-    /// has asked count as slow, when a hedge is free.
+    /// Sends the hedge if the budget allows. Otherwise postpones the hedge until the outstanding
+    /// owners count as stalled, when hedging is free.
     pub(crate) fn handle_hedge(&mut self, now: Time, is_allowed: bool, pace: &LatencyTracker) {
         let next = if is_allowed {
             self.ask_next();
@@ -329,13 +329,13 @@ impl Read {
         self.operation.request(bodies_up_to)
     }
 
-    /// Returns whether this owner was asked again for values that it had left out.
+    /// Returns true if `owner` was asked again for omitted values.
     pub(crate) fn is_asked_for_values(&self, owner: NodeId) -> bool {
         self.asked_for_values.contains(&owner)
     }
 
-    /// Returns whether the replies are enough for an answer: `r` owners count, together they hold
-    /// what the session has seen, and every value that the answer shows is there.
+    /// Returns true if `r` replies count, the replies together cover the session's events, and no
+    /// value of the answer is missing.
     pub(crate) fn is_answered(&self) -> bool {
         self.counted >= self.operation.r
             && self.has_session_events()
@@ -356,8 +356,8 @@ impl Read {
         }
     }
 
-    /// Makes the owners compare versions that too few replies show. Returns true when no doubt is
-    /// left.
+    /// Makes the owners exchange unconfirmed versions, alternating between pulls and reads. Returns
+    /// true if the answer may be sent: no such version is left, or the pulls keep failing.
     pub(crate) fn resolve_doubts(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
         // Regions always lag behind each other, so a difference says nothing about a late attempt.
         if self.live.spans_regions() {
@@ -373,7 +373,7 @@ impl Read {
             return true;
         }
         if self.doubts.is_none() {
-            // Any further owner may hold the write that settles the doubt.
+            // Any further owner may confirm the version, or hold the write that removed it.
             (self.asked..self.owners.len()).for_each(|_| self.ask_next());
         }
         let patience = self.ask_next_after;
@@ -403,7 +403,7 @@ impl Read {
         false
     }
 
-    /// Handles the end of a pull that a doubt has caused.
+    /// Handles the end of a pull of unconfirmed versions.
     pub(crate) fn handle_pulled(&mut self, has_succeeded: bool) {
         self.doubts
             .iter_mut()
@@ -416,8 +416,7 @@ impl Read {
             .is_none_or(|session| session.is_empty())
     }
 
-    /// Returns the answer of a monotonic read, which must be confirmed before it leaves. `None` for
-    /// other reads.
+    /// Takes the answer of a monotonic read, for confirmation. `None` for other reads.
     pub(crate) fn poll_unconfirmed(&mut self) -> Option<Unconfirmed> {
         mutant!(AnsweredUnconfirmed => return None);
         self.operation.monotonic?;
@@ -452,7 +451,7 @@ impl Read {
             return None;
         }
         let too_few = OperationError::TooFewAnswers {
-            // If enough owners answered, one has not sent its values or pulled what it lacks.
+            // Even with `r` replies, some owner has failed to send values or to finish a pull.
             answered: answered.min(required.saturating_sub(1)),
             required,
             timed_out: self.timed_out,
@@ -486,15 +485,15 @@ impl Read {
         repairs(&self.replies, here, young_ms)
     }
 
-    /// Returns the vnode and the key that this read repairs. `None` if it repairs nothing.
+    /// Returns the vnode and key for read repair. `None` if read repair is off for this read.
     pub(crate) fn key(&self) -> Option<(VnodeId, KeyPrefix)> {
         let prefix = self.operation.repair.clone()?;
         Some((self.operation.vnode, prefix))
     }
 
     fn ask_next(&mut self) {
-        // If no reply has all values, the owner that was to send them has failed or is slow. The
-        // next one sends them instead.
+        // If no reply has all values, the first owner has failed or is slow, so the next owner must
+        // send the values.
         let mut replies = self.replies.values();
         self.wants_all_values |= replies.all(|reply| !reply.left_out.is_empty());
         if self.live.spans_regions() {
@@ -507,8 +506,8 @@ impl Read {
         }
     }
 
-    /// Sorts the owners that were not asked: first those of a region where too few are left to
-    /// answer, then those of a region that has not answered yet.
+    /// Reorders the owners not yet asked. Regions that cannot reach `r` with their outstanding
+    /// requests come first, then regions that are still waiting for replies.
     fn move_most_useful_first(&mut self) {
         let mut left = self.owners.split_off(self.asked);
         let r = Quorum::Read(self.operation.r);
@@ -540,7 +539,7 @@ impl Read {
     }
 }
 
-/// Moves the best owners that make up the quorum to the front. Returns how many they are.
+/// Moves the best owners that make up the quorum to the front, and returns their number.
 fn move_quorum_first(owners: &mut [NodeId], live: &LiveOwners, r: u8) -> usize {
     if !live.spans_regions() {
         return r.into();

@@ -1,10 +1,10 @@
 //! A write crosses the link to each other region once: one owner there, the **relay**, stores it
 //! and forwards it to the others.
 //!
-//! The relay is the region's first reachable owner. It must be stable, because an owner refuses an
-//! increment that overtakes an earlier one. If the write needs a quorum in that region, the relay
-//! answers with the owners that have it. If those are too few, or take too long, this node sends
-//! the write to the others itself.
+//! The relay is the region's first reachable owner. The choice must be stable, because owners
+//! refuse increments that arrive out of order. If the write needs a quorum in that region, the
+//! relay replies with the owners that have stored the write. If the list is too short or comes too
+//! late, the coordinator sends the write directly to the remaining owners.
 
 use crate::base::messages::{PeerRequest, Relay, Replicate};
 use crate::coordinator::outbox::Outbox;
@@ -12,25 +12,25 @@ use common::quorum::{LiveOwners, Quorum};
 use common::time::Time;
 use ring::NodeId;
 
-/// The other regions of one write.
+/// The state of a write's replication to other regions.
 #[derive(Debug)]
 pub(crate) struct Relays {
-    /// Those that it is not sent to yet, and then those whose relay has not answered.
+    /// Before sending, all regions with a relay. Afterwards, the regions whose reply is awaited.
     regions: Vec<OtherRegion>,
-    /// What the relays were sent.
+    /// The relayed write, kept for sending directly if a relay fails.
     sent: Option<Replicate>,
-    /// When to stop waiting for them.
+    /// When to stop waiting for the relays.
     until: Time,
 }
 
 #[derive(Debug)]
 struct OtherRegion {
     relay: NodeId,
-    /// The owners beside the relay.
+    /// The region's owners other than the relay.
     others: Vec<NodeId>,
     /// The owners that this node reaches.
     reachable: Vec<NodeId>,
-    /// How many owners must have the write there. 0 outside of its scope.
+    /// How many of the region's owners must have the write. 0 outside the write's scope.
     needed: usize,
 }
 
@@ -47,7 +47,7 @@ impl Relays {
                 .iter()
                 .map(|&owner| live.lacking_beside(owner, Quorum::Write(w), |_| false));
             let needed = match needs.max()? {
-                // The first ones to answer may all be in one layout.
+                // Wait for all owners, since the first to answer may all be in the same layout.
                 1.. if live.are_changing() => owners.len(),
                 needed => needed,
             };
@@ -99,8 +99,8 @@ impl Relays {
         counted.flat_map(|region| region.reachable)
     }
 
-    /// Handles the end of the call to a relay. Returns the owners that are to get the write
-    /// directly, and the request for them.
+    /// Handles a relay's reply or failure. If too few owners have acknowledged, returns the
+    /// remaining reachable owners and the request to send directly.
     pub(super) fn handle_answer(
         &mut self,
         relay: NodeId,

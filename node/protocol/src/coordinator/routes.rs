@@ -1,4 +1,4 @@
-//! The nodes that a write can go to, and what decides which of them count.
+//! The possible destinations of a write, and the checks that a quorum is within reach.
 
 use crate::base::command::Target;
 use crate::coordinator::relays::Relays;
@@ -13,7 +13,7 @@ use ring::NodeId;
 pub(crate) struct Routes<'a> {
     pub(crate) here: NodeId,
     pub(crate) owners: LiveOwners,
-    /// The reachable owners in all live layouts. This node is among them if it is an owner.
+    /// The reachable owners in all live layouts, including this node if it is an owner.
     pub(crate) reachable: &'a [NodeId],
     /// The other reachable nodes that may stand in for owners, best first. Empty in a strict write.
     pub(crate) stand_ins: Vec<NodeId>,
@@ -35,8 +35,8 @@ pub(crate) fn dots_of(sending: &Sending) -> DotSet {
     }
 }
 
-/// Returns whether the write depends on what its coordinator has: it checks a condition, needs a
-/// window, or removes rows that it does not name. A stand-in has almost nothing.
+/// Returns true if the write depends on stored state, which a stand-in lacks: the write checks a
+/// condition, needs the key's lifetime, or removes a range of rows.
 pub(crate) fn needs_owner(operation: &WriteOperation) -> bool {
     let command = &operation.command;
     command.targets.iter().any(Target::has_condition)
@@ -74,7 +74,7 @@ pub(crate) fn unavailable(
     })
 }
 
-/// Returns a number of nodes as quorums count them.
+/// Converts a number of nodes to the type of quorums, saturating.
 pub(crate) fn count(nodes: usize) -> u8 {
     u8::try_from(nodes).unwrap_or(u8::MAX)
 }

@@ -1,13 +1,12 @@
 //! Sessions: an answer includes at least the events of the vnode that the session has seen.
 //!
-//! A read asks further owners until the clocks of those that answered hold all of these events
-//! together; the join of their rows then reflects them. A write first waits until this node's vnode
-//! holds them, and the vnode pulls what it lacks. Events that are missing are usually on their way,
-//! so the owners are asked again until the deadline.
+//! A read asks further owners until the clocks in the replies together cover the session's events,
+//! which the joined rows then reflect. A write waits until the local vnode has pulled the events.
+//! Missing events are usually in transit, so the owners are asked in rounds until the deadline.
 //!
-//! An event is lost if an owner made it and all owners answer repeatedly that they lack it: a disk
-//! or a machine has failed. An event that a stand-in made may still arrive. The owners in
-//! other regions are asked last, but they are asked: an event may still be on the link.
+//! An event counts as lost if an owner created the event and all owners repeatedly reply without
+//! it: a disk or a machine has failed. An event from a stand-in may still arrive. Owners in other
+//! regions are asked last but never skipped, since an event may still be crossing the link.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -26,11 +25,11 @@ use ring::NodeId;
 pub(crate) struct MissingEvents {
     dots: DotSet,
     owners: Vec<NodeId>,
-    /// Those of them that are in other regions, and how much longer they take to answer.
+    /// The owners in other regions, which get `crossing` as extra time to answer.
     distant: Vec<NodeId>,
     crossing: Duration,
-    /// The makers of these events that were removed from the cluster. They count as owners that
-    /// have answered.
+    /// Nodes that created some of the events and have since been removed from the cluster. These
+    /// nodes count as owners that have answered.
     removed: Vec<NodeId>,
     begun: Time,
     /// The owners that have answered in this round.
@@ -42,7 +41,7 @@ pub(crate) struct MissingEvents {
 }
 
 impl MissingEvents {
-    /// Creates the check for a session that has seen these events. `None` if it has seen nothing.
+    /// Starts tracking the events in `seen`. Returns `None` if there are none.
     pub(crate) fn new(
         now: Time,
         seen: Option<&DotSet>,
@@ -90,6 +89,7 @@ impl MissingEvents {
             let maker = NodeId(actor.node);
             self.owners.contains(&maker) || self.removed.contains(&maker)
         });
+        // A silent owner or a stand-in might still hold the events, so neither may be involved.
         self.is_lost |= have_all_answered
             && made_by_owners
             && now.since(self.begun) >= LOST_AFTER
@@ -119,7 +119,7 @@ impl MissingEvents {
         }
     }
 
-    /// Begins the next round if its time has come, and returns whether it did.
+    /// Begins the next round and returns true, if the round is due.
     pub(crate) fn handle_timeout(&mut self, now: Time) -> bool {
         let begins = self.next_round_at.is_some_and(|at| at <= now);
         if begins {
@@ -134,7 +134,7 @@ impl MissingEvents {
         self.next_round_at
     }
 
-    /// Returns why the operation cannot succeed any more, if that is so.
+    /// Returns the error if the missing events are lost or the deadline has passed.
     pub(crate) fn failed(&self, timed_out: bool) -> Option<OperationError> {
         if self.is_empty() {
             None
@@ -146,7 +146,7 @@ impl MissingEvents {
     }
 }
 
-/// A write's wait until this node's vnode holds what the session has seen.
+/// Delays a write until the local vnode holds the session's events.
 #[derive(Debug)]
 pub(crate) struct CatchUp {
     missing: MissingEvents,
@@ -166,7 +166,7 @@ struct PullFrom {
 }
 
 impl CatchUp {
-    /// Creates the wait. The vnode may pull from the reachable owners.
+    /// Prepares to pull from the `reachable` owners, in order.
     pub(crate) fn new(missing: MissingEvents, here: NodeId, reachable: &[NodeId]) -> Self {
         let peers: Vec<NodeId> = reachable.iter().copied().filter(|n| *n != here).collect();
         Self {
@@ -182,7 +182,7 @@ impl CatchUp {
         &self.missing.dots
     }
 
-    /// Returns whether the vnode holds all of them.
+    /// Returns true if the vnode holds all of the session's events.
     pub(crate) fn is_done(&self) -> bool {
         self.missing.is_empty()
     }
@@ -207,14 +207,15 @@ impl CatchUp {
         {
             self.missing.answered.insert(peer);
         }
+        // A late answer to an earlier pull must not end the current pull.
         if self.pull.is_none_or(|pull| pull.peer != held.from) {
             return false;
         }
         self.end_pull(now)
     }
 
-    /// Handles the time that [`CatchUp::poll_timeout`] named. Returns whether to pull from the next
-    /// peer.
+    /// Handles the expiry of the timer from [`CatchUp::poll_timeout`]. Returns whether to pull from
+    /// the next peer.
     pub(crate) fn handle_timeout(&mut self, now: Time) -> bool {
         if self.missing.handle_timeout(now) {
             self.not_asked = self.peers.iter().copied().collect();
@@ -237,16 +238,16 @@ impl CatchUp {
         until.or_else(|| self.missing.poll_timeout())
     }
 
-    /// Returns why the write cannot succeed any more, if that is so.
+    /// Returns the error if the missing events are lost or the deadline has passed.
     pub(crate) fn failed(&self, timed_out: bool) -> Option<OperationError> {
         self.missing.failed(timed_out)
     }
 }
 
-/// The pause between two rounds over the owners. It doubles with each round.
+/// The initial pause between rounds over the owners. Doubles with each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-/// How long to wait for one peer before the next one is asked too.
+/// How long to wait for a peer before also asking the next peer.
 const PEER_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long an event may be on its way between owners before it can count as lost.
+/// How long an operation searches for an event before the event can count as lost.
 const LOST_AFTER: Duration = Duration::from_secs(1);

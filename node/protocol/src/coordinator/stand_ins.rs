@@ -52,7 +52,7 @@ impl StandIns {
         count(self.acked.len())
     }
 
-    /// Returns how many nodes keep the write or may still answer that they do.
+    /// Returns how many stand-ins have acknowledged or have a request outstanding.
     pub(crate) fn expected(&self) -> u8 {
         count(self.acked.len() + self.asked.len())
     }

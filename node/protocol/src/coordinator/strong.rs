@@ -1,5 +1,5 @@
-//! Operations on strong keys. The replica decides them ([`crate::strong`]), so the coordinator only
-//! admits them and sees to it that each gets an answer.
+//! Tracks operations on strong keys. The vnode manager decides the outcome ([`crate::strong`]); the
+//! coordinator only limits the number in flight and guarantees each operation an answer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::node::batch::Input;
 use common::time::Time;
 use wire::StrongResponse;
 
-/// The most operations on strong keys in flight at one shard. They have a limit of their own,
-/// because waiters for leases would use up that of all others.
+/// The most strong operations in flight at a shard. The limit is separate, because clients waiting
+/// for leases would otherwise crowd out all other operations.
 pub const MAX_STRONG_OPERATIONS: usize = 4_096;
 
-/// The operations that the replica has not answered.
+/// The operations that the vnode manager has not answered.
 #[derive(Debug, Default)]
 pub(super) struct StrongOperations {
     timeout_of: FxHashMap<u64, Time>,
@@ -25,7 +25,7 @@ pub(super) struct StrongOperations {
 }
 
 impl StrongOperations {
-    /// Hands an operation to the replica, unless there are too many.
+    /// Hands an operation to the vnode manager, unless too many are in flight.
     pub(super) fn begin(&mut self, ticket: u64, operation: StrongOperation, out: &mut Outbox) {
         if self.timeouts.len() >= MAX_STRONG_OPERATIONS {
             return out.finish(
@@ -79,6 +79,6 @@ impl StrongOperations {
     }
 }
 
-/// How long after the deadline the replica's own answer is awaited. That one knows whether anything
-/// was proposed.
+/// How long past the deadline to wait for the vnode manager, whose answer says whether anything was
+/// proposed.
 const GRACE: Duration = Duration::from_millis(25);

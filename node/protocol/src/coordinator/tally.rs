@@ -33,7 +33,7 @@ impl Tally {
             .lacking_region(Quorum::Write(quorum), |node| self.acked.contains(node))
     }
 
-    /// Stops counting the owners of layouts that are older than this one.
+    /// Stops counting the owners of layouts older than `layout`.
     pub fn forget_before(&mut self, layout: LayoutId) {
         self.owners.forget_before(layout);
     }

@@ -40,7 +40,7 @@ pub(crate) struct Write {
     /// Owners to ask again, because they lack the new layout or an earlier event. `None` if this
     /// write asks no owner twice.
     late_owners: Option<LateOwners>,
-    /// This node owns nothing of the key and enters the write as a stand-in.
+    /// This node is not an owner of the key, and applies the write as a stand-in.
     stands_in: bool,
     tally: Tally,
     stand_ins: StandIns,
@@ -111,8 +111,7 @@ impl Write {
         let mut tally = Tally::new(owners.clone(), operation.pw);
         let all = owners.all();
         let is_lost = |node: &&NodeId| owners.is_removed(**node) || !reachable.contains(node);
-        // Counting these owners as failed lets a hopeless write be refused before it
-        // changes anything.
+        // Count these owners as failed, so that a hopeless write is refused before any change.
         for &node in all.iter().filter(is_lost) {
             tally.fail(node);
         }
@@ -185,7 +184,7 @@ impl Write {
         });
     }
 
-    /// Returns the operation with the command that the replica has sent back.
+    /// Rebuilds the operation from the command that the vnode has handed back for a clock query.
     pub(super) fn into_operation(self, command: Command) -> WriteOperation {
         debug_assert!(
             self.entered.is_none(),
@@ -385,7 +384,7 @@ impl Write {
         self.ask_stand_ins(out);
     }
 
-    /// Handles the time that [`Write::poll_timeout`] named.
+    /// Handles the expiry of the timer from [`Write::poll_timeout`].
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         self.timed_out |= now >= self.operation.deadline;
         if self.owners_until.is_some_and(|until| until <= now) {
@@ -404,7 +403,7 @@ impl Write {
         }
     }
 
-    /// Returns the result once there is one.
+    /// Returns the result, or `None` while the operation is still running.
     pub(crate) fn poll_result(&mut self) -> Option<Result<WriteDone, OperationError>> {
         if let Some(failed) = self.failed {
             return Some(Err(failed));
@@ -413,7 +412,7 @@ impl Write {
             return catch_up.failed(self.timed_out).map(Err);
         }
         let Some(entered) = &mut self.entered else {
-            // The command is queued at the replica, and may still be applied.
+            // The command is queued at the vnode manager, and may still be applied.
             return self.timed_out.then_some(Err(OperationError::Unknown));
         };
         let WriteOperation { w, pw, .. } = self.operation;
@@ -518,7 +517,7 @@ impl Write {
         }
     }
 
-    /// Stops waiting for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts older than `layout`.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         self.tally.forget_before(layout);
     }

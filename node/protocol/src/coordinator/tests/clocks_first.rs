@@ -4,7 +4,7 @@ use super::{HERE, Harness, OTHERS};
 use crdt::{Actor, Dot};
 use ring::NodeId;
 
-/// Begins such a read, while these nodes have seen an event that the others lack.
+/// Begins a clocks-first read. The nodes in `ahead` have an event that the others lack.
 fn begun(ahead: &[NodeId]) -> Harness {
     let mut harness = Harness::new();
     harness.is_costly = true;
@@ -17,7 +17,7 @@ fn begun(ahead: &[NodeId]) -> Harness {
 }
 
 #[test]
-fn the_clock_is_enough_of_a_peer_that_has_seen_no_more() {
+fn a_peer_whose_clock_is_covered_is_not_asked_for_rows() {
     for ahead in [&[][..], &[HERE]] {
         let mut harness = begun(ahead);
         harness.answer(1, &OTHERS);

@@ -57,7 +57,7 @@ fn asked(read: &mut Read) -> Vec<(NodeId, Option<u32>)> {
     asked
 }
 
-/// Returns the reply of an owner that has the old value, or the new one, which has overwritten it.
+/// Returns the reply of an owner that has `body`. `NEW` has overwritten `OLD`.
 fn whole(body: &'static str) -> RowsRead {
     let dot = |counter| Dot::new(Actor { node: 1, nonce: 1 }, counter);
     let counter = if body == OLD { 1 } else { 2 };
@@ -78,7 +78,7 @@ fn whole(body: &'static str) -> RowsRead {
     }
 }
 
-/// Returns the same reply without the value.
+/// Like `whole`, but with the value omitted.
 fn left_out(body: &'static str) -> RowsRead {
     let mut reply = whole(body);
     let row = &mut reply.rows[0].row;

@@ -49,7 +49,7 @@ fn vnode() -> VnodeId {
 #[derive(Debug, Clone, Copy)]
 enum Serving {
     Prompt,
-    /// It answers after the end of the test.
+    /// The reply never arrives during the test.
     Slow,
     Not,
 }
@@ -80,7 +80,7 @@ struct Harness {
 /// A pull that a read waits for.
 struct Pull {
     node: NodeId,
-    /// The call that asked a peer for it. `None` if this node pulls.
+    /// The call that told a peer to pull. `None` if this node pulls.
     call: Option<u64>,
     from: NodeId,
     dots: DotSet,
@@ -108,7 +108,7 @@ impl Harness {
         }
     }
 
-    /// Begins a read of two owners, one of which is this node. Returns the other one.
+    /// Begins a read of this node and a peer, and returns the peer.
     fn read(&mut self, ms: u64) -> NodeId {
         let open = self.open.len();
         self.begin(ms, 2, None);
@@ -217,7 +217,7 @@ impl Harness {
         }
     }
 
-    /// A hundred reads, each of which is answered after a millisecond.
+    /// Warms up the latency tracker with a hundred reads that take a millisecond each.
     fn warm(&mut self) {
         for ms in 0..100 {
             self.read(ms);

@@ -1,4 +1,4 @@
-//! Monotonic reads: the answer leaves when enough owners hold everything that it shows.
+//! Monotonic reads, which finish only when enough owners hold the answer.
 
 use std::collections::BTreeSet;
 
@@ -90,7 +90,7 @@ impl Harness {
 }
 
 #[test]
-fn an_answer_that_enough_owners_hold_leaves_at_once() {
+fn an_answer_that_enough_owners_hold_is_sent_at_once() {
     let mut harness = Harness::monotonic();
     harness.knows(HERE, 5);
     OTHERS.iter().for_each(|&peer| harness.knows(peer, 7));

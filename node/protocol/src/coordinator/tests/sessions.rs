@@ -73,14 +73,14 @@ fn a_read_fails_if_no_owner_holds_what_the_session_has_seen() {
     harness.run(0, 2_000);
     assert_eq!(harness.failed, [OperationError::SessionLost]);
 
-    // An owner that is down may hold it.
+    // An owner that is down may hold the event.
     let mut harness = Harness::new();
     harness.coordinator.handle_reachable(OTHERS[0], false);
     harness.begin(0, 1, Some(events(HERE, 1)));
     harness.run(0, 5_000);
     assert_eq!(harness.failed, [OperationError::SessionBehind]);
 
-    // So may the stand-in that made it.
+    // The stand-in that created the event may still deliver it.
     let mut harness = Harness::new();
     harness.begin(0, 1, Some(events(NodeId(9), 1)));
     harness.run(0, 5_000);
