@@ -1,11 +1,11 @@
-//! Requests whose deadline has passed: they are refused, not carried out.
+//! Refuses requests whose deadline has passed.
 //!
-//! Every request says until when its sender waits for the answer. To carry out a read after that
-//! helps nobody and delays the next one, so an overloaded node would stay overloaded ("Deadline" in
-//! Dean and Barroso, *The Tail at Scale*, CACM 2013, and Maurer, *Fail at Scale*, ACM Queue 2015).
+//! Every request carries its sender's deadline. Serving a read after the deadline helps nobody and
+//! delays the next request, so an overloaded node would stay overloaded ("Deadline" in Dean and
+//! Barroso, *The Tail at Scale*, CACM 2013, and Maurer, *Fail at Scale*, ACM Queue 2015).
 //!
-//! Copies of writes are stored however late they arrive. A client wrote them and every owner must
-//! have them in the end; to pull a copy that was thrown away costs more than to store it.
+//! Replicated writes are stored however late they arrive. Every owner needs the write eventually,
+//! and pulling a discarded write later costs more than storing it now.
 
 use crate::base::messages::{
     PeerReply, PeerRequest, Refusal, StrongCall, StrongError, StrongFailure,
@@ -16,11 +16,11 @@ use common::time::Time;
 use crdt::dots::DotSet;
 
 impl Input {
-    /// Has the deadline of this input passed?
+    /// Returns true if the input should be refused because the deadline has passed.
     #[must_use]
     pub fn is_overdue(&self, now: Time) -> bool {
         match self {
-            // Nothing of it has happened: its client retries it, or has given it up.
+            // Nothing has been applied yet, and the client has retried or given up.
             Self::Write { until, .. }
             | Self::Read { until, .. }
             | Self::Strong { until, .. }
@@ -49,7 +49,7 @@ impl Input {
         }
     }
 
-    /// May this input be dropped without an answer when the node is overloaded?
+    /// Returns true if an overloaded node may drop this input without an answer.
     #[must_use]
     pub fn is_dispensable(&self) -> bool {
         matches!(self, Self::Repair { .. } | Self::Unreadable(_))
@@ -113,7 +113,7 @@ fn has_passed(deadline: Time, now: Time) -> bool {
     deadline <= now
 }
 
-/// Is a request of use to its sender alone, and only while the sender waits?
+/// Returns true if the request is useless once the sender has stopped waiting.
 fn serves_only_its_sender(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Read(_)

@@ -1,4 +1,4 @@
-//! What goes into a replica and what comes out.
+//! The inputs and outputs of the vnode manager.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,16 +20,13 @@ use ring::change::Phase;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
 use wire::{CandidatePage, Durability, StrongResponse};
 
-/// What has happened.
+/// A request, reply or notification for the vnode manager.
 #[derive(Debug, Clone)]
 pub enum Input {
     /// A client's write that this node coordinates. Answered by [`Output::Written`].
     Write {
-        /// The coordinator's name for the write.
         ticket: u64,
-        /// The vnode.
         vnode: VnodeId,
-        /// What to write.
         command: Command,
         /// How durable the write must be here before the answer.
         durability: Durability,
@@ -38,44 +35,33 @@ pub enum Input {
         /// The deadline.
         until: Time,
     },
-    /// A read of this replica. Answered by [`Output::RowsRead`].
+    /// A read of a local vnode. Answered by [`Output::RowsRead`].
     Read {
-        /// The coordinator's name for the read.
         ticket: u64,
-        /// What to read.
         read: ReadRows,
         /// The deadline.
         until: Time,
     },
-    /// A session's write waits until this replica holds these events. Answered by [`Output::Held`].
+    /// Checks that the local vnode has the events in `dots`, and pulls any that are missing. Used
+    /// by sessions, clock queries and reads. Answered by [`Output::Held`].
     Hold {
-        /// The coordinator's name for the write.
         ticket: u64,
-        /// The vnode.
         vnode: VnodeId,
-        /// The events.
         dots: DotSet,
-        /// A replica with a full disk leaves out the events of other keys.
+        /// The rows that the operation needs. With a full disk, events of other keys are skipped.
         need: Option<Box<Need>>,
         /// The peer to pull missing events from; `None` to pull nothing.
         from: Option<NodeId>,
     },
     /// A client's operation on a strong key. Answered by [`Output::Decided`].
     Strong {
-        /// The coordinator's name for it.
         ticket: u64,
-        /// What to do.
         command: Box<StrongCommand>,
         /// The deadline.
         until: Time,
     },
     /// A client's poll for changes. Answered by [`Output::Polled`].
-    Poll {
-        /// The coordinator's name for it.
-        ticket: u64,
-        /// What is watched.
-        poll: Box<Poll>,
-    },
+    Poll { ticket: u64, poll: Box<Poll> },
     /// A client's find. Answered by [`Output::Found`].
     Find {
         ticket: u64,
@@ -87,72 +73,64 @@ pub enum Input {
     InterruptPolls,
     /// The coordinator has answered the poll with this ticket, to make room for another poll.
     EvictPoll(u64),
-    /// Which vnodes have strong keys has changed, or an operator has accepted a loss.
+    /// The set of vnodes with strong keys has changed, or an operator has accepted a loss.
     StrongScope(StrongScope),
     /// A peer's request. Answered by [`Output::Answer`].
     Request {
-        /// The peer.
         from: NodeId,
-        /// The shell's name for the call.
+        /// The driver's id for the call, returned with the answer.
         call: u64,
-        /// The request.
         request: PeerRequest,
         /// The deadline.
         until: Time,
     },
     /// A peer has answered an [`Output::Call`], or could not be reached (`None`).
     Reply {
-        /// The peer.
         from: NodeId,
         /// The tag of the call.
         tag: u64,
-        /// The answer.
         reply: Option<PeerReply>,
     },
-    /// A read has shown that this replica lacks something of a key that `from` has.
+    /// Read repair: pull a key from `from`, which has changes that the local vnode lacks.
     Repair {
-        /// The peer that has it.
         from: NodeId,
-        /// The vnode.
         vnode: VnodeId,
-        /// The key.
         prefix: KeyPrefix,
     },
     /// An operator wants the content of every vnode compared with the other owners now.
     Scrub,
-    /// A reader outside of the replica could not read something of this vnode. The scrub pass
-    /// checks the vnode next, to find out whether the error is permanent.
+    /// A reader outside the vnode manager hit a read error in this vnode. The scrub pass checks the
+    /// vnode next, to find out whether the error is permanent.
     Unreadable(VnodeId),
-    /// Clients read from this node at this time, which took nothing from the replica.
+    /// Client reads bypassed the vnode manager at this time. Used to pace background work.
     Served(Time),
-    /// The time has come that [`Replica::poll_timeout`] named.
+    /// The timer from [`Replica::poll_timeout`] has expired.
     ///
     /// [`Replica::poll_timeout`]: crate::node::replica::Replica::poll_timeout
     Tick,
-    /// A change of the ring asks this of the vnodes. Answered by [`Output::PhaseDone`].
+    /// Starts a phase of a ring change. Answered by [`Output::PhaseDone`].
     Phase(Phase),
-    /// The most bytes to receive in a second for vnodes that this node is given; 0 for no limit.
+    /// The rate limit for receiving newly assigned vnodes, in bytes per second; 0 for no limit.
     TransferLimit(u64),
-    /// All buckets whose rows are to be deleted. The agreed state on the disk says so.
+    /// All buckets whose rows must be deleted, according to the persisted agreed state.
     Dropped(DroppedBuckets),
     /// The cluster has turned on a newer format.
     GateOpened(Gate),
-    /// The node took itself for a new founder, and has learnt that it had another disk before.
+    /// The node started as a new founder, but has learnt that it previously had another disk.
     DiskWasLost,
-    /// What else the vnodes must know of the agreed state.
+    /// The remaining settings that vnodes need from the agreed state.
     Policies(Arc<Policies>),
     /// A new ring, or buckets with another number of replicas.
     Topology {
-        /// The ring.
         ring: Box<Ring>,
         /// Every number of replicas in use.
         counts: Vec<ReplicaCount>,
-        /// Those of them for which this node has never had vnodes, on any disk.
+        /// The subset of `counts` for which this node has never had vnodes, on any disk.
         new_counts: Vec<ReplicaCount>,
     },
 }
 
-/// What the agreed state says about strong keys.
+/// The part of the agreed state that concerns strong keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StrongScope {
     /// Every number of replicas that a strong bucket has or had.
@@ -171,7 +149,7 @@ impl StrongScope {
 }
 
 impl Input {
-    /// Does a client wait for it, directly or through another node?
+    /// Returns true if a client is waiting for this input, directly or through another node.
     pub(crate) fn serves_client(&self) -> bool {
         matches!(
             self,
@@ -189,8 +167,8 @@ impl Input {
         )
     }
 
-    /// Does it only change how the replica works? Nobody sends such an input again, so it has to
-    /// take effect even if its batch fails.
+    /// Returns true if the input reconfigures the vnode manager. Settings are never resent, and so
+    /// must take effect even if their batch fails.
     #[must_use]
     pub fn is_setting(&self) -> bool {
         matches!(
@@ -206,7 +184,7 @@ impl Input {
         )
     }
 
-    /// The read that this input asks for, be it for a client or for a peer.
+    /// Returns the requested read, whether from the local coordinator or from a peer.
     #[must_use]
     pub fn as_read(&self) -> Option<&ReadRows> {
         if let Self::Read { read, .. }
@@ -221,7 +199,7 @@ impl Input {
         }
     }
 
-    /// The output that answers a read with `result`. `None` if this input is no read.
+    /// Returns the output that answers a read with `result`. `None` for other inputs.
     #[must_use]
     pub fn read_output(&self, result: Result<RowsRead, Refusal>) -> Option<Output> {
         if let Self::Read { ticket, .. } = *self {
@@ -241,51 +219,40 @@ impl Input {
     }
 }
 
-/// What to send when the batch is written.
+/// A message to send once the batch is written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// The answer to [`Input::Write`].
     Written {
-        /// The ticket of the write.
         ticket: u64,
-        /// The result.
         result: Result<Written, WriteError>,
     },
-    /// The answer to [`Input::Write`] if other owners have to be heard first. Nothing has changed.
+    /// The answer to an [`Input::Write`] that needs a clock query first. Nothing has changed.
     Unheard {
-        /// The ticket of the write.
         ticket: u64,
-        /// The write.
+        /// The command, handed back to be resubmitted with the owners' clocks.
         command: Box<Command>,
     },
     /// The answer to [`Input::Read`].
     RowsRead {
-        /// The ticket of the read.
         ticket: u64,
-        /// The rows.
         result: Result<RowsRead, Refusal>,
     },
     /// The answer to [`Input::Hold`].
     Held {
-        /// The ticket of the write.
         ticket: u64,
-        /// The result.
         held: Held,
-        /// The events that it has left out, because they are not needed.
+        /// Events of other keys, which were skipped because the disk is full.
         unrelated: DotSet,
     },
     /// The answer to [`Input::Strong`].
     Decided {
-        /// The ticket of the operation.
         ticket: u64,
-        /// The result.
         result: Result<StrongResponse, StrongFailure>,
     },
     /// The answer to [`Input::Poll`].
     Polled {
-        /// The ticket of the poll.
         ticket: u64,
-        /// The result.
         result: Result<PollAnswer, Refusal>,
     },
     /// The answer to [`Input::Find`].
@@ -295,51 +262,43 @@ pub enum Output {
     },
     /// The answer to [`Input::Request`].
     Answer {
-        /// The peer.
         to: NodeId,
-        /// The shell's name for the call.
+        /// The driver's id for the call.
         call: u64,
-        /// The answer.
         reply: PeerReply,
     },
-    /// A peer lacks many events that this node has, in these vnodes and in no others: its answers
-    /// to reads are outdated.
+    /// A peer lags far behind this node in exactly these vnodes, so reads there would be stale.
     Behind {
-        /// The peer.
         peer: NodeId,
-        /// The vnodes.
         vnodes: BTreeSet<VnodeId>,
     },
-    /// The archives of a vnode have changed. The coordinator and the API need them.
+    /// A vnode's archives have changed, and the coordinator and the API must be updated.
     Archives {
-        /// The vnode.
         vnode: VnodeId,
-        /// All that it has now.
+        /// The vnode's complete set of archives.
         archives: Arc<Archives>,
     },
-    /// The vnodes have done what a change of the ring asks of them.
+    /// The vnodes have completed a phase of a ring change.
     PhaseDone(Phase),
     /// A request to a peer. The reply comes back as [`Input::Reply`].
     Call {
-        /// The peer.
         to: NodeId,
         /// Comes back with the reply.
         tag: u64,
-        /// The request.
         request: PeerRequest,
         /// The deadline.
         until: Time,
     },
 }
 
-/// Whether a replica holds the events that a session has seen.
+/// The result of an [`Input::Hold`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Held {
     /// The peer that missing events were pulled from.
     pub from: Option<NodeId>,
-    /// The replica holds all of them.
+    /// The replica holds all requested events.
     pub is_held: bool,
-    /// The peer has answered, whether it had some of them or not.
+    /// The peer replied to the pull, with or without the events.
     pub has_answered: bool,
 }
 
@@ -359,11 +318,11 @@ impl Held {
 pub enum WriteError {
     /// The write itself was refused; nothing has changed.
     Rejected(Rejected),
-    /// This node does not serve the vnode: it does not own it, or its store failed.
+    /// This node does not serve the vnode: the node is not an owner, or the store failed.
     Refused(Refusal),
 }
 
-/// What to write and send for one batch.
+/// The changes to write and the messages to send for a batch.
 #[derive(Debug)]
 pub struct Commit {
     /// Write these as one atomic batch.
@@ -377,6 +336,6 @@ pub struct Commit {
     /// Sync everything written so far in the background, for which no output waits. Then call
     /// [`Replica::handle_sync`](crate::node::replica::Replica::handle_sync).
     pub sync: bool,
-    /// The replica will read this soon.
+    /// Ranges that the vnode manager will read soon, for the driver to prefetch.
     pub read_ahead: Vec<ReadAhead>,
 }

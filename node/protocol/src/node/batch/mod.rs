@@ -1,5 +1,5 @@
-//! A batch of a [`Replica`](crate::node::replica::Replica): what goes in, what comes out, and what
-//! is gathered in between.
+//! The inputs, outputs and working state of a batch of the
+//! [`Replica`](crate::node::replica::Replica).
 
 mod deadlines;
 mod io;
@@ -16,7 +16,7 @@ pub(crate) use read_ahead::rows_of_page;
 use ring::VnodeId;
 use wire::Durability;
 
-/// The current batch, until it is written.
+/// The changes and outputs accumulated for the current batch.
 pub(crate) struct Batch<'a> {
     pub(crate) now: Moment,
     pub(crate) stage: Stage<'a>,
@@ -28,7 +28,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) read_ahead: Vec<ReadAhead>,
     /// The bytes of the rows that writes return.
     pub(crate) read_back_bytes: usize,
-    /// The finds with their tickets. They run when the index entries of this batch are staged.
+    /// Finds and their tickets, deferred until this batch's index entries are staged.
     pub(crate) finds: Vec<(u64, IndexSearch)>,
 }
 
@@ -48,7 +48,6 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Returns what to write and to send.
     pub(crate) fn finish(mut self) -> Commit {
         self.touched.sort_unstable();
         self.touched.dedup();
@@ -58,6 +57,7 @@ impl<'a> Batch<'a> {
             barrier,
             outputs: self.outputs,
             touched: self.touched,
+            // A synced barrier makes the background sync redundant.
             sync: self.sync && barrier < Durability::Synced,
             read_ahead: self.read_ahead,
         }

@@ -1,4 +1,4 @@
-//! Who waits for the current batch, and what they are told if it fails.
+//! The requests that wait for the current batch, and their answers if the batch fails.
 
 use crate::base::messages::{PeerReply, Refusal, StrongError, StrongFailure};
 use crate::node::batch::{Held, Input, Output, WriteError};
@@ -25,7 +25,7 @@ pub(crate) enum Pending {
 }
 
 impl Pending {
-    /// Returns who waits for the answer to an input, if anybody does.
+    /// Returns the request to answer for `input`, or `None` if no answer is expected.
     pub(crate) fn of(input: &Input) -> Option<Self> {
         match input {
             Input::Write { ticket, .. } => Some(Self::Write(*ticket)),

@@ -1,4 +1,4 @@
-//! What an input will make the replica read, so that its driver can read it ahead.
+//! Predicts the store reads that an input will cause, so that the driver can prefetch.
 
 use crate::base::command::{Action, Target};
 use crate::base::keys::{KeyPrefix, data_range, successor};
@@ -9,8 +9,8 @@ use crdt::kinds::Leaf;
 use ring::QBits;
 
 impl Input {
-    /// Calls `visit` with the keys of the rows that are changed, as far as they are known without
-    /// the store, and with what is overwritten in each.
+    /// Calls `visit` with the key of each row that the input changes, and a predicate for the
+    /// versions overwritten there. Skips rows that cannot be known without reading the store.
     pub fn visit_written_rows(&self, mut visit: impl FnMut(&[u8], &Overwrites<'_>)) {
         if let Self::Write { command, .. } = self {
             command.visit_rows(
@@ -57,9 +57,10 @@ impl Input {
         targets.map(|target| &target.prefix).for_each(visit);
     }
 
-    /// Reads what the two methods above name. The replica will meet any error itself.
+    /// Prefetches the scanned keys and the written rows. Errors are ignored, since the vnode
+    /// manager repeats the reads.
     pub fn read_ahead(&self, source: &dyn Source) {
-        // A small key brings its rows along.
+        // Scanning a small key also loads all of its rows.
         self.visit_scanned_keys(|key| drop(ReadAhead::of_key(key).run(source)));
         self.visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
     }
@@ -191,7 +192,7 @@ mod tests {
         assert_eq!(compared.map(|read| read.keys), Some(start..end));
     }
 
-    /// Has entries of a kilobyte without end, and counts those that are read.
+    /// An endless source of 1 KiB entries, which counts the entries read.
     struct Endless(Cell<usize>);
 
     impl Source for Endless {
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_ahead_is_bounded() {
+    fn read_ahead_is_bounded_by_entries_and_bytes() {
         for (entries, read) in [(64, 64), (usize::MAX, 1_024)] {
             let source = Endless(Cell::new(1));
             let ahead = ReadAhead {
