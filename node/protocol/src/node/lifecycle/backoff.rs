@@ -1,8 +1,8 @@
-//! When to retry what has failed, and from when on a failure counts as permanent.
+//! Schedules retries after store errors, and decides when an error counts as permanent.
 //!
-//! Most read errors pass: a disk, or the path to it, may fail for a moment. What cannot be read for
-//! ten seconds counts as damaged. Time alone does not decide that, since a process that was
-//! suspended knows nothing of the time in between: a few attempts must have failed too.
+//! Most read errors are transient: a disk or its connection may fail for a moment. Data that stays
+//! unreadable for ten seconds counts as damaged. Several attempts must have failed too, because
+//! elapsed time proves nothing if the process was suspended.
 //!
 //! ```text
 //!   reads      . . . . . . . . . . . . . . . . . . . . |        .                   .     ...
@@ -11,14 +11,14 @@
 //!              as long again from the start, up to a minute
 //! ```
 //!
-//! Restarts are rarer because each of them adds an actor to the vnode's clock forever.
+//! Restarts are rarer because each restart adds an actor to the vnode's clock forever.
 
 use std::time::Duration;
 
 use crate::base::storage::PERMANENT_AFTER;
 use common::time::Time;
 
-/// Failed attempts in a row.
+/// A series of consecutive failures.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Backoff {
     first: Time,
@@ -29,8 +29,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Counts a failed read or a restart, unless it follows sooner than reads are retried: failures
-    /// that come together are one failure.
+    /// Counts a failed read or a restart. Failures before the next read is due are ignored, so a
+    /// burst counts once.
     pub(crate) fn count(&mut self, now: Time) {
         if now < self.next_read() {
             return;
@@ -57,7 +57,7 @@ impl Backoff {
         self.after(self.age().clamp(SHORTEST_PAUSE, LONGEST_PAUSE))
     }
 
-    /// Has it failed for so long that it counts as damaged?
+    /// Returns true if enough attempts have failed, for long enough, to assume damage.
     pub(crate) fn is_permanent(&self) -> bool {
         self.attempts >= FEWEST_ATTEMPTS && self.age() >= PERMANENT_AFTER
     }
@@ -98,7 +98,7 @@ mod tests {
         Time::at(Duration::from_millis(ms))
     }
 
-    /// The milliseconds at which an attempt is made, if it is made as soon as it is due.
+    /// Returns the times of attempts in milliseconds, when each attempt is made as soon as allowed.
     fn attempts(next: impl Fn(&Backoff) -> Time) -> Vec<u64> {
         let mut backoff = Backoff::default();
         let mut attempts = Vec::new();

@@ -1,4 +1,4 @@
-//! Deleting all that the store has of a vnode.
+//! Deletes all stored data of a vnode.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -11,8 +11,8 @@ use crate::node::lifecycle::verify::{Position, everything_of};
 use ring::{QBits, VnodeId};
 
 impl Vnodes {
-    /// Drops the vnodes that this node does not own any more, those that an earlier process has
-    /// left too. The new owners hold all of them.
+    /// Deletes the vnodes that this node no longer owns, including leftovers of an earlier process.
+    /// The new owners already hold the data.
     pub(crate) fn drop_unowned(&mut self, batch: &mut Batch<'_>) {
         let mut known: BTreeSet<VnodeId> = self.slots.ids().collect();
         if !std::mem::replace(&mut self.has_looked_for_leftovers, true) {
@@ -32,8 +32,8 @@ impl Vnodes {
     }
 }
 
-/// Returns the vnodes of which the store has a checkpoint. One that cannot be read is found at the
-/// next start.
+/// Returns the vnodes that have a checkpoint in the store. After a read error the list is empty,
+/// and leftovers are found at the next start.
 fn stored(source: &dyn Source) -> Vec<VnodeId> {
     let mut found = Vec::new();
     let (from, to) = checkpoint_range();
@@ -44,8 +44,8 @@ fn stored(source: &dyn Source) -> Vec<VnodeId> {
     if scanned.is_ok() { found } else { Vec::new() }
 }
 
-/// Deletes all that the store has of a vnode. All writes wait for the current batch, so hardly
-/// anything is read for that.
+/// Stages the deletion of all of a vnode's data. Reads as little as possible, because all writes
+/// wait for the current batch.
 pub(super) fn delete_all(id: VnodeId, bits: QBits, stage: &mut Stage<'_>) {
     stage.delete(Table::Meta, damaged_key(id));
     for (table, (from, to)) in everything_of(id, bits) {
@@ -53,8 +53,8 @@ pub(super) fn delete_all(id: VnodeId, bits: QBits, stage: &mut Stage<'_>) {
             stage.delete(table, from);
             continue;
         }
-        // Most vnodes have no markers. The store keeps what it knows of a removed range for a
-        // while, and looks at it in each read.
+        // Most vnodes have no markers. Skip empty ranges, because the store keeps a range tombstone
+        // for a while and consults it on every read.
         let is_empty = || {
             stage
                 .range(table, &from, &to, 1)
@@ -66,16 +66,15 @@ pub(super) fn delete_all(id: VnodeId, bits: QBits, stage: &mut Stage<'_>) {
     }
 }
 
-/// Reads all that the store has of a damaged vnode before that is deleted, a number of entries at a
-/// time. If something cannot be read, the disk is broken: filled again, the vnode would soon fail
-/// again.
+/// Reads all of a damaged vnode's data in steps, before the deletion. A read error means that the
+/// disk is broken, and that a refilled vnode would soon fail again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Inspection {
     next: Position,
 }
 
 impl Inspection {
-    /// Reads the next entries, as many as are `left`. Returns whether there may be more.
+    /// Reads entries until the budget `left` is spent. Returns true if there may be more.
     ///
     /// # Errors
     /// When the store cannot be read. The next step tries the same entries.
@@ -110,7 +109,7 @@ mod tests {
     use crate::base::storage::{KeyRange, Visit};
     use ring::{PartitionId, ReplicaCount};
 
-    /// Rows, and the keys from which they were read.
+    /// A source of rows that records the start key of each scan.
     struct Rows {
         keys: Vec<Vec<u8>>,
         value: Vec<u8>,
@@ -139,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn each_step_begins_behind_the_last_one() {
+    fn each_step_resumes_after_the_last_key_read() {
         takes_two_rows_in_each_step(Vec::new(), 2);
     }
 

@@ -1,7 +1,7 @@
-//! Which vnodes of this node can be used, and how the others come back.
+//! Tracks which of this node's vnodes are usable, and recovers the others.
 //!
 //! Every vnode that this node owns has a slot, and so has every hint store. A read error or damaged
-//! bytes cost the vnode that they belong to; all other vnodes continue.
+//! bytes affect only their own vnode; all other vnodes continue.
 //!
 //! ```text
 //!              a read fails                   it fails for ten seconds
@@ -11,8 +11,8 @@
 //!    └─────────── emptied, restarted, filled by the other owners ──────────────┘
 //! ```
 //!
-//! The last way is for owners: a damaged hint store stays as it is. The scrub pass finds damaged
-//! bytes before a request needs them.
+//! Only owned vnodes are refilled; a damaged hint store is left untouched. The scrub pass finds
+//! damaged bytes before a request needs them.
 
 mod backoff;
 mod deletion;

@@ -1,18 +1,18 @@
-//! Damaged vnodes: kept from use, emptied, and filled again by the other owners.
+//! Quarantine: a damaged vnode is taken out of use, emptied, and refilled by the other owners.
 //!
 //! ```text
-//!   damage is found      out of use at once: nothing of it is served, nothing is pulled from it
-//!   next batch           a marker in the store records the damage and each later step for a
-//!   restart an owner compares    does its clock cover all that every owner ever held durably? then
-//!   all its bytes are read once more, step by step: is the disk sound? the end              they
-//!   are deleted, and it starts as an empty vnode and catches up
+//!   damage is found   the vnode stops serving requests and pulls at once
+//!   next batch        a stored marker records the damage and each later step, for restarts
+//!   owners reply      their clocks must cover all that every owner ever held durably
+//!   inspection        all of the vnode's bytes are read once more, in steps, to test the disk
+//!   deletion          the vnode restarts empty and catches up
 //! ```
 //!
-//! "Seen and absent" means deleted. A vnode that lacks a row which its clock holds would make the
-//! other owners delete that row too. So one damaged row counts as the loss of the whole vnode, and
-//! is repaired like a lost disk. What no other owner has is lost with it, as with a lost disk.
-//! While no other owner covers what all owners had, the bytes stay as they are: they may be the
-//! last copy.
+//! An event that is in the clock but not in a row counts as deleted, so a vnode that had lost a row
+//! would make the other owners delete that row too. A single damaged row therefore counts as the
+//! loss of the whole vnode, and is repaired like a lost disk. Writes that no other owner has are
+//! lost. Until the other owners cover the events that all owners once had, the damaged data is left
+//! untouched, since it may be the last copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +27,14 @@ use crdt::Clock;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// A damaged vnode, until it has restarted empty.
+/// The state of a damaged vnode until the empty restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quarantine {
     reason: String,
-    /// Names the question to the other owners.
+    /// Matches the other owners' replies to this quarantine's request.
     nonce: u64,
     remains: Remains,
-    /// What the owners that have answered hold durably.
+    /// The durable clock of each owner that has replied.
     durable: BTreeMap<NodeId, Clock>,
     /// The owners whose last answer was that their vnode is out of use too.
     unused_at: BTreeSet<NodeId>,
@@ -62,39 +62,37 @@ impl Quarantine {
         }
     }
 
-    /// Returns what is damaged, and how.
+    /// Returns a description of the damage.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
     }
 
-    /// Are its bytes being deleted, because other owners have all that must not be lost?
+    /// Returns true if the data is being deleted, because other owners hold all that must survive.
     #[must_use]
     pub fn is_emptying(&self) -> bool {
         self.is_emptying
     }
 
-    /// Returns why its bytes cannot be deleted, if that has failed: an operator has to act.
+    /// Returns the reason if the vnode cannot be emptied. An operator must then intervene.
     #[must_use]
     pub fn stuck(&self) -> Option<&str> {
         self.stuck.as_deref()
     }
 
-    /// Returns the owners whose vnode is out of use too. An owner that has just started serves it
-    /// in a moment. If it is damaged there as well, each waits for the other: an operator has to
-    /// act.
+    /// Returns the owners whose replica is out of use too. That is brief for an owner that has just
+    /// started. If both replicas are damaged, each waits for the other until an operator
+    /// intervenes.
     #[must_use]
     pub fn unused_at(&self) -> &BTreeSet<NodeId> {
         &self.unused_at
     }
 
-    /// May the bytes be deleted? The owners that have answered must hold what every owner ever held
-    /// durably. They must also hold all that was seen here, or every owner must have answered: what
-    /// none of them has is lost with this copy. If the store does not tell any more what this vnode
-    /// had, every owner must have answered.
+    /// Returns true if the other owners hold enough for the damaged data to be deleted.
     fn is_covered(&self, others: &[NodeId]) -> bool {
         let nothing = Clock::default();
         let answers = self.durable.iter();
+        // Former owners and owners with an empty clock do not count as copies.
         let answers = answers.filter(|(node, clock)| others.contains(node) && **clock != nothing);
         let mut count = 0;
         let mut joined = Clock::default();
@@ -107,14 +105,17 @@ impl Quarantine {
         let have_all_answered = others.iter().all(|node| self.durable.contains_key(node));
         match settled {
             Some(settled) => {
+                // Events that every owner once held durably must survive. Other events seen here
+                // are given up only after every owner has replied without them.
                 let covers_seen = seen.as_ref().is_some_and(covers);
                 count > 0 && covers(settled) && (covers_seen || have_all_answered)
             }
+            // The vnode's former contents are unknown, so every other owner must have a copy.
             None => count > 0 && count == others.len(),
         }
     }
 
-    /// Returns the marker in the store: the step, and what is damaged.
+    /// Encodes the stored marker: a byte for the step, then the description of the damage.
     fn marker(&self) -> Vec<u8> {
         let step = if self.is_emptying { EMPTYING } else { FOUND };
         let mut marker = vec![step];
@@ -145,10 +146,10 @@ impl Vnodes {
         }
     }
 
-    /// Puts the vnode into quarantine whose damage made a batch fail. The markers of that batch
-    /// were not written, so they are made again.
+    /// Quarantines the vnode whose damage failed the batch, if any. The batch's markers were not
+    /// written, so all markers are staged again later.
     pub(super) fn handle_failed_batch(&mut self, source: &dyn Source) {
-        // What it has dropped is still there.
+        // Vnodes that the failed batch deleted are still in the store.
         self.has_looked_for_leftovers = false;
         for id in self.damaged_ids() {
             if let Some((damaged, _)) = self.slots.damaged_mut(id) {
@@ -174,7 +175,7 @@ impl Vnodes {
         let (step, reason) = marker.split_first().unwrap_or((&0, &[]));
         let reason = String::from_utf8_lossy(reason).into_owned();
         if let Some(damaged) = self.enter_quarantine(id, reason, source) {
-            // Earlier versions marked what they dropped with a third step.
+            // Earlier releases wrote a third step for dropped vnodes.
             damaged.is_emptying = *step != FOUND;
             damaged.is_marked = true;
         }
@@ -193,7 +194,7 @@ impl Vnodes {
         self.slots.damaged_mut(id).map(|(damaged, _)| damaged)
     }
 
-    /// Returns what the damaged vnodes ask an owner: what does it hold durably?
+    /// Returns the fingerprints with which damaged vnodes request the durable clocks of `peer`.
     pub(crate) fn questions_to(&self, peer: NodeId) -> Vec<Fingerprint> {
         let asking = self.slots.damaged().filter(|(id, damaged)| {
             !damaged.is_emptying && self.topology.other_owners(*id).contains(&peer)
@@ -203,13 +204,13 @@ impl Vnodes {
             .collect()
     }
 
-    /// Has a damaged vnode asked under this nonce?
+    /// Returns true if `nonce` belongs to the current quarantine of vnode `id`.
     pub(crate) fn has_asked(&self, id: VnodeId, nonce: u64) -> bool {
         let damaged = self.slots.damage(id);
         damaged.is_some_and(|damaged| damaged.nonce == nonce)
     }
 
-    /// An owner has told what it holds durably of a vnode that is damaged here.
+    /// Records another owner's durable clock for a vnode that is damaged here.
     pub(crate) fn handle_durable(&mut self, id: VnodeId, from: NodeId, clock: Clock) {
         if let Some((damaged, _)) = self.slots.damaged_mut(id) {
             damaged.durable.insert(from, clock);
@@ -217,8 +218,8 @@ impl Vnodes {
         }
     }
 
-    /// An owner has told that its vnode is out of use too. Its earlier answer does not count any
-    /// more: what it held then may be what is damaged there.
+    /// Records that another owner's replica is out of use too. Discards that owner's earlier clock,
+    /// since the data behind the clock may now be damaged.
     pub(crate) fn handle_unused(&mut self, id: VnodeId, from: NodeId) {
         if let Some((damaged, _)) = self.slots.damaged_mut(id) {
             damaged.durable.remove(&from);
@@ -226,8 +227,8 @@ impl Vnodes {
         }
     }
 
-    /// Takes the next step of damaged vnodes: records them, reads up to `most` of their entries, or
-    /// empties and restarts them. Returns whether there is more to do soon.
+    /// Advances each damaged vnode by a step: storing the marker, inspecting entries (`most` in
+    /// total), or emptying and restarting. Returns true if there is more to do soon.
     pub(crate) fn repair_damaged(&mut self, most: usize, batch: &mut Batch<'_>) -> bool {
         let mut has_more = false;
         let mut left = Budget::step(most);
@@ -256,8 +257,8 @@ impl Vnodes {
         has_more
     }
 
-    /// Deletes a damaged vnode and restarts it. Returns whether it has to read more of it before
-    /// that.
+    /// Continues the inspection of a damaged vnode, and at the end deletes and restarts the vnode.
+    /// Returns true if the inspection made progress but is not finished.
     fn empty(&mut self, id: VnodeId, left: &mut Budget, batch: &mut Batch<'_>) -> bool {
         let bits = self.topology.bits();
         let Some((damaged, _)) = self.slots.damaged_mut(id) else {

@@ -1,11 +1,11 @@
 //! Quiet vnodes, which cost neither work nor traffic.
 //!
-//! A vnode is *quiet* when every other owner has said that it holds the same events durably, and
-//! housekeeping has nothing left to do. It then sleeps until something changes it, or its records
-//! may have expired.
+//! A vnode is *quiet* when every other owner has reported the same durable events, and housekeeping
+//! has nothing left to do. A quiet vnode sleeps until the next change, or until records may have
+//! expired.
 //!
-//! It does not ask the other owners for news either, because they do not agree with it any more
-//! after a write or a restart. So they ask, and their fingerprints wake it.
+//! A sleeping vnode starts no anti-entropy either. After a write or a restart, the other owner no
+//! longer agrees and starts a comparison, whose fingerprint wakes the vnode.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -16,23 +16,23 @@ use common::time::Time;
 use ring::VnodeId;
 
 impl Vnodes {
-    /// Returns the vnodes that serve and may not be quiet, in the order of their ids.
+    /// Returns the serving vnodes that are awake, in id order.
     pub(crate) fn awake(&self) -> impl Iterator<Item = &Vnode> {
         self.awake_from(Bound::Unbounded)
     }
 
-    /// Returns those of them from one on.
+    /// Like [`Self::awake`], but starts at `from`.
     pub(crate) fn awake_from(&self, from: Bound<VnodeId>) -> impl Iterator<Item = &Vnode> {
         self.slots.awake(from)
     }
 
-    /// Visits the same, and those that are out of use: they continue from where they are when they
+    /// Visits the awake vnodes, including unreadable vnodes, whose state carries over to their
     /// restart.
     pub(crate) fn visit_awake(&mut self, visit: impl FnMut(&mut Vnode)) {
         self.slots.visit_awake(visit);
     }
 
-    /// Lets a vnode sleep if it is quiet.
+    /// Puts a quiet vnode to sleep, with alarms for the next sweeps of versions and records.
     pub(crate) fn sleep_if_quiet(&mut self, id: VnodeId, limits: &Limits) {
         if let Some(vnode) = self.get(&id).filter(|vnode| vnode.is_quiet()) {
             let watched = vnode.next_sweep_ms();
@@ -43,7 +43,6 @@ impl Vnodes {
         }
     }
 
-    /// Wakes all vnodes.
     pub(crate) fn wake_all(&mut self) {
         self.slots.wake_all();
     }

@@ -1,12 +1,12 @@
 //! The scrub pass: checks all stored bytes, so that damage is found before a request needs them.
 //!
 //! ```text
-//!   a round        one vnode after the other, each from its first entry to its last
-//!   beside it      the vnodes of which something could not be read: one at a time
+//!   the round    every vnode in turn, from the first entry to the last
+//!   suspects     vnodes that had a read error, checked in turn alongside the round
 //! ```
 //!
-//! A read error does not stop the round. Beside it, the pass stays at the unreadable entry until it
-//! can be read, or until the error is permanent: then the vnode counts as damaged.
+//! A read error does not stop the round. The vnode becomes a suspect, and the unreadable entry is
+//! retried until the read succeeds or the error is permanent. The vnode then counts as damaged.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -21,13 +21,13 @@ use ring::VnodeId;
 /// How far the scrub pass has come.
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
-    /// What the round checks next.
+    /// The vnode and position that the round checks next.
     round: Option<(VnodeId, Option<Position>)>,
-    /// The vnodes of which something could not be read, each with what is checked next.
+    /// The vnodes that had a read error, each with the position to check next.
     suspects: BTreeMap<VnodeId, Option<Position>>,
-    /// The next suspect: this one, or the first behind it.
+    /// The lower bound for the id of the next suspect to check.
     next_suspect: Option<Bound<VnodeId>>,
-    /// The failures to read that suspect at its position.
+    /// The failed reads at the current suspect's position.
     backoff: Backoff,
     /// The vnodes that the round has finished since this was last emptied.
     pub(super) checked: Vec<VnodeId>,
@@ -36,7 +36,7 @@ pub(crate) struct Pass {
 }
 
 impl Pass {
-    /// Checks a vnode soon: something of it could not be read.
+    /// Schedules an early check of a vnode that had a read error.
     pub(crate) fn suspect(&mut self, id: VnodeId) {
         self.suspects.entry(id).or_default();
     }
@@ -63,13 +63,14 @@ impl Pass {
             if self.round.is_none() {
                 self.completed = now;
             }
+            // Continue only at the start of another vnode, so that small vnodes share a step.
             if error.is_some() || left == 0 || !matches!(self.round, Some((_, None))) {
                 return Ok(error);
             }
         }
     }
 
-    /// Returns the vnode within which the round is, if that takes several steps.
+    /// Returns the vnode that the round has partly checked, if any.
     pub(crate) fn current(&self) -> Option<VnodeId> {
         self.round
             .as_ref()
@@ -82,7 +83,7 @@ impl Pass {
         self.round = Some((id, None));
     }
 
-    /// Returns what the round reads next, if that is in the current vnode.
+    /// Returns the range to prefetch for the round. `None` between vnodes.
     pub(crate) fn upcoming(
         &self,
         rows: usize,
@@ -127,7 +128,7 @@ impl Pass {
         }
     }
 
-    /// Returns the suspect to check, and from where on: the last one until it is done with.
+    /// Returns the suspect and position to check. Stays with a suspect until the check is complete.
     fn choose_suspect(
         &mut self,
         vnodes: &Slots<Vnode, Quarantine>,
@@ -158,13 +159,13 @@ impl Pass {
         let Some(id) = first(vnodes, from.unwrap_or(Bound::Unbounded)) else {
             return Ok(None);
         };
-        // If that vnode is gone, the next one is checked from its first entry on.
+        // If that vnode is gone, start at the beginning of the next vnode.
         let position = at.filter(|(of, _)| *of == id).and_then(|(_, at)| at);
         let mut read_error = None;
         let next = match verify(id, position.clone(), rows, vnodes, source) {
             Ok(next) => next,
             Err(error @ SourceError::Unreadable { .. }) => {
-                // The rest of this vnode is checked beside the round.
+                // The rest of this vnode is checked as a suspect, while the round moves on.
                 self.suspects.entry(id).or_insert(position);
                 read_error = Some(error.to_string());
                 None
@@ -183,8 +184,8 @@ impl Pass {
     }
 }
 
-/// Checks the next entries of a vnode. If the rights of a bounded counter are among them, the vnode
-/// compares them soon, since no change of theirs may ever lead to that.
+/// Checks the next entries of a vnode. Bounded counters found on the way are scheduled for a
+/// comparison of rights, which an idle counter might otherwise never get.
 fn verify(
     id: VnodeId,
     position: Option<Position>,
@@ -211,10 +212,10 @@ fn verify(
     Ok(next)
 }
 
-/// Returns the first vnode from one on that can be checked.
+/// Returns the first vnode that can be checked, starting at `from`.
 fn first(vnodes: &Slots<Vnode, Quarantine>, from: Bound<VnodeId>) -> Option<VnodeId> {
     vnodes.first_known(from).map(|(id, _)| id)
 }
 
-/// To seek all ranges of a vnode takes about as long as to read this many rows.
+/// The cost of seeking to all ranges of a vnode, in row reads.
 const ROWS_PER_VNODE: usize = 256;

@@ -1,7 +1,7 @@
-//! The slots of vnodes: each one is serving, unreadable or damaged.
+//! The slots that hold vnodes. A vnode is serving, unreadable or damaged.
 //!
-//! Background work visits only the vnodes that are *awake*. Whatever may change a vnode wakes it,
-//! so no caller has to remember that.
+//! Background work visits only the vnodes that are *awake*. Mutable access wakes a vnode
+//! automatically, so callers cannot forget to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,11 +9,11 @@ use std::ops::Bound;
 use crate::node::lifecycle::Backoff;
 use ring::VnodeId;
 
-/// A slot for each vnode of one kind: `T` is the vnode in use, `D` what is known of a damaged one.
+/// A slot for each vnode. `T` is a serving vnode, and `D` is the state kept for a damaged vnode.
 #[derive(Debug)]
 pub(crate) struct Slots<T, D> {
     slots: BTreeMap<VnodeId, Slot<T, D>>,
-    /// The vnodes that could not be read. Usually there is none, and each batch looks for them.
+    /// An index of the unreadable slots. Usually empty, but consulted for every batch.
     unreadable: BTreeSet<VnodeId>,
     awake: BTreeSet<VnodeId>,
 }
@@ -23,35 +23,35 @@ pub(crate) struct Slots<T, D> {
 struct Slot<T, D> {
     state: State<T, D>,
     backoff: Backoff,
-    /// It is in the set of those that are awake, which saves each write a search there.
+    /// If true, the vnode is already in the `awake` set, which saves each write a lookup.
     is_awake: bool,
 }
 
 #[derive(Debug)]
 enum State<T, D> {
-    /// Reads and writes go to it. It is boxed since it outlives this state.
+    /// The vnode takes reads and writes. Boxed, because the vnode outlives this state.
     Serving(Box<T>),
     Unreadable(Unreadable<T>),
     Damaged(D),
 }
 
-/// A vnode of which something could not be read. It is out of use until it has restarted.
+/// A vnode that had a read error, and is out of use until a restart succeeds.
 #[derive(Debug)]
 pub struct Unreadable<T> {
     reason: String,
-    /// The vnode as it was when it served last; `None` if it has not served since the node started.
+    /// The vnode's last serving state. `None` if the vnode has not served since the node started.
     before: Option<Box<T>>,
 }
 
 impl<T> Unreadable<T> {
-    /// Returns what could not be read.
+    /// Returns a description of the read error.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
     }
 
-    /// Has it served since the node started? If so, the scrub pass finds out whether the error is
-    /// permanent; if not, only the restart is retried.
+    /// Returns true if the vnode has served since the node started. If so, the scrub pass finds out
+    /// whether the error is permanent; otherwise only the restart is retried.
     #[must_use]
     pub fn has_served(&self) -> bool {
         self.before.is_some()
@@ -74,7 +74,7 @@ impl<T, D> Slots<T, D> {
         self.slots.get(id)?.serving()
     }
 
-    /// Returns a vnode that serves, and wakes it.
+    /// Wakes and returns a serving vnode.
     pub(crate) fn get_mut(&mut self, id: &VnodeId) -> Option<&mut T> {
         let slot = self.slots.get_mut(id)?;
         let State::Serving(vnode) = &mut slot.state else {
@@ -86,7 +86,7 @@ impl<T, D> Slots<T, D> {
         Some(vnode)
     }
 
-    /// Returns the vnodes that serve and are awake, from one on.
+    /// Returns the serving vnodes that are awake, starting at `from`.
     pub(crate) fn awake(&self, from: Bound<VnodeId>) -> impl Iterator<Item = &T> {
         let ids = self.awake.range((from, Bound::Unbounded));
         ids.filter_map(|id| self.get(id))
@@ -105,7 +105,7 @@ impl<T, D> Slots<T, D> {
         }
     }
 
-    /// Has background work visit a vnode again.
+    /// Includes a vnode in background work again.
     pub(crate) fn wake(&mut self, id: VnodeId) {
         if let Some(slot) = self.slots.get_mut(&id) {
             slot.is_awake = true;
@@ -113,12 +113,11 @@ impl<T, D> Slots<T, D> {
         }
     }
 
-    /// Does the same for all vnodes.
     pub(crate) fn wake_all(&mut self) {
         self.awake.extend(self.slots.keys());
     }
 
-    /// Leaves a vnode out of background work until it is woken.
+    /// Excludes a vnode from background work until the next wake-up.
     pub(crate) fn sleep(&mut self, id: VnodeId) {
         self.awake.remove(&id);
         if let Some(slot) = self.slots.get_mut(&id) {
@@ -137,7 +136,7 @@ impl<T, D> Slots<T, D> {
         self.slots.values().filter_map(Slot::serving)
     }
 
-    /// Returns all vnodes that serve, and wakes them.
+    /// Wakes all vnodes, and returns the serving vnodes.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.wake_all();
         let slots = self.slots.values_mut();
@@ -147,8 +146,8 @@ impl<T, D> Slots<T, D> {
         })
     }
 
-    /// Returns the vnode of the first slot from one on whose stored bytes can be checked: it
-    /// serves, or has served.
+    /// Returns the first vnode, starting at `from`, whose stored bytes can be checked: a serving
+    /// vnode, or an unreadable vnode that has served before.
     pub(crate) fn first_known(&self, from: Bound<VnodeId>) -> Option<(VnodeId, &T)> {
         let mut slots = self.slots.range((from, Bound::Unbounded));
         slots.find_map(|(&id, slot)| match &slot.state {
@@ -188,7 +187,7 @@ impl<T, D> Slots<T, D> {
             })
     }
 
-    /// Returns what is known of a damaged vnode, and the failures to empty it.
+    /// Returns a damaged vnode's state, and the backoff for emptying the vnode.
     pub(crate) fn damaged_mut(&mut self, id: VnodeId) -> Option<(&mut D, &mut Backoff)> {
         let slot = self.slots.get_mut(&id)?;
         match &mut slot.state {
@@ -197,12 +196,12 @@ impl<T, D> Slots<T, D> {
         }
     }
 
-    /// Is there a slot for this vnode, in use or not?
+    /// Returns true if the vnode has a slot, in any state.
     pub(crate) fn contains(&self, id: VnodeId) -> bool {
         self.slots.contains_key(&id)
     }
 
-    /// Returns what is known of a damaged vnode.
+    /// Returns a damaged vnode's state.
     pub(crate) fn damage(&self, id: VnodeId) -> Option<&D> {
         match &self.slots.get(&id)?.state {
             State::Damaged(damaged) => Some(damaged),
@@ -215,7 +214,6 @@ impl<T, D> Slots<T, D> {
         self.slots.keys().copied()
     }
 
-    /// Returns how many slots there are.
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
@@ -225,24 +223,25 @@ impl<T, D> Slots<T, D> {
         self.slots.get_mut(&id).map(|slot| &mut slot.backoff)
     }
 
-    /// Puts a vnode to use. Its failures are remembered: it may fail again soon.
+    /// Puts a vnode into service. The backoff is kept, since the vnode may fail again soon.
     pub(crate) fn serve(&mut self, id: VnodeId, vnode: T) {
         self.set(id, State::Serving(Box::new(vnode)));
     }
 
-    /// Takes a vnode out of use until it can be read. `before` is the vnode that served last.
+    /// Takes a vnode out of use after a read error. `before` is the vnode that served last.
     pub(crate) fn set_unreadable(&mut self, id: VnodeId, reason: String, before: Option<Box<T>>) {
         self.set(id, State::Unreadable(Unreadable { reason, before }));
     }
 
-    /// Takes a vnode out of use because it is damaged. From now on its failures are those to empty
-    /// it.
+    /// Takes a damaged vnode out of use. Resets the backoff, which from now on counts failed
+    /// attempts to empty the vnode.
     pub(crate) fn set_damaged(&mut self, id: VnodeId, damaged: D) {
         self.slots.remove(&id);
         self.set(id, State::Damaged(damaged));
     }
 
-    /// Takes the vnode that served last out of its slot, so that it can be replaced.
+    /// Takes the vnode that served last, and leaves the slot unreadable until a replacement is set.
+    /// A damaged slot is unchanged.
     pub(crate) fn take(&mut self, id: VnodeId) -> Option<Box<T>> {
         let slot = self.slots.get_mut(&id)?;
         let empty = State::Unreadable(Unreadable {
@@ -262,7 +261,6 @@ impl<T, D> Slots<T, D> {
         }
     }
 
-    /// Removes a slot.
     pub(crate) fn remove(&mut self, id: VnodeId) {
         self.slots.remove(&id);
         self.unreadable.remove(&id);

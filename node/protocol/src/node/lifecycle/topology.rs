@@ -15,7 +15,7 @@ pub(crate) struct Topology {
     node: NodeId,
     shard: Shard,
     bits: QBits,
-    /// `None` until the node has been told.
+    /// `None` until the first ring arrives.
     ring: Option<Ring>,
     /// The nodes in other regions.
     distant: BTreeSet<NodeId>,
@@ -39,50 +39,47 @@ impl Topology {
         }
     }
 
-    /// Returns this node.
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Returns which of the node's vnodes are meant here.
+    /// Returns the shard that this vnode manager serves.
     pub(crate) fn shard(&self) -> Shard {
         self.shard
     }
 
-    /// Returns into how many partitions the ring is cut.
+    /// Returns the number of token bits that select a partition.
     pub(crate) fn bits(&self) -> QBits {
         self.bits
     }
 
-    /// Returns the ring, once this node has been told.
     pub(crate) fn ring(&self) -> Option<&Ring> {
         self.ring.as_ref()
     }
 
-    /// May a vnode have strong keys?
+    /// Returns true if the vnode may hold strong keys.
     pub(crate) fn is_strong(&self, id: VnodeId) -> bool {
         self.strong.counts.contains(&id.n)
     }
 
-    /// Has this node been told who owns what?
+    /// Returns true once the ring is known.
     pub(crate) fn is_known(&self) -> bool {
         self.ring.is_some()
     }
 
-    /// Returns the other nodes that own a vnode in any live layout. Removed ones do not
-    /// count.
+    /// Like [`Self::all_owners`], but without this node.
     pub(crate) fn other_owners(&self, id: VnodeId) -> Vec<NodeId> {
         let others = self.all_owners(id).into_iter();
         others.filter(|&node| node != self.node).collect()
     }
 
-    /// Returns all nodes that own a vnode in any live layout. Removed ones do not count.
+    /// Returns the owners of a vnode in all live layouts, except for removed nodes.
     pub(crate) fn all_owners(&self, id: VnodeId) -> Vec<NodeId> {
         let ring = self.ring.as_ref();
         ring.map_or_else(Vec::new, |ring| ring.all_owners(id.n, id.partition))
     }
 
-    /// Returns the owners in this region that reads of a vnode ask. Removed ones do not count.
+    /// Returns the owners in this region that serve reads of a vnode, except for removed nodes.
     pub(crate) fn local_read_owners(&self, id: VnodeId) -> Vec<NodeId> {
         let Some(ring) = &self.ring else {
             return Vec::new();
@@ -122,7 +119,7 @@ impl Topology {
         &self.distant
     }
 
-    /// Is a node in another region?
+    /// Returns true if `node` is in another region.
     pub(crate) fn is_distant(&self, node: NodeId) -> bool {
         self.distant.contains(&node)
     }
@@ -133,7 +130,7 @@ impl Topology {
         ring.map_or_else(Vec::new, |ring| ring.distant_owners(self.node, id))
     }
 
-    /// Returns the first owner of a vnode. `None` while the ring changes.
+    /// Returns a vnode's first owner. `None` during a ring change, or if that owner was removed.
     pub(crate) fn stable_first_owner(&self, id: VnodeId) -> Option<NodeId> {
         let ring = self.ring.as_ref()?;
         let is_at_rest = ring.oldest() == ring.newest().id();
@@ -141,7 +138,7 @@ impl Topology {
         Some(owners.first()).filter(|first| !ring.is_removed(*first))
     }
 
-    /// Does any live layout give this node a vnode?
+    /// Returns true if any live layout assigns the vnode to this node.
     pub(crate) fn is_owner(&self, id: VnodeId) -> bool {
         let live = self.ring.iter();
         let mut lists = live.flat_map(|ring| ring.live_owners(id.n, id.partition));
@@ -159,8 +156,8 @@ impl Topology {
         others.collect()
     }
 
-    /// Is this node being given a vnode, and has to fill it? Whatever it still has of the vnode may
-    /// be old.
+    /// Returns true if this node must fill the vnode in the current phase of a ring change. Any
+    /// data that the node still has for the vnode may be stale.
     pub(crate) fn is_filling(&self, id: VnodeId) -> bool {
         let is_changing = |ring: &Ring| ring.is_changing(id.n, id.partition);
         matches!(self.phase, Phase::Fill(_))
@@ -168,8 +165,8 @@ impl Topology {
             && self.ring.as_ref().is_some_and(is_changing)
     }
 
-    /// Does a vnode fetch data that a change of the ring gives this node? It begins with that as
-    /// soon as the node knows the new layout, before the phase of filling.
+    /// Returns true if the vnode is fetching data that a ring change assigns to this node. Fetching
+    /// starts as soon as the node knows the new layout, before the fill phase.
     pub(crate) fn is_receiving(&self, vnode: &Vnode) -> bool {
         let id = vnode.id();
         let is_given = |ring: &Ring| {
@@ -182,7 +179,7 @@ impl Topology {
         }
     }
 
-    /// Has an owner of a vnode been removed, so that the vnode has fewer copies than it should?
+    /// Returns true if the vnode is under-replicated because an owner was removed.
     pub(crate) fn lacks_copy(&self, id: VnodeId) -> bool {
         self.ring.as_ref().is_some_and(|ring| {
             let mut lists = ring.live_owners(id.n, id.partition);
@@ -190,14 +187,15 @@ impl Topology {
         })
     }
 
-    /// Does the ring change, and have all nodes filled their new vnodes? Then some wait to leave
-    /// theirs until everything in them is on the disks of the new owners.
+    /// Returns true if the ring is changing and all nodes have filled their new vnodes. The old
+    /// owners are then waiting for their data to be durable at the new owners.
     pub(crate) fn is_handing_over(&self) -> bool {
         let is_changing = |ring: &Ring| ring.oldest() != ring.newest().id();
         self.are_filled && self.ring.as_ref().is_some_and(is_changing)
     }
 
-    /// Is this node leaving a vnode? One that it left in an earlier step may still be on its disk.
+    /// Returns true if this node gives up the vnode in the current phase. False for a vnode that
+    /// was given up in an earlier step and is still on disk.
     pub(crate) fn is_leaving(&self, id: VnodeId) -> bool {
         matches!(self.phase, Phase::Leave(_)) && !self.is_new_owner(id) && self.is_owner(id)
     }
@@ -207,7 +205,7 @@ impl Topology {
         match phase {
             Phase::Fill(_) => self.are_filled = false,
             Phase::Leave(_) => self.are_filled = true,
-            // Before the phase of leaving or after it.
+            // Idle occurs both before and after the leave phase, so keep the flag.
             Phase::Idle => {}
         }
     }

@@ -19,18 +19,18 @@ use ring::{QBits, VnodeId};
 /// The first entry of a vnode that has not been looked at yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// In which of the vnode's ranges it lies.
+    /// An index into the vnode's key ranges.
     pub(super) range: usize,
-    /// Its key, or the one before which it lies.
+    /// The inclusive key at which to resume.
     pub(super) key: Vec<u8>,
 }
 
-/// Entries that are sound.
+/// The result of a verification step that found no damage.
 #[derive(Debug, Default)]
 pub(super) struct Verified {
     /// Where to continue; `None` if all entries have been checked.
     pub(super) next: Option<Position>,
-    /// The rows of bounded counters among them.
+    /// The bounded counters' rows among the checked entries.
     pub(super) rights: Vec<RowKey>,
     /// How many entries were checked.
     pub(super) entries: usize,
@@ -50,8 +50,8 @@ impl Verifier {
         }
     }
 
-    /// Checks whether the next `limit` entries, or 1 MiB of them, can be read and are sound. Starts
-    /// with what the vnode needs in order to restart: without that it is out of use.
+    /// Checks that the next `limit` entries, up to 1 MiB, are readable and intact. The entries
+    /// needed for a restart come first, because the vnode is unusable without them.
     ///
     /// # Errors
     /// An entry is damaged, or the store cannot be read.
@@ -92,7 +92,7 @@ impl Verifier {
         })
     }
 
-    /// Returns what [`Self::verify`] reads from a position on.
+    /// Returns the range that [`Self::verify`] will read from `position`.
     pub(super) fn upcoming(&self, position: &Position, entries: usize) -> Option<ReadAhead> {
         let (table, (_, end)) = self.verified_ranges().nth(position.range)?;
         let keys = position.key.clone()..end;
@@ -110,8 +110,8 @@ impl Verifier {
     }
 }
 
-/// Returns the ranges in which the store has entries of a vnode, except for the marker that it is
-/// damaged. What the vnode needs in order to restart comes last.
+/// Returns all key ranges of a vnode, except for the damage marker. The entries needed for a
+/// restart come last.
 pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 21] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
     [
@@ -145,7 +145,7 @@ fn only(key: Vec<u8>) -> Bounds {
     (key, end)
 }
 
-/// Checks one entry. Returns its key if it is a row.
+/// Checks that an entry decodes; metadata and hints are not decoded. Returns the key of a row.
 fn check(table: Table, key: &[u8], value: &[u8]) -> Result<Option<RowKey>, SourceError> {
     let corrupt = |error| SourceError::corrupt(key, error);
     match table {

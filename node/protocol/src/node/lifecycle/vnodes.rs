@@ -1,18 +1,17 @@
-//! The vnodes that this node owns: how they are read and changed, and what a read error costs.
+//! Access to the vnodes that this node owns, and recovery from read errors.
 //!
-//! | what fails | what it costs |
+//! | failure | consequence |
 //! |---|---|
 //! | a read | the request is refused; nothing has changed, and the vnode goes on |
-//! | a change | the request is refused, and the vnode restarts: it remembers half of the change |
+//! | a change | the request is refused, and the vnode restarts to discard the partial change |
 //! | the restart | the vnode is out of use until it can be read |
 //!
 //! A disk usually fails for a moment or for a few blocks, so a restart follows at once. Each
 //! restart adds an actor to the vnode's clock forever: a vnode that keeps failing restarts more and
 //! more rarely ([`Backoff`](crate::node::lifecycle::backoff::Backoff)).
 //!
-//! While a vnode is out of use its bytes stay as they are, and peers are told that its store
-//! failed, not that it belongs to another node. The scrub pass finds out whether the error is
-//! permanent.
+//! The data of an unreadable vnode is left untouched, and peers get a storage error rather than
+//! "not an owner". The scrub pass finds out whether the error is permanent.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +45,7 @@ pub(crate) struct Vnodes {
     dropped: DroppedBuckets,
     /// The last shutdown may have lost acknowledged writes: the machine crashed.
     may_lack_writes: bool,
-    /// It was checked whether an earlier process has left vnodes that this node does not own.
+    /// The store has been searched for unowned vnodes left by an earlier process.
     pub(super) has_looked_for_leftovers: bool,
     pub(super) random: fastrand::Rng,
     pub(crate) pass: Pass,
@@ -54,13 +53,13 @@ pub(crate) struct Vnodes {
     pub(crate) field_indexes: FieldIndexes,
     /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
     pub(super) alarms: BTreeSet<(u64, VnodeId)>,
-    /// The same for their records, which age by the steady clock.
+    /// When to wake quiet vnodes to expire records, which age by the steady clock.
     pub(super) record_alarms: BTreeSet<(Time, VnodeId)>,
     /// How many vnodes have been put into quarantine since the node started.
     pub(super) quarantines: u64,
     /// The damage that failed the current batch.
     pub(super) damage: Option<(VnodeId, String)>,
-    /// The last read error, until it is logged.
+    /// The last read error that has not been logged yet.
     pub(super) read_error: Option<String>,
     /// The vnodes with strong keys that have started since this was last emptied.
     pub(crate) started: Vec<VnodeId>,
@@ -96,7 +95,7 @@ impl Vnodes {
         }
     }
 
-    /// Is there enough free disk space for writes that grow the store?
+    /// Returns true if there is enough free disk space for writes that grow the store.
     pub(crate) fn takes_growth(&self) -> bool {
         self.conditions.room.takes_growth()
     }
@@ -106,7 +105,7 @@ impl Vnodes {
         self.slots.get(id)
     }
 
-    /// Returns a vnode that serves, and wakes it.
+    /// Wakes and returns a serving vnode.
     pub(crate) fn get_mut(&mut self, id: &VnodeId) -> Option<&mut Vnode> {
         self.slots.get_mut(id)
     }
@@ -131,7 +130,7 @@ impl Vnodes {
         self.slots.len()
     }
 
-    /// Returns the vnodes that are out of use until they can be read.
+    /// Returns the vnodes that are out of use after a read error.
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
         self.slots.unreadable()
     }
@@ -141,7 +140,7 @@ impl Vnodes {
         &self.dropped
     }
 
-    /// Has all vnodes hide the rows of these buckets from now on, and delete them.
+    /// Makes all vnodes hide, and eventually delete, the rows of the `dropped` buckets.
     pub(crate) fn set_dropped(&mut self, dropped: DroppedBuckets, batch: &mut Batch<'_>) {
         for id in self.keys().copied().collect::<Vec<_>>() {
             if let Some(vnode) = self.slots.get_mut(&id) {
@@ -167,7 +166,7 @@ impl Vnodes {
         self.read_error.take()
     }
 
-    /// Returns why a vnode that does not serve does not: it is damaged, unreadable, or not owned.
+    /// Returns the refusal for a vnode that is not serving: damaged, unreadable or not owned.
     pub(crate) fn refusal(&self, id: VnodeId) -> Refusal {
         if !self.topology.is_owner(id) {
             Refusal::NotOwner
@@ -180,8 +179,8 @@ impl Vnodes {
         }
     }
 
-    /// Lets a vnode change what is stored. If something cannot be read, none of its changes are
-    /// staged, the vnode restarts, and the request is refused with the inner error.
+    /// Runs `change` on a vnode atomically. After a read error nothing is staged, the vnode
+    /// restarts, and the inner result is a refusal.
     ///
     /// # Errors
     /// The vnode is damaged, which fails the batch.
@@ -196,6 +195,7 @@ impl Vnodes {
             return Ok(Err(self.refusal(id)));
         };
         let (done, changes) = {
+            // A nested stage keeps a half-finished change out of the batch.
             let mut own = Stage::new(&batch.stage);
             let done = change(vnode, limits, &mut own);
             (done, own.into_changes())
@@ -206,6 +206,7 @@ impl Vnodes {
                 Ok(Ok(done))
             }
             Err(error @ SourceError::Unreadable { .. }) => {
+                // The vnode's memory may already reflect part of the discarded change.
                 self.restart(id, &error, batch);
                 Ok(Err(Refusal::Storage))
             }
@@ -238,7 +239,7 @@ impl Vnodes {
         }
     }
 
-    /// Has the scrub pass check a vnode soon: something of it could not be read.
+    /// Makes the scrub pass check a vnode soon, after a read error.
     pub(crate) fn suspect(&mut self, id: VnodeId) {
         self.pass.suspect(id);
     }
@@ -257,13 +258,13 @@ impl Vnodes {
         Ok(())
     }
 
-    /// Returns what the scrub pass reads next.
+    /// Returns the range that the scrub pass reads next.
     pub(crate) fn next_to_verify(&self, rows: usize) -> Option<ReadAhead> {
         self.pass.upcoming(rows, &self.slots)
     }
 
-    /// Starts the vnodes that this node owns and does not have yet. Those of `new_counts` have
-    /// never acknowledged a write, so they have nothing to catch up on.
+    /// Starts the owned vnodes that have no slot yet. Vnodes whose replica count is in `new_counts`
+    /// have never acknowledged a write, and need not catch up.
     pub(crate) fn start_new(
         &mut self,
         owned: &BTreeSet<VnodeId>,
@@ -283,7 +284,7 @@ impl Vnodes {
         }
     }
 
-    /// Makes all vnodes catch up as those on an empty disk do, unless they already do.
+    /// Makes every vnode catch up as after a lost disk, unless the vnode is already doing so.
     pub(crate) fn catch_up_after_loss(&mut self, batch: &mut Batch<'_>) {
         batch.barrier = Durability::Synced;
         for id in self.owned().collect::<Vec<_>>() {
@@ -296,8 +297,7 @@ impl Vnodes {
         }
     }
 
-    /// Restarts every vnode from the store after a batch has failed: what the vnodes remember may
-    /// not be stored.
+    /// Reloads every serving vnode after a failed batch, since memory may be ahead of the store.
     pub(crate) fn restart_all(&mut self, now: Time, source: &dyn Source) {
         self.indexes = Indexes::default();
         self.field_indexes.review();
@@ -309,7 +309,7 @@ impl Vnodes {
         }
     }
 
-    /// Restarts the vnodes that could not be read, if it is time to try that again.
+    /// Restarts the unreadable vnodes whose backoff has elapsed.
     pub(crate) fn restart_unreadable(&mut self, batch: &mut Batch<'_>) {
         let now = batch.now.time;
         if self.next_restart().is_none_or(|next| now < next) {
@@ -323,7 +323,7 @@ impl Vnodes {
             }
             match self.start(id, now, &batch.stage) {
                 Some(vnode) => self.serve(vnode, batch),
-                // Readers must not see a vnode any more that turns out to be damaged.
+                // Readers must stop seeing a vnode that turns out to be damaged.
                 None => batch.touched.push(id),
             }
         }
@@ -337,7 +337,7 @@ impl Vnodes {
         next.filter(|_| self.conditions.room.takes_writes())
     }
 
-    /// Returns what a vnode starts with: an actor that has never existed.
+    /// Returns the parameters for starting a vnode. A fresh nonce gives the vnode a new actor.
     pub(crate) fn vnode_setup(&mut self, may_lack_writes: bool) -> VnodeSetup {
         VnodeSetup {
             node: self.topology.node(),
@@ -357,8 +357,8 @@ impl Vnodes {
         self.restart_unreadable(batch);
     }
 
-    /// Starts a vnode from the store, in place of the one that served last. Returns `None` if it is
-    /// damaged or cannot be read; its slot says so then.
+    /// Loads a vnode from the store to replace the vnode that served last. On failure, marks the
+    /// slot as damaged or unreadable and returns `None`.
     fn start(&mut self, id: VnodeId, now: Time, source: &dyn Source) -> Option<Vnode> {
         let before = self.slots.take(id);
         let is_catching_up = before.as_deref().is_some_and(Vnode::is_catching_up);
@@ -380,7 +380,8 @@ impl Vnodes {
         }
     }
 
-    /// Loads a vnode. Puts it into quarantine if it is damaged, or was when the node stopped.
+    /// Loads a vnode. If there is damage or a stored damage marker, quarantines the vnode and
+    /// returns `None`.
     fn load(
         &mut self,
         id: VnodeId,
@@ -449,7 +450,7 @@ impl Vnodes {
         self.suspect(id);
     }
 
-    /// Does a vnode with strong keys not vote yet?
+    /// Returns true if the vnode may hold strong keys but cannot vote yet.
     pub(crate) fn recovers_votes(&self, vnode: &Vnode) -> bool {
         self.topology.is_strong(vnode.id()) && !vnode.is_voter()
     }

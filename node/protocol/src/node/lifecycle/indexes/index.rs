@@ -1,8 +1,9 @@
 //! The index of one vnode, and the passes over its rows.
 //!
-//! A pass counts the rows of each bucket, and adds the entries that are missing. At its end, the
-//! buckets with an eighth of the rows leave the index: to scan is cheaper for them, and their
-//! writes save the entry. A bucket that has become small returns, and is complete one pass later.
+//! A pass counts the rows of each bucket, and adds the entries that are missing. When the pass
+//! ends, buckets with at least an eighth of the rows leave the index: scanning is cheaper for such
+//! buckets, and writes save the entry. A bucket that has shrunk is indexed again, and its entries
+//! are complete one pass later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -26,12 +27,12 @@ pub(super) struct Index {
     vnode: VnodeId,
     /// The buckets whose writes get no entries. `None` for all.
     large: Option<Buckets>,
-    /// The buckets for which readers scan, as the store has it. `None` for all.
+    /// The buckets that readers must scan for, as recorded in the stored marker. `None` for all.
     incomplete: Option<Buckets>,
     pass: Option<Pass>,
     /// The rows at the last pass; `None` before the first.
     rows: Option<usize>,
-    /// The changes since that pass began. One that needs an entry counts [`SHARE`] times.
+    /// Row changes since the last pass began. A change to an indexed row counts [`SHARE`] times.
     changes: usize,
     /// Rows of dropped buckets may be left.
     pub(super) may_have_dropped: bool,
@@ -72,18 +73,18 @@ impl Index {
         }
     }
 
-    /// Is a pass under way, or have enough rows changed to pay for one?
+    /// Returns true if a pass is running, is urgent, or is justified by the number of changes.
     pub(super) fn is_due(&self, limits: &Limits) -> bool {
         let rows = self.rows.unwrap_or(0).max(limits.rows_of_large_bucket);
         self.pass.is_some() || self.is_urgent() || self.changes >= SHARE * rows
     }
 
-    /// Does a purge or a small bucket wait for the next steps?
+    /// Returns true if a purge is pending or a small bucket may still lack entries.
     pub(super) fn is_urgent(&self) -> bool {
         self.may_have_dropped || self.large.is_none() || self.large != self.incomplete
     }
 
-    /// May a dropped bucket have rows that the index does not show?
+    /// Returns true if a dropped bucket may have rows that are not indexed.
     pub(super) fn misses_any(&self, dropped: &DroppedBuckets) -> bool {
         !dropped.is_empty()
             && self
@@ -131,7 +132,8 @@ impl Index {
         Ok(0)
     }
 
-    /// Takes the next step of a pass. Returns how many rows it has read, or their equivalent.
+    /// Runs the next step of a pass. Returns the number of rows read, or the whole `rows_at_once`
+    /// if the budget ran out.
     pub(super) fn step(
         &mut self,
         bits: QBits,
@@ -189,7 +191,7 @@ impl Index {
     ) -> Result<(), SourceError> {
         let rows: usize = pass.counts.values().sum();
         let is_large = |(bucket, count): &(&BucketId, &usize)| {
-            // A bucket near the threshold must not be indexed and dropped in turn.
+            // Hysteresis: a large bucket is indexed again only below half the threshold.
             let weight = if is_outside(self.large.as_ref(), **bucket) {
                 1
             } else {
@@ -204,6 +206,7 @@ impl Index {
             .map(|(&bucket, _)| bucket)
             .chain([RESERVED_BUCKET])
             .collect();
+        // A bucket that was large during this pass got no entries, and so stays incomplete.
         let incomplete: Option<Buckets> = self.large.as_ref().map(|before| before | &large);
         // A build that a restart has interrupted leaves entries too.
         let ranges: Vec<Bounds> = match &incomplete {
@@ -240,7 +243,7 @@ fn is_outside(buckets: Option<&Buckets>, bucket: BucketId) -> bool {
     buckets.is_some_and(|buckets| !buckets.contains(&bucket))
 }
 
-/// A bucket is large with one in this many rows.
+/// A bucket is large if it holds at least `1 / SHARE` of the vnode's rows.
 const SHARE: usize = 8;
 
 const LOST_ENTRIES: &str = "index entries were missing and are restored; no row is lost, but \

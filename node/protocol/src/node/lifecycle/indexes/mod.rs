@@ -1,7 +1,7 @@
 //! Keeps the [index of small buckets](crate::base::bucket_index) in step with the rows.
 //!
-//! The entries follow from the rows that a batch has staged, whichever code has changed them. So
-//! no path can forget one, and they reach the disk together with their rows.
+//! Entries are derived from the rows staged in a batch, whichever code changed the rows. So no
+//! write path can forget an entry, and entries reach the disk atomically with their rows.
 
 mod index;
 
@@ -19,7 +19,7 @@ use crate::partition::vnode::Limits;
 use common::gate::Feature;
 use ring::VnodeId;
 
-/// What is known of the indexes. It is read from the store again after a failed batch.
+/// The cached state of each vnode's index, reloaded from the store after a failed batch.
 #[derive(Debug, Default)]
 pub(super) struct Indexes(BTreeMap<VnodeId, Index>);
 
@@ -42,7 +42,7 @@ impl Indexes {
             .for_each(|index| index.may_have_dropped = true);
     }
 
-    /// Has the index of a vnode compared with its rows, if those have changed since the last time.
+    /// Schedules a check of a vnode's index, unless the rows are unchanged since the last pass.
     pub(super) fn request_check(&mut self, id: VnodeId) {
         self.0.entry(id).and_modify(Index::request_check);
     }
@@ -76,7 +76,7 @@ impl Vnodes {
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<bool, SourceError> {
-        // A release that can still be rolled back to would not keep the index.
+        // Wait for the gate: after a rollback, the older release would not maintain the index.
         let may_build = self.conditions.gate.has(Feature::BucketIndex) && self.takes_growth();
         let has_work = |id: &VnodeId| {
             self.indexes
@@ -109,7 +109,7 @@ impl Vnodes {
         Ok(false)
     }
 
-    /// Returns how many rows the step has read.
+    /// Purges dropped buckets or else continues the pass. Returns the step's cost in rows.
     fn step_index(
         &mut self,
         id: VnodeId,
@@ -140,5 +140,5 @@ impl Vnodes {
     }
 }
 
-/// To visit a vnode takes about as long as to read this many rows.
+/// The fixed cost of visiting a vnode, in row reads.
 const ROWS_PER_VNODE: usize = 8;
