@@ -1,6 +1,6 @@
-//! The cap on the event logs of a node, so that an owner that stays down cannot fill the disks of
-//! the others. Above it, the longest logs are cut ([`crate::vnode`]). The journals of watches may
-//! take what the logs leave.
+//! Caps the size of a node's event logs, so that an owner that stays down cannot fill the other
+//! owners' disks. Above the cap, the longest logs are cut ([`crate::vnode`]). The journals of
+//! watches may use the remaining space.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -16,7 +16,7 @@ use common::time::Time;
 /// How much of their cap the event logs take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogUsage {
-    /// About how many bytes they take, with the records that they hold back.
+    /// The approximate size of the logs, including the records that the logs keep alive.
     pub bytes: u64,
     /// The cap in bytes.
     pub limit: u64,
@@ -43,14 +43,14 @@ impl Replica {
         self.reports.forget_silent(now);
     }
 
-    /// Lets records outlive their time while a node is away that may hold other attempts of their
-    /// operations, as an owner or as a stand-in. They may take half as much as the event logs.
+    /// Keeps records beyond the retry window while an absent owner or stand-in may hold other
+    /// attempts of the same operations. The extra records may use half of the event logs' cap.
     pub(super) fn keep_records_for_absent_nodes(&mut self, now: Time) {
         mutant!(RecordsExpireDuringAbsence => return);
         let usage = self.log_usage();
         let is_silent = |(peer, _)| self.peers.is_silent(peer);
         if usage.cut_vnodes > 0 || self.peers.iter().any(is_silent) {
-            // It needs some time after its return to deliver what it holds.
+            // A node that returns needs time to deliver its attempts.
             let window_ms = self.config.limits.retry_window.milliseconds();
             self.keeps_records_until = now.after(Duration::from_millis(window_ms));
         }
@@ -83,12 +83,14 @@ impl Replica {
         }
     }
 
-    /// Begins to cut as few logs as bring all of them below the cap. Returns whether it did.
+    /// Starts cutting logs, longest first, until the total will fit the cap. Returns true if a cut
+    /// was started.
     pub(super) fn cap_logs(&mut self, now: Time) -> bool {
         let LogUsage { bytes, limit, .. } = self.log_usage();
         if bytes <= limit || !self.vnodes.conditions.gate.has(Feature::BoundedGrowth) {
             return false;
         }
+        // Cuts already in progress will remove part of the excess.
         let being_cut: u64 = self.vnodes.awake().map(Vnode::bytes_to_cut).sum();
         let mut excess = (bytes - limit).saturating_sub(being_cut);
         let mut has_begun = false;
@@ -114,5 +116,5 @@ impl Replica {
     }
 }
 
-/// About how much a stored record takes.
+/// The approximate size of a stored record.
 const RECORD_BYTES: u64 = 150;

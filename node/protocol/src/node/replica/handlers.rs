@@ -1,4 +1,4 @@
-//! Lends each part of a replica the fields that it works with. It cannot touch the others.
+//! Builds the handlers of the vnode manager. Each handler borrows only the fields that it needs.
 
 use crate::node::repair::anti_entropy::AntiEntropy;
 use crate::node::repair::hints::StandIn;

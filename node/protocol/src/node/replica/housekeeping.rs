@@ -1,4 +1,4 @@
-//! Housekeeping: trims logs and removes what has expired, in the vnodes that are awake.
+//! Housekeeping: trims logs and removes expired data, in the vnodes that are awake.
 //!
 //! ```text
 //!   a round     every 500 ms; every 20 ms while some vnode has more to do than one round takes
@@ -8,8 +8,8 @@
 //!   a sweep     every 500 ms: removes expired versions from the next rows, finds damage, folds
 //! ```
 //!
-//! While clients write, each of them reads an eighth as much at a time, and a sweep comes every
-//! 62 ms, unless the node transfers a vnode.
+//! While clients write, each job reads an eighth as much at a time, and a sweep comes every 62 ms,
+//! unless the node transfers a vnode.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -40,11 +40,11 @@ pub(super) struct Housekeeping {
     is_in_parts: bool,
     /// The vnode that was searched last for expired versions.
     expired_in: Option<VnodeId>,
-    /// The same among the watched ones.
+    /// Like `expired_in`, for the additional search in watched vnodes.
     searched_in: Option<VnodeId>,
-    /// That search has removed some, so the next one does not wait for the next sweep.
+    /// The last search removed expired versions, so search again without waiting for a sweep.
     is_expiring: bool,
-    /// The keys whose windows end before this time were read ahead.
+    /// Keys whose lifetimes end before this time have been prefetched.
     read_until_ms: u64,
     allowance: Allowance,
 }
@@ -57,19 +57,19 @@ impl Housekeeping {
         round.into_iter().chain(sweep).min()
     }
 
-    /// Ends a step of the sweep, of which there are this many in a round.
+    /// Schedules the next step of the sweep, at `parts` steps per round.
     fn end_sweep(&mut self, now: Time, parts: u32) {
         self.next_sweep = now.after(ROUND / parts);
         self.is_in_parts = parts > 1;
     }
 
-    /// Waits with everything: the disk is full.
+    /// Postpones all housekeeping by a round, because the disk is full.
     fn wait(&mut self, now: Time) {
         self.next = now.after(ROUND);
         self.end_sweep(now, 1);
     }
 
-    /// Begins a step. Returns the vnodes that are left in this round.
+    /// Begins a step. Returns the lower bound of the vnodes left in this round.
     fn begin_step(&mut self) -> Bound<VnodeId> {
         match self.last.take() {
             Some(last) => Bound::Excluded(last),
@@ -80,7 +80,7 @@ impl Housekeeping {
         }
     }
 
-    /// Ends a step at this vnode; the round continues behind it.
+    /// Ends a step. The round will continue after the vnode `last`.
     fn end_step(&mut self, now: Time, last: VnodeId) {
         self.last = Some(last);
         self.next = now.after(NEXT_STEP);
@@ -93,7 +93,7 @@ impl Housekeeping {
 }
 
 impl Replica {
-    /// The disk was measured: so many bytes are free.
+    /// Records the measured free disk space, and renews housekeeping's write allowance.
     pub fn handle_free(&mut self, bytes: u64) {
         self.free_bytes = bytes;
         self.housekeeping.allowance = Allowance::of(bytes, self.shard().count());
@@ -144,6 +144,7 @@ impl Replica {
             self.housekeeping.end_step(now, last);
             return Ok(());
         }
+        // All awake vnodes have been cleaned. The remaining jobs run once per round.
         if self.housekeeping.is_expiring {
             self.remove_expired(&config.limits, batch)?;
             self.housekeeping.has_more |= self.housekeeping.is_expiring;
@@ -163,7 +164,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Cleans the vnodes that are left in this round. Returns the last one if the step ends early.
+    /// Cleans the vnodes left in this round. Returns the last vnode cleaned if the step ends early.
     fn clean_vnodes(
         &mut self,
         limits: &Limits,
@@ -177,13 +178,13 @@ impl Replica {
         let conditions = self.vnodes.conditions.clone();
         let mut entries = 0;
         let mut last = None;
-        // The more requests a batch has, the more events follow, and the longer it takes anyway.
+        // Scale the step with the batch: a large batch logs more events, and takes longer anyway.
         let most = STEP_ENTRIES.max(2 * self.pending.len());
         let left = self.housekeeping.begin_step();
         let now = batch.now.time;
         let is_any_absent = self.peers.is_any_absent();
         self.vnodes.wake_due(now, passed_ms);
-        // Each vnode counts as an entry, so the step ends before it needs more of them.
+        // Each vnode counts as an entry, so a step never visits more than `most` vnodes.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
         for id in ids.collect::<Vec<_>>() {
             let round = Round {
@@ -193,7 +194,7 @@ impl Replica {
                 reports: &self.reports,
                 limits,
                 conditions: &conditions,
-                // What has come for a waiting request is not granted away before it has enough.
+                // Rights collected for a waiting spend must not be granted away again.
                 grantees: (!self.rights_queue.is_waiting_in(id)).then_some(&reachable),
             };
             let absence = is_any_absent
@@ -204,7 +205,7 @@ impl Replica {
                         vnode.set_absence(absence.flatten());
                         vnode.clean(&round, stage)
                     })?;
-            // To look at a vnode takes about as long as to trim an entry, even if it has none.
+            // Visiting a vnode costs about as much as trimming an entry, even with an empty log.
             let cleaned = cleaned.unwrap_or_default();
             entries += 1 + cleaned.entries + cleaned.made.len();
             if cleaned.is_marked {
@@ -233,7 +234,7 @@ impl Replica {
         Ok(last)
     }
 
-    /// Removes expired versions from the next rows, and from more of those that are watched.
+    /// Removes expired versions from the next rows. Watched vnodes get an additional budget.
     fn remove_expired(
         &mut self,
         limits: &Limits,
@@ -265,7 +266,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Has the keys read whose windows are closed soon. Each is read once.
+    /// Prefetches, once each, the keys whose lifetimes end soon.
     fn read_ending_keys_ahead(&mut self, batch: &mut Batch<'_>) {
         let until_ms = self.hlc.passed_ms().saturating_add(READ_AHEAD_MS);
         let from_ms = std::mem::replace(&mut self.housekeeping.read_until_ms, until_ms);
@@ -276,7 +277,7 @@ impl Replica {
         }
     }
 
-    /// Returns some vnodes, beginning behind the one that had the last turn.
+    /// Returns the wanted vnodes in round-robin order, starting after `last`.
     fn in_turn(&self, is_wanted: fn(&Vnode) -> bool, last: Option<VnodeId>) -> Vec<VnodeId> {
         let wanted = self.vnodes.values().filter(|vnode| is_wanted(vnode));
         let mut ids: Vec<VnodeId> = wanted.map(Vnode::id).collect();
@@ -284,7 +285,7 @@ impl Replica {
         ids
     }
 
-    /// Takes a step of the sweep in one vnode. Returns how many rows it has read.
+    /// Runs a step of the sweep in a vnode. Returns the step's cost in rows.
     fn remove_expired_in(
         &mut self,
         id: VnodeId,
@@ -309,7 +310,7 @@ impl Replica {
             .get(&id)
             .filter(|vnode| vnode.swept_token().is_none())
         else {
-            // The step has used up its budget, with many rows or with large ones.
+            // The step has used up its budget of rows or bytes.
             return Ok(limits.rows_at_once);
         };
         self.passes.swept.insert(id, batch.now.time);
@@ -319,15 +320,15 @@ impl Replica {
 
 /// The time between two rounds.
 const ROUND: Duration = Duration::from_millis(500);
-/// The same while there is more to do: logs must be trimmed as fast as clients write.
+/// The time between rounds during a backlog: logs must be trimmed as fast as clients write.
 const BUSY_ROUND: Duration = Duration::from_millis(20);
 /// The time between two steps of a round, in which requests are served.
 const NEXT_STEP: Duration = Duration::from_millis(2);
-/// Entries after which a step ends, with the current vnode: about half a millisecond.
+/// A step ends after the vnode that reaches this many entries: about half a millisecond.
 const STEP_ENTRIES: usize = 64;
-/// How long before its end the key of a window is read.
+/// How long before the end of its lifetime a key is prefetched.
 const READ_AHEAD_MS: u64 = 2_000;
-/// To begin the sweep of a vnode takes about as long as to read so many rows.
+/// The cost of starting the sweep of a vnode, in row reads.
 const ROWS_PER_SEEK: usize = 16;
 
 #[cfg(test)]
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_goes_on_behind_the_last_vnode_of_a_step() {
+    fn a_round_resumes_after_the_last_vnode_of_a_step() {
         let last = VnodeId {
             n: ReplicaCount::DEFAULT,
             partition: PartitionId(7),
@@ -371,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_in_parts_wakes_the_replica_for_each_part() {
+    fn a_sweep_in_parts_sets_a_timer_for_each_part() {
         let mut housekeeping = Housekeeping::default();
         housekeeping.end_sweep(at(0), 8);
         assert!(
@@ -385,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_work_does_not_keep_the_replica_awake_while_the_disk_is_full() {
+    fn a_full_disk_postpones_unfinished_work_by_a_round() {
         let mut housekeeping = Housekeeping::default();
         housekeeping.begin_step();
         housekeeping.has_more = true;

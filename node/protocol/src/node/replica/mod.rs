@@ -1,4 +1,4 @@
-//! All vnodes of a node: the state machine that the committer drives.
+//! The vnode manager: the state machine that holds all vnodes of a shard, driven by the committer.
 //!
 //! The committer takes every [`Input`] that waits, calls [`Replica::handle_batch`] once, writes the
 //! returned changes as one atomic batch, raises the requested [`Commit::barrier`], calls
@@ -6,8 +6,8 @@
 //! written, [`Replica::handle_failure`] returns the answers instead, and every vnode restarts from
 //! the store.
 //!
-//! This type owns all state and hands each input to the part that it concerns. That part borrows
-//! only the fields that it needs (`handlers`).
+//! The manager owns all state and routes each input to a handler, which borrows only the fields
+//! that it needs (`handlers`).
 
 mod cap;
 mod handlers;
@@ -56,7 +56,7 @@ pub use crate::partition::owners::Lag;
 pub use cap::LogUsage;
 pub use report::WatchCounts;
 
-/// All vnodes of a node, or those of one of its [`Shard`](crate::node::shards::Shard)s.
+/// Manages all vnodes of a [`Shard`](crate::node::shards::Shard).
 #[derive(Debug)]
 pub struct Replica {
     config: ReplicaConfig,
@@ -65,7 +65,7 @@ pub struct Replica {
     peers: Peers,
     pace: Pace,
     pulls: Pulls,
-    /// What a change of the ring asks of the vnodes.
+    /// The vnodes' outstanding work for a ring change.
     ring_work: RingWork,
     scrub: Scrub,
     surveys: Surveys,
@@ -95,11 +95,11 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates a node without vnodes; [`Input::Topology`] brings them.
+    /// Creates an empty vnode manager. [`Input::Topology`] starts the vnodes.
     ///
     /// `may_lack_writes` says that the last shutdown may have lost acknowledged writes, because the
-    /// machine crashed. `seed` must be random: the nonces of actors and jitter come from it. `past`
-    /// is what the last process stored.
+    /// machine crashed. `seed` must be random, being the source of actor nonces and jitter. `past`
+    /// is the time state that the previous process stored.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -143,7 +143,7 @@ impl Replica {
         }
     }
 
-    /// Handles a batch of inputs in order. `now` is what the node's own clocks say.
+    /// Handles a batch of inputs in order. `now` is the node's own, uncorrected time.
     ///
     /// # Errors
     /// The store cannot be read. Nothing of the batch may be written; call
@@ -163,6 +163,7 @@ impl Replica {
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
         }
+        // List the waiting requests first, so that all can be refused if the batch fails midway.
         self.pending.clear();
         self.pending.extend(inputs.iter().filter_map(Pending::of));
         let inputs = self.refuse_overdue(inputs, &mut batch);
@@ -198,8 +199,8 @@ impl Replica {
         }
     }
 
-    /// Notes that the sync has ended for which a [`Commit`] has asked. `is_done` says whether
-    /// everything that was written before it is on the disk.
+    /// Handles the end of the background sync that a [`Commit`] requested. `is_done` is true if all
+    /// writes from before the sync are on disk.
     pub fn handle_sync(&mut self, is_done: bool) {
         self.syncs.end(is_done);
         self.ring_work.end_sync(is_done);
@@ -214,14 +215,14 @@ impl Replica {
         self.pace.compaction_lags = lags;
     }
 
-    /// Visits the vnodes that may have something to sync. A quiet one has not.
+    /// Visits the vnodes and hint stores that may have unsynced writes. Quiet vnodes have none.
     fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) {
         self.vnodes.visit_awake(visit);
         self.hints.vnodes_mut().for_each(visit);
     }
 
-    /// Returns the answers to a batch that could not be made or written: nothing is acknowledged.
-    /// Every vnode restarts from the store, since what it remembers may not be there.
+    /// Returns refusals for a batch that could not be built or written. Every vnode restarts from
+    /// the store, since the state in memory may include unwritten changes.
     pub fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {
         self.vnodes.restart_all(self.last_tick, source);
         self.stand_in().load_hints(source);
@@ -244,9 +245,9 @@ impl Replica {
         self.vnodes.conditions.room
     }
 
-    /// Sets how much free disk space there is. If it is scarce, writes that grow the store are
-    /// refused and nothing is pulled; if it is spent, every write is refused and housekeeping
-    /// stops.
+    /// Sets which writes the free disk space allows. When space is low, writes that grow the store
+    /// are refused and anti-entropy stops pulling. When space runs out, every write is refused and
+    /// housekeeping stops.
     pub fn set_room(&mut self, room: Room) {
         self.vnodes.conditions.room = room;
     }
@@ -254,6 +255,7 @@ impl Replica {
     fn handle_all(&mut self, inputs: Vec<Input>, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let mut handled = Ok(());
         for input in inputs {
+            // Settings are never resent, and so are applied even after an error.
             if handled.is_ok() || input.is_setting() {
                 let result = self.handle(input, batch);
                 handled = handled.and(result);
@@ -263,7 +265,7 @@ impl Replica {
         handled?;
         self.rights().retry(batch)?;
         self.strong().drive(batch)?;
-        // Polls scan by the index, and write only rows of the reserved bucket, which has none.
+        // Polls scan by the index, and write only to the reserved bucket, which is not indexed.
         self.vnodes.update_indexes(&mut batch.stage)?;
         self.watches().drive(batch)?;
         self.update_field_indexes(batch);
@@ -387,7 +389,7 @@ impl Replica {
         }
     }
 
-    /// Stores a client's write and answers it, unless it has to wait for rights or a hearing.
+    /// Applies and answers a client's write, unless the write first needs rights or a clock query.
     fn handle_write(
         &mut self,
         ticket: u64,
@@ -433,8 +435,8 @@ impl Replica {
         inputs
     }
 
-    /// Starts the vnodes that this node owns and does not have yet, drops those that it does not
-    /// own any more, and tells all vnodes who else owns them.
+    /// Applies a new ring: drops the vnodes that are no longer owned, starts the newly owned
+    /// vnodes, and updates every vnode's list of owners.
     fn handle_topology(
         &mut self,
         ring: Ring,
@@ -444,7 +446,7 @@ impl Replica {
     ) {
         let mut owned = ring.vnodes_of(self.vnodes.topology.node(), counts);
         owned.retain(|id| self.config.shard.has(*id));
-        // A vnode that did not know of the other owners would not wait to catch up from them.
+        // Set the ring first: a vnode that starts without knowing its peers would skip catching up.
         self.vnodes.topology.set_ring(ring);
         self.vnodes.drop_unowned(batch);
         self.vnodes.start_new(&owned, new_counts, batch);

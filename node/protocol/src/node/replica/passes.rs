@@ -1,7 +1,7 @@
-//! The long passes over a store: how old each one is, and where it continues after a restart.
+//! Tracks the age of the long passes over the store, and bookmarks their positions for restarts.
 //!
 //! A pass over a large store takes hours. If every start began at the first row, a node that
-//! restarts daily might never reach the last one.
+//! restarts daily might never reach the last row.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use ring::VnodeId;
 
 #[derive(Debug, Default)]
 pub(super) struct Passes {
-    /// When to store the bookmarks next. `None` until they are read.
+    /// When to store the bookmarks next. `None` until the stored bookmarks have been loaded.
     store_at: Option<Time>,
     /// When the sweep for expired versions last reached the end of each vnode, or was not needed.
     pub(super) swept: BTreeMap<VnodeId, Time>,
@@ -57,7 +57,8 @@ impl Replica {
         }
     }
 
-    /// Returns `None` for a store whose vnodes take one step each, so that its disk can rest.
+    /// Returns the positions of the passes. `None` unless the scrub pass is partway through a
+    /// vnode, so that a small store causes no writes while idle.
     fn bookmarks(&self) -> Option<Bookmarks> {
         Some(Bookmarks {
             checksums: self.vnodes.pass.current()?,
@@ -80,7 +81,7 @@ impl Replica {
         }
     }
 
-    /// Returns for each job how long ago it has last finished the vnode that has waited longest.
+    /// Returns, for each job, the longest time that any vnode has gone without a completed pass.
     #[must_use]
     pub fn pass_ages(&self, now: Time) -> BTreeMap<&'static str, Duration> {
         let expiring = self.vnodes.values().filter(|vnode| vnode.may_expire());

@@ -1,4 +1,4 @@
-//! The ends of calls to peers: each answer, or its absence, goes to the part that made the call.
+//! Routes each peer's reply, or the failure of a call, to the handler that made the call.
 
 use crate::base::messages::{PeerReply, Run};
 use crate::base::storage::SourceError;
@@ -118,7 +118,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Handles a call that brought nothing.
+    /// Handles a call that failed or whose reply cannot be used.
     pub(super) fn handle_failed_call(&mut self, call: &Call, unanswered: Unanswered, now: Time) {
         match &call.purpose {
             Purpose::Compare => self

@@ -1,4 +1,4 @@
-//! What a replica tells about itself, for readers, metrics and operators.
+//! The vnode manager's state, as exposed to readers, metrics and operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
@@ -20,14 +20,14 @@ use common::time::Time;
 use ring::{NodeId, Region, VnodeId};
 use wire::Refill;
 
-/// What watches cost a replica.
+/// The resources that watches use in a shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WatchCounts {
     /// The polls that wait for a change.
     pub waiting: u64,
     /// The journals: one for each watched bucket in each vnode.
     pub journals: u64,
-    /// About how many bytes they take.
+    /// The approximate total size of the journals.
     pub journal_bytes: u64,
     /// How often entries were deleted before their time, since the start.
     pub journal_cuts: u64,
@@ -46,7 +46,6 @@ impl AddAssign for WatchCounts {
 }
 
 impl Replica {
-    /// Returns what watches cost.
     #[must_use]
     pub fn watch_counts(&self) -> WatchCounts {
         let journals = || {
@@ -90,7 +89,6 @@ impl Replica {
         self.freed_records
     }
 
-    /// Returns which of the node's vnodes this replica has.
     #[must_use]
     pub fn shard(&self) -> Shard {
         self.config.shard
@@ -107,13 +105,13 @@ impl Replica {
         self.vnodes.values()
     }
 
-    /// Returns those of them that may not be quiet. The others have no entries in the event log.
+    /// Returns the serving vnodes that are awake. Sleeping vnodes have empty event logs.
     pub fn awake(&self) -> impl Iterator<Item = &Vnode> {
         self.vnodes.awake()
     }
 
-    /// Returns whether a vnode has strong keys, and does not vote on them yet. That includes one
-    /// that waits for events which another owner has truncated.
+    /// Returns true if the vnode may hold strong keys but cannot vote yet. This includes a vnode
+    /// waiting for events that another owner has truncated.
     #[must_use]
     pub fn recovers_votes(&self, vnode: &Vnode) -> bool {
         let lacks_events = || !vnode.is_catching_up() && !vnode.may_be_compared();
@@ -133,12 +131,12 @@ impl Replica {
         self.vnodes.count()
     }
 
-    /// Returns the vnodes that are out of use until they can be read.
+    /// Returns the vnodes that are out of use after a read error.
     pub fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
         self.vnodes.unreadable()
     }
 
-    /// Returns the damaged vnodes: they are out of use.
+    /// Returns the vnodes that are out of use because of damage.
     pub fn quarantined(&self) -> impl Iterator<Item = (VnodeId, &Quarantine)> {
         self.vnodes.quarantined()
     }
@@ -149,12 +147,12 @@ impl Replica {
         self.vnodes.quarantines()
     }
 
-    /// Returns the last read error, once: a request was refused because of it.
+    /// Takes the last read error, for logging.
     pub fn take_read_error(&mut self) -> Option<String> {
         self.vnodes.take_read_error()
     }
 
-    /// Returns what this node keeps for others as a stand-in.
+    /// Returns the hints that this node keeps as a stand-in.
     #[must_use]
     pub fn hints(&self) -> &Hints {
         &self.hints
@@ -178,7 +176,7 @@ impl Replica {
         owned.flat_map(Vnode::owners_ahead).collect()
     }
 
-    /// Returns the silent owners for which vnodes wait that have lost their data.
+    /// Returns the silent owners that vnodes need in order to recover lost data.
     #[must_use]
     pub fn needed_owners(&self) -> BTreeSet<NodeId> {
         let is_refilled =
@@ -242,21 +240,21 @@ impl Replica {
         lags
     }
 
-    /// Returns what comparisons with the other owners have found.
+    /// Returns the results of the scrub's comparisons with other owners.
     #[must_use]
     pub fn scrub_counts(&self) -> ScrubCounts {
         self.scrub.counts()
     }
 
-    /// Returns when the last comparison of a vnode began that found it equal to all other owners;
-    /// `None` if there was none since the node started.
+    /// Returns the start time of the last scrub in which the vnode matched all other owners. `None`
+    /// if there was none since the node started.
     #[must_use]
     pub fn agreed(&self, id: VnodeId) -> Option<Time> {
         self.scrub.agreed(id)
     }
 
-    /// Returns by how many milliseconds this node's wall clock is ahead of most nodes, and is
-    /// corrected. 0 if it agrees with them as far as drift allows, or nobody can tell.
+    /// Returns how far this node's wall clock is ahead of most nodes, which is also the correction
+    /// applied. 0 if the offset is within the allowed drift, or unknown.
     #[must_use]
     pub fn wall_ahead_ms(&self) -> i64 {
         self.hlc.wall_ahead_ms()
@@ -268,8 +266,8 @@ impl Replica {
         self.hlc.certainty()
     }
 
-    /// Returns a peer whose wall clock contradicts this node's so that nothing decides which is
-    /// right, and by how many milliseconds this node's is ahead of it.
+    /// Returns a peer whose wall clock disagrees with the local clock while nothing can break the
+    /// tie, and the local clock's lead in milliseconds.
     #[must_use]
     pub fn clock_dispute(&self) -> Option<(NodeId, i64)> {
         self.hlc.dispute()
@@ -282,7 +280,7 @@ impl Replica {
         self.hlc.rejected()
     }
 
-    /// Returns what this node knows of time. It is stored with the batches, for the next process.
+    /// Returns the time state that is stored with the batches, for the next process.
     #[must_use]
     pub fn past(&self) -> Past {
         self.hlc.past()

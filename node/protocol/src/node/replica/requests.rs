@@ -13,7 +13,7 @@ use common::time::Time;
 use ring::NodeId;
 
 impl Replica {
-    /// Answers a peer, at once or, if something must be fetched for it first, later.
+    /// Handles a peer's request. The answer is deferred if something must be fetched first.
     pub(super) fn handle_request(
         &mut self,
         from: NodeId,
@@ -28,7 +28,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns the answer to a peer; `None` if it comes later.
+    /// Returns the reply to a peer's request, or `None` if the reply is deferred.
     fn answer(
         &mut self,
         from: NodeId,
@@ -124,13 +124,14 @@ impl Replica {
         })
     }
 
-    /// Returns the rows of a selection, and the clock that belongs to them.
+    /// Reads the selected rows together with the matching clock.
     pub(super) fn read(
         &mut self,
         read: &ReadRows,
         batch: &mut Batch<'_>,
     ) -> Result<Result<RowsRead, Refusal>, SourceError> {
         if let Some(durability) = read.durable {
+            // A full disk cannot raise a barrier, so only a fully durable vnode may answer then.
             let is_synced = |vnode: &Vnode| vnode.owners().durable() == vnode.clock();
             if self.vnodes.conditions.room.takes_writes() {
                 batch.barrier = batch.barrier.max(durability);
@@ -139,6 +140,7 @@ impl Replica {
             }
         }
         if let Selection::Keys { .. } = read.selection {
+            // Listings use the bucket index, which must include this batch's earlier writes.
             self.vnodes.update_indexes(&mut batch.stage)?;
         }
         let Some(vnode) = self.vnodes.get(&read.vnode) else {
@@ -149,9 +151,8 @@ impl Replica {
         Ok(rows.and_then(|rows| rows))
     }
 
-    /// Returns the rows behind dots that a peer lacks. If this node is a stand-in for the vnode,
-    /// they come from its hints: another stand-in may build on a write that this one has
-    /// coordinated.
+    /// Returns the rows for the dots that a peer lacks. A stand-in answers from its hints, because
+    /// another stand-in may build on a write that this node coordinated.
     fn answer_pull(
         &mut self,
         from: NodeId,
@@ -174,7 +175,7 @@ impl Replica {
             .map_or_else(PeerReply::Refused, PeerReply::Pulled))
     }
 
-    /// Returns what a peer lacks of one key, from the vnode or from hints.
+    /// Returns the changes to a key that a peer lacks, from the vnode or from hints.
     fn answer_pull_key(
         &mut self,
         pull: &PullKey,

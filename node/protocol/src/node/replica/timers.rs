@@ -1,4 +1,4 @@
-//! What a replica does as time passes, and when it has to be woken for that.
+//! The vnode manager's timers and periodic work.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use crate::node::replica::Replica;
 use crate::node::replication::{Purpose, Unanswered};
 use common::time::Time;
 
-/// When written batches are synced to the disk that did not ask for it.
+/// Schedules background syncs for batches that were written without a sync.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     is_needed: bool,
-    /// When the last one began or ended.
+    /// When the last background sync began, or the last synced batch was committed.
     last: Time,
     background: Background,
 }
@@ -22,7 +22,7 @@ pub(super) struct Syncs {
 enum Background {
     #[default]
     None,
-    /// It begins when the current batch is written.
+    /// The sync begins once the current batch is written.
     Begins,
     UnderWay,
 }
@@ -43,7 +43,7 @@ impl Syncs {
         self.background = Background::Begins;
     }
 
-    /// Notes that the current batch is written. Returns whether it begins a sync.
+    /// Notes that the current batch is written. Returns true if a background sync begins now.
     pub(super) fn handle_written(&mut self) -> bool {
         let begins = self.background == Background::Begins;
         if begins {
@@ -68,8 +68,8 @@ impl Syncs {
         self.background == Background::None
     }
 
-    /// Returns when to begin the next sync; `None` if there is nothing to sync, and nobody needs to
-    /// know that.
+    /// Returns when to begin the next sync. `None` while a sync is running, or if there are no
+    /// unsynced writes and no sync is awaited.
     fn next(&self, every: Duration, is_awaited: bool) -> Option<Time> {
         (self.may_begin() && (self.is_needed || is_awaited)).then(|| self.last.after(every))
     }
@@ -80,7 +80,7 @@ impl Replica {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let pulls = self.pulls.may_be_due() && self.vnodes.takes_growth();
-        // Housekeeping goes along with the comparisons, which a node without peers does not make.
+        // Housekeeping runs on anti-entropy's ticks, so a node without peers needs its own timer.
         let is_in_use = self.vnodes.values().next().is_some() || self.vnodes.has_entries_to_sweep();
         let alone = is_in_use.then(|| self.last_tick.after(self.config.compare_every));
         let times = [
@@ -141,8 +141,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns when to sync. That is soon while another node may wait for it, to leave a vnode, or
-    /// for the report that vnodes are filled.
+    /// Returns when to sync next. Syncs are more frequent while a ring change depends on them: for
+    /// an old owner to leave a vnode, or for the report that vnodes are filled.
     fn next_sync(&self) -> Option<Time> {
         let every = self.config.sync_every;
         let has_to_report = self.ring_work.needs_sync();
@@ -156,5 +156,5 @@ impl Replica {
 
 /// How often due pulls are looked for while something is missing.
 const PULL_EVERY: Duration = Duration::from_millis(50);
-/// The time between two syncs while another node waits for them.
+/// The interval between syncs while another node is waiting.
 const AWAITED_SYNC: Duration = Duration::from_millis(50);

@@ -1,10 +1,10 @@
-//! What a deliberate bug does instead ([`crate::mutants`]).
+//! The faulty code of deliberate bugs ([`crate::mutants`]).
 
 use std::collections::BTreeMap;
 
 use crate::node::batch::Output;
 
-/// For `StateAfterBatch`: gives each write of a key the rows that the last one has left.
+/// For `StateAfterBatch`: makes all writes to a key return the rows of the batch's last write.
 pub(super) fn return_last_states(outputs: &mut [Output]) {
     let mut last = BTreeMap::new();
     for output in outputs.iter_mut().rev() {
