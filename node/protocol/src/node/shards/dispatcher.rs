@@ -1,4 +1,4 @@
-//! Hands each input to the replica of its shard, and makes one answer of what several replicas say.
+//! Routes each input to the vnode manager of its shard, and merges the shards' answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,8 @@ use ring::change::Phase;
 use ring::{NodeId, VnodeId};
 use wire::CandidatePage;
 
-/// Stands between a node and the replicas of its shards. With a single shard it changes nothing.
+/// Presents the vnode managers of all shards as a single manager. With a single shard, inputs and
+/// outputs pass through unchanged.
 #[derive(Debug)]
 pub struct Dispatcher {
     shards: usize,
@@ -26,13 +27,13 @@ pub struct Dispatcher {
 /// A comparison of clocks that several shards answer.
 #[derive(Debug)]
 struct Comparison {
-    /// How many of them have not answered.
+    /// How many shards have not answered.
     missing: usize,
     answer: Option<PeerReply>,
 }
 
 impl Dispatcher {
-    /// Creates the dispatcher of a node with this many shards, of which there is at least one.
+    /// Creates a dispatcher for `shards` shards. Zero is treated as 1.
     #[must_use]
     pub fn new(shards: usize) -> Self {
         Self {
@@ -115,8 +116,8 @@ impl Dispatcher {
         }
     }
 
-    /// Takes an output of a shard. Returns what the node has to do, unless other shards have to
-    /// answer first.
+    /// Takes a shard's output and returns the node's output, or `None` while other shards have yet
+    /// to answer.
     pub fn collect(&mut self, shard: usize, mut output: Output) -> Option<Output> {
         if self.shards == 1 {
             return Some(output);
@@ -127,6 +128,7 @@ impl Dispatcher {
                 Some(Output::Answer { to, call, reply })
             }
             Output::Call { ref mut tag, .. } => {
+                // Encode the shard in the tag, so that `dispatch` can route the reply back.
                 let number = |count: usize| u64::try_from(count).unwrap_or(0);
                 *tag = *tag * number(self.shards) + number(shard);
                 Some(output)
@@ -135,7 +137,7 @@ impl Dispatcher {
                 ticket,
                 result: Err(_),
             } => {
-                // The server answers the first refusal, and ignores any later ones.
+                // The server passes on the first refusal, and ignores later refusals.
                 self.finds.remove(&ticket);
                 Some(output)
             }
@@ -196,8 +198,8 @@ impl Dispatcher {
         parts
     }
 
-    /// Returns the answer to a peer's call, as soon as all shards have answered. If one refuses, so
-    /// does the node, and the peer repeats the comparison.
+    /// Returns the merged reply to a peer's call once all shards involved have answered. If any
+    /// shard refuses, the node refuses, and the peer repeats the comparison.
     fn collect_answer(&mut self, call: u64, reply: PeerReply) -> Option<PeerReply> {
         let Some(comparison) = self.comparisons.get_mut(&call) else {
             return Some(reply);

@@ -1,8 +1,8 @@
 //! Shards: the equal parts into which a node divides its vnodes, to use more than one core.
 //!
-//! Each shard has a [`Replica`](crate::node::replica::Replica) of its own, and shares nothing
-//! with the others but the store. Only this node knows of its shards: a peer asks about vnodes, and
-//! the [`Dispatcher`] hands each input to the replica that has them.
+//! Each shard has a [`Replica`](crate::node::replica::Replica) of its own, and shares nothing with
+//! the others but the store. Only this node knows of its shards: a peer asks about vnodes, and the
+//! [`Dispatcher`] hands each input to the responsible vnode manager.
 
 mod dispatcher;
 
@@ -23,15 +23,15 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// The shard of a node that has only one.
+    /// The sole shard of an unsharded node.
     pub const ONLY: Self = Self { index: 0, count: 1 };
 
-    /// Returns all shards of a node with this many.
+    /// Returns all shards of a node with `count` shards.
     pub fn all(count: usize) -> impl Iterator<Item = Self> {
         (0..count).map(move |index| Self { index, count })
     }
 
-    /// Returns its number, which counts from 0.
+    /// Returns the shard's zero-based index.
     #[must_use]
     pub fn index(self) -> usize {
         self.index
@@ -43,20 +43,19 @@ impl Shard {
         self.count
     }
 
-    /// Is it the first one? That one speaks for the whole node.
+    /// Returns true for the first shard, which acts for the whole node.
     #[must_use]
     pub fn is_first(self) -> bool {
         self.index == 0
     }
 
-    /// Does this shard have a vnode?
+    /// Returns true if `vnode` belongs to this shard.
     #[must_use]
     pub fn has(self, vnode: VnodeId) -> bool {
         shard_of(vnode, self.count) == self.index
     }
 
-    /// Returns the part of a limit that applies to each shard, so that all together keep to it. No
-    /// limit, 0, stays none.
+    /// Returns this shard's share of a node-wide limit, rounded up. 0, meaning unlimited, stays 0.
     #[must_use]
     pub fn part_of(self, limit: u64) -> u64 {
         part_of(limit, self.count)

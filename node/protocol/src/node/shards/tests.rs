@@ -127,7 +127,7 @@ fn the_reply_to_a_call_returns_to_the_shard_that_has_made_it() {
 }
 
 #[test]
-fn what_concerns_the_whole_node_is_said_when_all_shards_have_said_it() {
+fn phase_and_lag_reports_are_merged_across_shards() {
     let mut dispatcher = Dispatcher::new(2);
     let phase = Phase::Idle;
     for _ in 0..2 {
