@@ -1,15 +1,15 @@
-//! Layer 3: all vnodes of a node, and what they say to the other owners.
+//! Layer 3: all vnodes of a node, and their exchanges with the other owners.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`batch`], [`shards`] | the inputs and outputs of a replica; their division among cores |
+//! | [`batch`], [`shards`] | inputs and outputs of the vnode manager; their division among cores |
 //! | [`lifecycle`] | which vnodes the node has, which are quiet, and which are damaged |
 //! | [`replication`] | the path of every write; calls to peers; the wall clock |
 //! | [`repair`] | anti-entropy, scrub, hints, and the vnodes' part in a change of the ring |
 //! | [`rights_queue`] | refused spends that wait for rights from other owners |
 //! | [`strong`] | votes, takeovers, recovery and purge of strong keys |
 //! | [`watches`] | polls that wait or are confirmed; copying journals |
-//! | [`replica`] | owns the state of this layer, and lends each part the fields that it needs |
+//! | [`replica`] | the vnode manager, which owns this layer's state and lends fields to each part |
 //!
 //! All writes wait for the current batch. So background work reads few rows at a time while clients
 //! write, and its passes are bounded by entries and by stored bytes. A node that sends or receives
