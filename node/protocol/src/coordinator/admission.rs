@@ -57,6 +57,7 @@ impl Admission {
     /// Counts an operation that has ended.
     pub(crate) fn handle_end(&mut self, now: Time, result: &OperationResult) {
         if let OperationResult::Written(_) = result {
+            debug_assert!(self.writes > 0, "a write was counted when it began");
             self.writes = self.writes.saturating_sub(1);
         }
         if result.is_success() {

@@ -86,6 +86,7 @@ impl Doubts {
         (doubtful, replies): (Doubtful, &Replies),
         out: &mut Outbox,
     ) {
+        debug_assert!(!self.is_pulling(), "a read separates two rounds of pulls");
         let (here, vnode) = (out.node(), operation.vnode);
         let mut pulls = 0;
         for (holder, dots) in doubtful {
@@ -134,6 +135,7 @@ impl Doubts {
 
     /// Begins the wait for the rows after the pulls.
     pub(super) fn wait_for_rows(&mut self, now: Time) {
+        debug_assert!(self.is_pulling(), "owners are read again only after pulls");
         self.pulls = None;
         self.until = Some(now.after(self.patience));
     }

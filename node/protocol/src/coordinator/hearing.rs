@@ -189,6 +189,10 @@ impl Hearing {
         if !self.outstanding.remove(from) {
             return;
         }
+        debug_assert!(
+            !self.replies.contains_key(&from),
+            "each owner is queried once"
+        );
         match reply {
             Ok(reply) => {
                 self.sought = self.sought.difference(reply.clock.dots());
@@ -223,6 +227,7 @@ impl Hearing {
 
     /// Stops asking, and begins to pull.
     fn end_round(&mut self, out: &mut Outbox) {
+        debug_assert!(self.pulls.is_none(), "the pulls are planned once");
         if !self.outstanding.is_empty() {
             // The write reuses the ticket, and would mistake a late failure for a failed
             // replication.

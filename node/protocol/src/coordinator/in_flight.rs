@@ -5,7 +5,7 @@
 //!     └──── of a monotonic read ──> Confirmation ── r owners hold the result ──> the answer
 //!
 //!   Hearing ── the clocks of w owners ──> Write ── w owners have it ──> the answer
-//!      ↑────── the vnode needs a query ─────┘
+//!      ↑────── the vnode needs a query ────┘
 //! ```
 
 use std::time::Duration;

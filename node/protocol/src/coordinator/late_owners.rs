@@ -36,6 +36,11 @@ impl LateOwners {
     /// Takes the owners to retry, once the pause is over.
     pub(super) fn take_due(&mut self, now: Time) -> Option<Vec<NodeId>> {
         self.ask_at.take_if(|at| *at <= now)?;
+        debug_assert!(
+            !self.waiting.is_empty(),
+            "the timer runs only while owners wait"
+        );
+        debug_assert!(self.asked < MOST_ROUNDS, "retries are bounded");
         self.asked += 1;
         Some(std::mem::take(&mut self.waiting))
     }

@@ -548,6 +548,7 @@ impl Coordinator {
     }
 
     fn set_timeout(&mut self, ticket: u64, timeout: Option<Time>) {
+        debug_assert_eq!(self.timeouts.len(), self.timeout_of.len(), "stray timer");
         if self.timeout_of.get(&ticket).copied() == timeout {
             return;
         }

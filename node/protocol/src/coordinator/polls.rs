@@ -65,6 +65,10 @@ impl Polls {
             out.submit(Input::EvictPoll(oldest));
             self.finish(oldest, Ok(PollAnswer::Interrupted), out);
         }
+        debug_assert!(
+            self.client_of.len() < MAX_POLLS,
+            "there is room for the poll"
+        );
         self.client_of.insert(ticket, (client, now));
         self.tickets_of.entry(client).or_default().insert(ticket);
         true
@@ -79,6 +83,10 @@ impl Polls {
         let Some((client, _)) = self.client_of.remove(&ticket) else {
             return;
         };
+        debug_assert!(
+            self.tickets_of.contains_key(&client),
+            "every poll is listed under its client"
+        );
         if let Some(tickets) = self.tickets_of.get_mut(&client)
             && tickets.remove(&ticket)
             && tickets.is_empty()

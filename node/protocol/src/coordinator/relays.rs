@@ -77,6 +77,7 @@ impl Relays {
         deadline: Time,
         out: &mut Outbox,
     ) {
+        debug_assert!(self.sent.is_none(), "a write is relayed once");
         for region in &self.regions {
             let request = PeerRequest::Relay(Box::new(Relay {
                 replicate: write.clone(),

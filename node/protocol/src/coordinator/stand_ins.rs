@@ -39,6 +39,7 @@ impl StandIns {
 
     /// Records that a node does not keep the write.
     pub(crate) fn fail(&mut self, node: NodeId) {
+        debug_assert!(self.is_asked(node), "only an outstanding request can fail");
         self.asked.remove(&node);
     }
 

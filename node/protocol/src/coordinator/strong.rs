@@ -54,6 +54,10 @@ impl StrongOperations {
         out: &mut Outbox,
     ) {
         if let Some(timeout) = self.timeout_of.remove(&ticket) {
+            debug_assert!(
+                self.timeouts.contains(&(timeout, ticket)),
+                "every operation has a timer"
+            );
             self.timeouts.remove(&(timeout, ticket));
             out.finish(
                 ticket,

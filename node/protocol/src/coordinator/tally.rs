@@ -95,6 +95,10 @@ impl Tally {
     }
 
     fn fewest(&self, quorum: u8, counts: impl Fn(NodeId) -> bool) -> u8 {
+        debug_assert!(
+            self.failed.iter().all(|node| !self.acked.contains(node)),
+            "an owner that acknowledged never counts as failed"
+        );
         mutant!(QuorumOfUnion => return self.owners.count_in_union(counts));
         self.owners.count(Quorum::Write(quorum), counts)
     }

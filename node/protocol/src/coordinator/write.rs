@@ -273,6 +273,10 @@ impl Write {
     }
 
     fn send(&mut self, sending: Sending, out: &mut Outbox) {
+        debug_assert!(
+            self.entered.is_some(),
+            "a write is applied before replication"
+        );
         let vnode = self.operation.vnode;
         let durability = self.operation.durability;
         match sending {
@@ -528,6 +532,7 @@ impl Write {
         let Some(kept) = &self.kept else {
             return;
         };
+        debug_assert!(self.operation.sloppy, "only sloppy writes use stand-ins");
         let owners = if self.owners_until.is_some() {
             self.tally.possible_towards(self.operation.w)
         } else {
