@@ -38,6 +38,7 @@ impl Backoff {
         if self.attempts == 0 {
             self.first = now;
         }
+        debug_assert!(self.first <= now, "failures are counted in time order");
         self.last = now;
         self.attempts = self.attempts.saturating_add(1);
     }

@@ -264,6 +264,10 @@ impl Vnodes {
         let Some((damaged, _)) = self.slots.damaged_mut(id) else {
             return false;
         };
+        debug_assert!(
+            damaged.is_emptying && damaged.is_marked,
+            "the marker precedes the deletion"
+        );
         let inspected = damaged.inspection.step(id, bits, left, &batch.stage);
         let restarted = inspected.and_then(|has_more| {
             if has_more {

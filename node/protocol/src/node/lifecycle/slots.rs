@@ -83,6 +83,7 @@ impl<T, D> Slots<T, D> {
         if !std::mem::replace(&mut slot.is_awake, true) {
             self.awake.insert(*id);
         }
+        debug_assert!(self.awake.contains(id), "a vnode that may change is awake");
         Some(vnode)
     }
 
@@ -244,6 +245,11 @@ impl<T, D> Slots<T, D> {
     /// A damaged slot is unchanged.
     pub(crate) fn take(&mut self, id: VnodeId) -> Option<Box<T>> {
         let slot = self.slots.get_mut(&id)?;
+        debug_assert_eq!(
+            matches!(slot.state, State::Unreadable(_)),
+            self.unreadable.contains(&id),
+            "the index of unreadable slots is exact"
+        );
         let empty = State::Unreadable(Unreadable {
             reason: String::new(),
             before: None,

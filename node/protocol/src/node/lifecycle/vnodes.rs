@@ -432,6 +432,14 @@ impl Vnodes {
     /// Puts a vnode to use from this batch on.
     fn serve(&mut self, mut vnode: Vnode, batch: &mut Batch<'_>) {
         let id = vnode.id();
+        debug_assert!(
+            self.slots.get(&id).is_none(),
+            "the previous vnode has stopped serving"
+        );
+        debug_assert!(
+            self.slots.damage(id).is_none(),
+            "a damaged vnode must be emptied first"
+        );
         if vnode.clock() == &Clock::default() {
             vnode.checkpoint(&mut batch.stage);
         }

@@ -87,6 +87,7 @@ impl Housekeeping {
     }
 
     fn end_round(&mut self, now: Time) {
+        debug_assert!(self.last.is_none(), "a round ends after its last vnode");
         let pause = if self.has_more { BUSY_ROUND } else { ROUND };
         self.next = now.after(pause);
     }

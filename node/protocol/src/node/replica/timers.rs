@@ -39,6 +39,7 @@ impl Syncs {
 
     /// Notes that the current batch begins a sync in the background.
     pub(super) fn begin(&mut self, now: Time) {
+        debug_assert!(self.may_begin(), "background syncs do not overlap");
         self.handle_synced(now);
         self.background = Background::Begins;
     }

@@ -122,6 +122,7 @@ impl Dispatcher {
         if self.shards == 1 {
             return Some(output);
         }
+        debug_assert!(shard < self.shards, "the shard exists");
         match output {
             Output::Answer { to, call, reply } => {
                 let reply = self.collect_answer(call, reply)?;
@@ -204,6 +205,7 @@ impl Dispatcher {
         let Some(comparison) = self.comparisons.get_mut(&call) else {
             return Some(reply);
         };
+        debug_assert!(comparison.missing > 0, "a finished comparison is removed");
         comparison.missing -= 1;
         let answer = match (comparison.answer.take(), reply) {
             (Some(PeerReply::Differences(mut all)), PeerReply::Differences(more)) => {

@@ -61,6 +61,10 @@ impl Index {
     /// Counts the change of a row. Returns whether the row has an entry.
     pub(super) fn handle_change(&mut self, bucket: BucketId) -> bool {
         let is_indexed = is_outside(self.large.as_ref(), bucket);
+        debug_assert!(
+            is_indexed || !is_outside(self.incomplete.as_ref(), bucket),
+            "readers scan for every bucket that gets no entries"
+        );
         self.changes = self
             .changes
             .saturating_add(if is_indexed { SHARE } else { 1 });
