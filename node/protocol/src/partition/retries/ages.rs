@@ -1,8 +1,9 @@
-//! For how long a vnode has known its events, by the steady clock.
+//! Tracks how long a vnode has known each event, by the steady clock.
 //!
-//! The stamp of an event cannot tell: the clock that made it, or all clocks, may be wrong. So the
-//! vnode keeps a few copies of its dots, each with the time at which it was taken. They are not
-//! stored, because a steady clock restarts with the process. All ages are zero then.
+//! An event's timestamp is no measure of its age, because any or all wall clocks may be wrong. So
+//! the vnode keeps a few timed snapshots of its dots. The snapshots are not stored, since a steady
+//! clock restarts with the process. A restart resets all ages to zero, which only keeps records
+//! longer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,20 +12,21 @@ use common::time::Time;
 use crdt::Dot;
 use crdt::dots::DotSet;
 
-/// Copies of a growing set of dots, oldest first.
+/// Snapshots of a growing set of dots, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Ages(VecDeque<Snapshot>);
 
 #[derive(Debug)]
 struct Snapshot {
     dots: DotSet,
-    /// When it was taken first. It is replaced by later ones for a while.
+    /// When the snapshot was created. For a while afterwards, newer dots update it in place.
     begun: Time,
     taken: Time,
 }
 
 impl Ages {
-    /// Notes which dots are known now. Only whether they are older than `life` will be asked.
+    /// Takes a snapshot of `dots`, and drops the snapshots that are no longer needed to tell
+    /// whether a dot is older than `life`.
     pub(super) fn note(&mut self, dots: &DotSet, now: Time, life: Duration) {
         while self
             .0
@@ -47,7 +49,7 @@ impl Ages {
         }
     }
 
-    /// Has this dot been known for longer than `life`?
+    /// Returns true if `dot` has been known for longer than `life`.
     pub(super) fn is_old(&self, dot: Dot, now: Time, life: Duration) -> bool {
         let mut old = self
             .0
@@ -57,7 +59,7 @@ impl Ages {
     }
 }
 
-/// How many are kept of a busy vnode. A dot may seem younger by this part of the life.
+/// Snapshots per record life in a busy vnode. Ages may be too low by that fraction of the life.
 const SNAPSHOTS: u32 = 8;
 
 #[cfg(test)]
@@ -66,7 +68,7 @@ mod tests {
     use crdt::Actor;
 
     #[test]
-    fn a_dot_is_old_after_its_life_and_soon_after() {
+    fn a_dot_becomes_old_shortly_after_the_record_life() {
         let life = Duration::from_secs(80);
         let at = |seconds| Time::at(Duration::from_secs(seconds));
         let dot = |counter| Dot::new(Actor { node: 1, nonce: 1 }, counter);

@@ -1,28 +1,32 @@
-//! Aliases: one version under several dots, because two coordinators applied the same write.
+//! Aliases: the copies of a version that arise when two coordinators apply the same write.
 //!
-//! Readers see one of them, and a context that covers one alias covers all. So where one alias is
-//! gone from a row and another still stands there, the vnode removes the one that stands, by an
-//! event of its own: the delete had not seen it only because it was on its way. That holds for
-//! maxima, minima, sketches and the ends of windows, too.
+//! Readers see a single copy. The rules here keep three of the [retry invariants](super).
 //!
-//! *Unless that alias alone overwrote something.* An add or an assignment overwrites what its
-//! coordinator has, so an alias may stand for versions of other operations too, which those who
-//! removed another alias had not seen. Such an alias stays, unless what it overwrote is gone
-//! without it:
+//! **Removed together.** A removal may have missed an alias that was still in transit. So when a
+//! vnode finds one alias gone from a row and another surviving, the vnode removes the survivor with
+//! an event of its own. This also applies to maxima, minima, sketches and the ends of lifetimes.
 //!
-//! - another alias that is gone overwrote the same,
-//! - the write that removes the other alias covers it too,
-//! - it was gone here before this alias came,
-//! - an owner or a clear has removed it without knowing this alias, or
-//! - one of these holds for an alias of it.
+//! **No lost writes** takes precedence. An add or an assignment overwrites the versions that its
+//! coordinator has, so the survivor may be the last trace of another client's write:
 //!
-//! So nothing is lost that nobody removed; at worst the operation counts again. For the third case,
-//! the removal of an alias must not overtake its cause. So other owners pull it with its row. Nor
-//! must an alias overtake what it overwrote ([`Records::may_overtake`]).
+//! ```text
+//!   A   has add x by client 2; client 1's add x overwrites that version     {A·7}
+//!   B   applies client 1's retry, without having seen client 2's add        {B·3}
+//!   B   client 3 removes x, having seen only B·3                            {}
+//! ```
 //!
-//! *Only in one row.* A retry that has read a list anew may insert its items between other
-//! neighbours, which is into other rows. No alias is gone there, since there never was one. The
-//! record says into which row each item was inserted.
+//! Nobody has removed the add of client 2, so A·7 must stay. In general, a survivor is removed only
+//! if every version that it overwrote would be gone anyway. `Alias::is_not_needed_for` lists the
+//! evidence for that. Without such evidence, the worst outcome is that the operation counts again.
+//!
+//! For the same invariant, only versions in the same row are aliases. A retry that has reread a
+//! list may insert its items between other neighbours, and so into other rows. The first attempt is
+//! absent from these rows although nobody has removed it. The record therefore keeps the row of
+//! each item.
+//!
+//! **Cause first.** The evidence depends on the order of arrival. So the removal of an alias must
+//! not overtake its cause: other owners pull that removal together with its row. Nor may an alias
+//! overtake a version that it overwrote ([`Records::may_overtake`]).
 
 use std::collections::BTreeSet;
 
@@ -36,20 +40,21 @@ use crdt::kinds::Leaf;
 use crdt::kinds::rules::Duplicates;
 use crdt::{Clock, Context, Dot, OpId, Row};
 
-/// How events have changed a row.
+/// A change that was just applied to a row, and that may have added or removed an alias.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RowChange<'a> {
     pub key: &'a RowKey,
     pub before: &'a Row,
-    /// The events that another node made, and that this vnode has entered.
+    /// The events that were applied with the change. Empty for a client's write at this vnode.
     pub events: &'a [&'a Event],
-    /// A client's operation and what it covers in the row, if the change is its delta.
+    /// For a client's write: the operation, and the versions that its delta overwrites.
     pub write: Option<(OpId, &'a Context)>,
-    /// The row as the owner or the clear from which the change comes has it, with all it has seen.
+    /// The row according to the owner or the clear that caused the change, with a full context.
     pub theirs: Option<&'a Row>,
 }
 
-/// Do the versions of this leaf have aliases? Two clears are two removals.
+/// Returns true if repeated writes to this leaf are aliases. Increments are cancelled instead, and
+/// two clears are simply two removals.
 pub(crate) fn has_aliases(leaf: Leaf) -> bool {
     let duplicates = leaf.rules().duplicates;
     mutant!(OffersHaveNoAliases => return duplicates == Duplicates::Aliases);
@@ -57,14 +62,16 @@ pub(crate) fn has_aliases(leaf: Leaf) -> bool {
 }
 
 impl Records {
-    /// May a row hold aliases, or clear some?
+    /// Returns true if the row may hold aliases, or is a clear that may remove some.
     pub(crate) fn may_have_aliases(&self, key: &RowKey) -> bool {
         mutant!(AliasForgotten => return false);
         !self.duplicates.is_empty() && (has_aliases(key.leaf()) || key.leaf() == Leaf::Cleared)
     }
 
-    /// May an event be an alias that has overwritten a version which this vnode has not seen? If
-    /// that came later, nobody could tell any more whether it was gone without the alias.
+    /// Returns true if `event` may be an alias that overwrote a version which has not arrived yet.
+    ///
+    /// Such an event must be pulled with its row (*cause first*). If the version arrived after the
+    /// alias, nobody could tell whether anything else had removed the version.
     pub(crate) fn may_overtake(
         &self,
         event: &Event,
@@ -79,8 +86,8 @@ impl Records {
         }
     }
 
-    /// Does another owner's row show an unseen version whose operation is recorded here under
-    /// other dots?
+    /// Returns true if a peer's `row` has an unseen version whose operation is recorded here under
+    /// other dots. The vnode may have removed that other attempt (*removed together*).
     pub(crate) fn has_new_alias(
         &self,
         key: &RowKey,
@@ -101,8 +108,8 @@ impl Records {
         Ok(false)
     }
 
-    /// Returns the versions in a row that have to go, since the change has removed an alias of
-    /// each.
+    /// Returns the versions in `after` that must be removed because an alias is gone (*removed
+    /// together*). `after` is the row after `change`, and `seen` is the vnode's clock.
     pub(crate) fn outdated_aliases(
         &self,
         change: &RowChange<'_>,
@@ -118,6 +125,7 @@ impl Records {
             };
             let versions = after.versions().iter();
             for (&dot, _) in versions.filter(|(_, version)| version.op == Some(id)) {
+                // An alias that is in the clock but not in the row has been removed.
                 let others = record.aliases_of(dot, change.key).into_iter();
                 let others = others.filter(|&alias| alias != dot && seen.contains(alias));
                 let (visible, gone): (Vec<Dot>, Vec<Dot>) =
@@ -141,7 +149,8 @@ impl Records {
         Ok(outdated)
     }
 
-    /// Does an alias stand for one of the `overwritten` versions, which is not gone without it?
+    /// Returns true if `alias` may be the only reason why some `overwritten` version is gone. The
+    /// alias must then stay (*no lost writes*).
     fn has_overwritten_alone(
         &self,
         alias: &Alias<'_>,
@@ -155,6 +164,7 @@ impl Records {
             if !visited.insert(dot) || alias.is_not_needed_for(dot) {
                 continue;
             }
+            // There is no direct evidence, but the overwritten version may have aliases too.
             let id = self.duplicates.of_dot(dot);
             let Some(record) = id.map_or(Ok(None), |id| self.get(id, stage))? else {
                 return Ok(true);
@@ -164,7 +174,8 @@ impl Records {
             if gone.is_empty() {
                 return Ok(true);
             }
-            // That version would go with its alias, unless it stands for others in turn.
+            // An alias of the overwritten version is gone anyway, so that version would go too
+            // (*removed together*), unless it alone overwrote further versions. Check these next.
             let alone = covered_by(&record, &[dot]).difference(&covered_by(&record, &gone));
             left.extend(alone.iter());
         }
@@ -172,7 +183,7 @@ impl Records {
     }
 }
 
-/// Returns what these applications of an operation have overwritten.
+/// Returns the versions of other operations that the given applications overwrote unseen.
 fn covered_by(record: &Record, applications: &[Dot]) -> DotSet {
     let mut all = DotSet::default();
     let covers = applications
@@ -182,26 +193,33 @@ fn covered_by(record: &Record, applications: &[Dot]) -> DotSet {
     all
 }
 
-/// A version that stands in its row, although an alias of it is gone.
+/// A surviving alias: a version that is still in its row although another copy is gone.
 struct Alias<'a> {
     dot: Dot,
     id: OpId,
-    /// What its other aliases have overwritten: those that still stand, and those that are gone.
+    /// The versions overwritten by the other aliases that are still in the row.
     covered_by_visible: DotSet,
+    /// The versions overwritten by the aliases that are gone.
     covered_by_gone: DotSet,
     change: &'a RowChange<'a>,
     seen: &'a Clock,
 }
 
 impl Alias<'_> {
-    /// Is another version of the row gone without this one?
+    /// Returns true if the version `other` would be gone even without this alias, so that removing
+    /// the alias keeps *no lost writes*.
     fn is_not_needed_for(&self, other: Dot) -> bool {
+        // The write being applied belongs to another operation, and removes `other` itself.
         let is_removed = |(id, covered): (OpId, &Context)| id != self.id && covered.contains(other);
+        // `other` was gone here before this alias arrived. This relies on *cause first*.
         let was_gone_here = self.seen.contains(other) && self.change.lacked(self.dot, other);
+        // A peer or a clear has removed `other`, and does not show this alias in its place.
         let is_gone_there = self.change.theirs.is_some_and(|theirs| {
             let is_shown = |dot| theirs.versions().contains_key(&dot);
             theirs.context().contains(other) && !is_shown(other) && !is_shown(self.dot)
         });
+        // Being gone here or there proves nothing if another surviving alias overwrote `other`. But
+        // if a removed alias overwrote `other`, that removal applies to `other` as well.
         ((was_gone_here || is_gone_there) && !self.covered_by_visible.contains(other))
             || self.covered_by_gone.contains(other)
             || self.change.write.is_some_and(is_removed)
@@ -209,8 +227,8 @@ impl Alias<'_> {
 }
 
 impl RowChange<'_> {
-    /// Returns the operations whose versions have come or gone, and those of the events. If only
-    /// the clock has changed, it returns those of all versions.
+    /// Returns the operations to check for aliases: each that gained or lost a version, or has an
+    /// event in the change. If only the clock changed, returns the operations of all versions.
     fn operations(&self, after: &Row) -> BTreeSet<OpId> {
         let (before, after) = (self.before.versions(), after.versions());
         let both = before.iter().chain(after);
@@ -224,7 +242,8 @@ impl RowChange<'_> {
             .collect()
     }
 
-    /// Did `dot` come with this change, while `other` neither was in the row nor came too?
+    /// Returns true if `dot` is new in the row, while `other` was neither in the row before nor
+    /// among the events of this change.
     fn lacked(&self, dot: Dot, other: Dot) -> bool {
         let was_here = |dot| self.before.versions().contains_key(&dot);
         let came = self.events.iter().any(|event| event.dot == other);

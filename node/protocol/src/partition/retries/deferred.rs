@@ -1,11 +1,12 @@
-//! Records that are not stored, because the event log says all that they would.
+//! Deferred records, which are not stored because the event log has the same information.
 //!
-//! Most operations are sent once, and their clients report them as finished within milliseconds.
-//! So the vnode only remembers where the events of such an operation are, and makes its record from
-//! them if a retry does come. When every owner holds the events durably and the entries may go, the
-//! record is forgotten if its operation is finished, and stored otherwise.
+//! Most operations are sent once, and are reported as finished within milliseconds. So the vnode
+//! only remembers the dots of such an operation, and rebuilds the record from the log if a retry
+//! does come. Before the log entries are trimmed, the record is dropped if the operation is
+//! finished, and stored otherwise.
 //!
-//! Invariant: all events of a deferred record have their entries, and a start reads these.
+//! This keeps the invariant *recorded*, provided that all events of a deferred record stay in the
+//! log, and that recovery reads their entries.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -36,7 +37,7 @@ impl Deferred {
         self.0.len()
     }
 
-    /// Adds an operation, of which this is an event.
+    /// Adds an operation. Any of its events will do, since each names the whole span.
     pub(crate) fn insert(&mut self, id: OpId, event: &Event) {
         let span = Span {
             actor: event.dot.actor,
@@ -50,7 +51,7 @@ impl Deferred {
         self.0.get(&id).copied()
     }
 
-    /// Removes an operation. Returns whether it was there.
+    /// Returns true if the operation's record was deferred.
     pub(super) fn remove(&mut self, id: OpId) -> bool {
         self.0.remove(&id).is_some()
     }
@@ -68,7 +69,7 @@ impl Deferred {
         before - self.0.len()
     }
 
-    /// Returns the operations after one, in order.
+    /// Returns the operations after `id` in order, or all operations for `None`.
     pub(super) fn after(&self, id: Option<OpId>) -> impl Iterator<Item = (OpId, Span)> + '_ {
         let start = id.map_or(Bound::Unbounded, Bound::Excluded);
         let later = self.0.range((start, Bound::Unbounded));
@@ -76,7 +77,7 @@ impl Deferred {
     }
 }
 
-/// The sorted ranges of some dots, which are compared with a span whatever its length.
+/// A set of dots as sorted ranges, so that the cost of a comparison is independent of span length.
 pub(super) struct Ranges(Vec<(Actor, u64, u64)>);
 
 impl Ranges {
@@ -109,10 +110,10 @@ impl Span {
         (self.first..=self.last).map(move |counter| Dot::new(self.actor, counter))
     }
 
-    /// Makes the record from the entries of the event log.
+    /// Rebuilds the record from the event log. Returns `None` if no entry is left.
     ///
-    /// A start also finds what is left of an operation whose record was forgotten, so entries may
-    /// be missing.
+    /// Entries may be missing, because recovery also finds the partly trimmed events of finished
+    /// operations whose records were already dropped.
     pub(super) fn record(
         self,
         vnode: VnodeId,
@@ -130,8 +131,8 @@ impl Span {
     }
 }
 
-/// Returns the dots of these spans and those between them: one range for each actor, however the
-/// writes of different clients alternate.
+/// Returns, for each actor, the smallest range that contains all its spans. The result stays small
+/// however the writes of different clients interleave.
 pub(super) fn hull(spans: impl Iterator<Item = Span>) -> DotSet {
     let mut ranges: BTreeMap<Actor, (u64, u64)> = BTreeMap::new();
     for Span { actor, first, last } in spans {
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_judge_a_span_as_its_single_dots_would() {
+    fn range_comparisons_agree_with_checking_each_dot() {
         let actors = [1, 2].map(|node| Actor { node, nonce: 1 });
         let all = || {
             actors

@@ -1,4 +1,4 @@
-//! Which operations two or more coordinators have applied, and under which dots.
+//! An in-memory index of the operations that were applied more than once.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::partition::retries::Increment;
 use crdt::dots::DotSet;
 use crdt::{Applications, Dot, OpId};
 
-/// The operations that were applied more than once, as the records of a vnode tell.
+/// The operations whose records list several applications.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Duplicates {
     operations: BTreeMap<OpId, State>,
-    /// Their applications by the last dot of each, with the counter of the first.
+    /// Maps the last dot of each application to its first counter and its operation.
     spans: BTreeMap<Dot, (u64, OpId)>,
     /// The operation of each duplicate increment, by a hash of its counter and by its dot. So a
     /// write reads only the records of its own counter. A collision causes just a needless check.
@@ -26,12 +26,12 @@ pub(crate) struct Duplicates {
 enum State {
     /// An increment of the operation may still count twice.
     Open,
-    /// Everything in it counts once.
+    /// No increment of the operation is left to cancel or take back.
     Resolved,
 }
 
 impl Duplicates {
-    /// Adds an operation. What was resolved of it is checked anew: another application has come.
+    /// Adds an operation, or reopens a resolved operation: another application may have arrived.
     pub(super) fn insert(&mut self, id: OpId, applied: &Applications, increments: &[Increment]) {
         self.operations.insert(id, State::Open);
         self.increments
@@ -42,7 +42,7 @@ impl Duplicates {
         }
     }
 
-    /// Notes that everything in an operation counts once.
+    /// Marks an operation as having no increment left that counts twice.
     pub(crate) fn resolve(&mut self, id: OpId) {
         self.operations.insert(id, State::Resolved);
     }
@@ -64,18 +64,15 @@ impl Duplicates {
         self.operations.remove(&id);
     }
 
-    /// Are there none?
     pub(super) fn is_empty(&self) -> bool {
         self.operations.is_empty()
     }
 
-    /// Is this operation among them?
     pub(crate) fn contains(&self, id: OpId) -> bool {
         self.operations.contains_key(&id)
     }
 
-    /// Returns the operations with an increment in a share, from the event `first` to `last` of the
-    /// share's actor.
+    /// Returns the operations that incremented `share` with a dot counter in `first..=last`.
     pub(crate) fn in_share(
         &self,
         share: &RowKey,
@@ -91,7 +88,7 @@ impl Duplicates {
         found.into_iter().flatten().map(|(_, &id)| id)
     }
 
-    /// Returns the dots of all their applications.
+    /// Returns the dots of every application of every duplicated operation.
     pub(crate) fn dots(&self) -> DotSet {
         let mut dots = DotSet::default();
         for (last, &(first, _)) in &self.spans {
@@ -100,40 +97,39 @@ impl Duplicates {
         dots
     }
 
-    /// Returns the one that this dot belongs to.
+    /// Returns the duplicated operation that `dot` belongs to.
     pub(super) fn of_dot(&self, dot: Dot) -> Option<OpId> {
         let (last, &(first, id)) = self.spans.range(dot..).next()?;
         (last.actor == dot.actor && first <= dot.counter).then_some(id)
     }
 
-    /// May an increment of this operation still count twice?
+    /// Returns true if an increment of the operation may still count twice.
     pub(super) fn is_open(&self, id: OpId) -> bool {
         self.operations.get(&id) == Some(&State::Open)
     }
 
-    /// May an increment of some operation still count twice?
+    /// Returns true if any increment may still count twice.
     pub(super) fn has_open(&self) -> bool {
         self.operations.values().any(|state| *state == State::Open)
     }
 
-    /// Is this operation among them, and does everything in it count once?
+    /// Returns true if the operation has duplicates, and none is left to cancel or take back.
     pub(crate) fn is_resolved(&self, id: OpId) -> bool {
         self.operations.get(&id) == Some(&State::Resolved)
     }
 
-    /// All of them, in order.
+    /// Returns all duplicated operations, ordered by id.
     pub(crate) fn operations(&self) -> impl Iterator<Item = OpId> + '_ {
         self.operations.keys().copied()
     }
 
-    /// Those of which an increment may still count twice, in order.
+    /// Returns the operations with an increment that may still count twice, ordered by id.
     pub(crate) fn open(&self) -> impl Iterator<Item = OpId> + '_ {
         let all = self.operations.iter();
         all.filter_map(|(&id, state)| (*state == State::Open).then_some(id))
     }
 
-    /// Returns the next operations to check, at most [`PER_PASS`]: those of which an increment may
-    /// still count twice. It continues after those that it returned last, so that none starves.
+    /// Returns up to [`PER_PASS`] open operations to check, round-robin so that none starves.
     pub(crate) fn next_open(&mut self) -> Vec<OpId> {
         let mut open: Vec<OpId> = self.open().collect();
         let checked = open.partition_point(|id| Some(*id) <= self.last_checked);

@@ -1,19 +1,18 @@
-//! Duplicate increments: an increment that two coordinators applied counts once, from the moment at
-//! which a vnode has both.
+//! Cancels duplicate increments as soon as a vnode has two applications of the same increment.
 //!
-//! | of its applications | the vnode cancels |
-//! |---|---|
-//! | none is reset | all but the one with the smallest dot; all replicas choose alike |
-//! | one is reset | all others: what removes one removes all |
+//! | applications | the vnode cancels | [invariant](super) |
+//! |---|---|---|
+//! | none is reset | all but the smallest dot, so all replicas choose alike | single effect |
+//! | any is reset | all others | removed together |
 //!
-//! That an increment is cancelled is a fact, so it does no harm if two vnodes cancel it
+//! Cancelling is idempotent, so two vnodes may cancel the same increment
 //! ([`crdt::kinds::counter`]).
 //!
-//! *A cancellation never travels without its cause.* The only disk with the application that counts
-//! may be lost, and the cancelled one may be the one that was acknowledged. So a cancellation is an
-//! atomic batch with an event in both shares. Other owners pull it, which brings both rows.
+//! **Cause first.** The cancelled application may have been acknowledged, while the winner exists
+//! only on a disk that is then lost. So a cancellation is an atomic batch with an event in both
+//! shares. Other owners pull the batch, which brings both rows.
 //!
-//! Duplicates in bounded counters are taken back by the nodes that made them (`counters/rights`).
+//! In bounded counters, each node takes back its own duplicates instead (`counters/rights`).
 
 use crate::base::keys::RowKey;
 use crate::base::storage::{SourceError, Stage};
@@ -26,12 +25,13 @@ use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 use crdt::{Clock, Context, Dot};
 
-/// What is to be done about an application of an increment.
+/// The next step for an application of a duplicated increment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Cancellation {
-    /// To wait until it is here: a record may arrive before the increments that it lists.
+    /// The application is not here yet: a record may arrive before the increments that it lists.
     Wait,
-    /// To write this version into the row, over these: it says which increments are cancelled.
+    /// Write `share`, which lists the cancelled increments, into `row`, replacing the versions in
+    /// `over`.
     Write {
         row: RowKey,
         share: Box<Share>,
@@ -41,7 +41,7 @@ pub(crate) enum Cancellation {
     },
 }
 
-/// One application of an increment, as its share shows it here.
+/// An application of an increment, and its state in the local copy of the share.
 struct Applied {
     dot: Dot,
     row: RowKey,
@@ -56,7 +56,7 @@ enum State {
     Reset,
 }
 
-/// Returns what is left to do about the duplicates of one increment of an operation.
+/// Returns the steps that are still needed to make `increment` count at most once.
 pub(crate) fn cancellations(
     record: &Record,
     increment: &Increment,
@@ -85,10 +85,12 @@ pub(crate) fn cancellations(
     Ok(cancellations)
 }
 
-/// May a duplicate in a bounded counter be taken back in favour of the application that counts?
-/// Every owner must have told that it holds both durably. What an owner said before it had the
-/// duplicate may be about a disk that it has lost since. A duplicate that a total sums up and that
-/// no clock has any more will never be told of.
+/// Returns true if a `duplicate` in a bounded counter may be taken back in favour of `counting`.
+///
+/// Every owner must have reported both events as durable (*cause first*). A report from before the
+/// owner had the duplicate is not enough: that disk may have been lost since. The exception is a
+/// duplicate that survives only inside a total and is in no clock, since no owner will ever report
+/// that event.
 pub(crate) fn may_cancel(duplicate: Dot, counting: Dot, clocks: Clocks<'_>) -> bool {
     let is_held = |dot| clocks.owners.is_durable_everywhere(dot);
     is_held(counting) && (is_held(duplicate) || !clocks.has_anyone_seen(duplicate))
@@ -98,7 +100,8 @@ impl Applied {
     fn read(dot: Dot, row: RowKey, seen: &Clock, stage: &Stage<'_>) -> Result<Self, SourceError> {
         let share = Share::of(&stage.row(&row)?).map_err(|error| damaged(&row, error))?;
         let state = match share.added().upto >= dot.counter {
-            // Its actor has removed the share, which it does only after a reset.
+            // The event was seen, so the actor has removed its share, which happens only after a
+            // reset.
             false if seen.contains(dot) => State::Reset,
             false => State::Missing,
             true if share.reset_part().upto >= dot.counter => State::Reset,
@@ -108,7 +111,8 @@ impl Applied {
         Ok(Self { dot, row, state })
     }
 
-    /// Returns the application because of which this one must not count.
+    /// Returns an application that makes `self` redundant: either a reset application, or a
+    /// counting application with a smaller dot.
     fn cause_among<'a>(
         &self,
         all: &'a [Self],
@@ -124,7 +128,8 @@ impl Applied {
                 State::Counts => other.dot < self.dot,
                 State::Missing | State::Cancelled => false,
             };
-            // A retry that has opened the next window is all that readers see of the increment.
+            // *No lost writes*: if `other` lies in an expired lifetime and the retry opened the
+            // next, the retry is all that readers see of the increment.
             let is_elsewhere = other.row.window_of_share() != self.row.window_of_share();
             if is_cause && !(is_elsewhere && is_hidden(&other.row, now_ms, stage)?) {
                 return Ok(Some(other));
@@ -133,8 +138,8 @@ impl Applied {
         Ok(None)
     }
 
-    /// Joins the versions of the share that hold no total and say only what is cancelled. The new
-    /// one is written over them.
+    /// Builds the version that cancels this application. The version merges and replaces the
+    /// share's earlier cancellations, which are the versions without a total.
     fn cancel(
         &self,
         amount: i64,

@@ -1,4 +1,4 @@
-//! The bug `RecordOutsideBatch`: records that are not in the batches of their effects.
+//! The deliberate bug `RecordOutsideBatch`, which breaks the invariant *recorded*.
 
 use std::collections::BTreeMap;
 

@@ -1,20 +1,62 @@
-//! Retries: each operation counts once, however often and through however many coordinators a
-//! client sends it.
+//! Makes retried writes count once.
+//!
+//! # The promise
+//!
+//! A client that gets no answer resends its operation under the same id, perhaps to another
+//! coordinator. Within the [`RetryWindow`], the operation counts once, however many attempts
+//! arrive, wherever and in whatever order. A late attempt does not undo later writes or bring back
+//! deleted data. The limits are in `docs/reference/edge-cases.md`.
+//!
+//! There is no leader, so two coordinators may each apply an attempt. Each such *application* is a
+//! span of consecutive dots. Events at the same offset, or *place*, of two spans are *duplicates*.
+//! Duplicate versions in a row are called *aliases*.
+//!
+//! # The invariants
+//!
+//! 1. **Recorded.** A vnode that has an operation's events also has its *record*, the list of known
+//!    applications, for as long as another attempt may arrive. So the vnode answers a retry without
+//!    applying it again, and notices duplicates that were made elsewhere.
+//! 2. **Single effect.** Among duplicates, only one counts. Readers see aliases as a single
+//!    version, and all increments but that with the smallest dot are cancelled.
+//! 3. **Removed together.** Removing, overwriting or resetting a duplicate removes the others too,
+//!    even if they arrive later.
+//! 4. **No lost writes.** Neither an extra attempt nor its cleanup destroys a write that no client
+//!    has removed or overwritten. Where this conflicts with 2 or 3, the operation counts again.
+//! 5. **Cause first.** No owner gets a cleanup without the events that justify it, or an alias
+//!    before the versions that the alias overwrote. So 4 survives reordering and lost disks.
+//!
+//! # An example
+//!
+//! An operation on a map adds `x` to a set and 5 to a counter. The owners are A, B and C.
 //!
 //! ```text
-//!   record          what is known of one operation, and the dots under which it was applied
-//!   records         the records of a vnode, from which a retry is recognised
-//!     ages          when they expire
-//!     deferred      those that only the event log holds
-//!     newest        operations that certainly have none
-//!   reports         operations that their clients will not send again
-//!   duplicates      operations that two coordinators applied, each unaware of the other
-//!     increments    count once: the others are cancelled
-//!     aliases       are one version under several dots: what removes one removes all
-//!   twins           different changes under one id
-//!   siblings        what a retry must not overwrite
-//!   window          how long an operation may be retried
+//!                                                               set: x      counter
+//!   A applies the operation, and is cut off before replicating  A·7         A·8
+//!   the client retries at B; neither B nor C has a record       B·3         B·4
+//!   another client reads x at B, and removes x                  -           B·4
+//!   the network heals, and B pulls A's events                   A·7         A·8, B·4
+//!   B cleans up                                                 -           A·8
 //! ```
+//!
+//! After the pull, B's record lists both spans (*recorded*). If A·8 is the smaller dot, B cancels
+//! B·4, and the counter shows 5 (*single effect*). C gets that cancellation only together with A·8
+//! (*cause first*). B·3 is in B's clock but no longer in the row, so B removes the alias A·7
+//! (*removed together*). Had A·7 overwritten a third client's add of `x` that only A knew, A·7
+//! would stay (*no lost writes*).
+//!
+//! # Where the invariants are kept
+//!
+//! | module | job | invariants |
+//! |---|---|---|
+//! | `record`, `records` | the record of an operation; all records of a vnode | 1 |
+//! | `window`, `ages` | how long records are kept | 1 |
+//! | `deferred`, `reports`, `newest` | avoid storing and reading most records | 1 |
+//! | `duplicates` | indexes the operations that were applied more than once | 2, 3 |
+//! | `increments` | cancels duplicate increments | 2 to 5 |
+//! | `aliases` | removes the remaining copies of a removed version | 3 to 5 |
+//! | `siblings` | the versions that a retry must not overwrite | 4 |
+//! | `twins` | different requests under the same id | 4 |
+//! | `plan/late_attempts` | attempts that run after their client has moved on | 1, 4 |
 
 mod ages;
 mod aliases;

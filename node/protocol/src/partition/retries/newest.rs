@@ -1,9 +1,8 @@
-//! Which operations certainly have no record.
+//! Avoids the record lookup for operations that are certainly new, as most writes are.
 //!
-//! A client numbers its operations. So one with a higher number than all recorded ones of its
-//! client is new, and the store need not be searched for it. That is so for most writes. Operations
-//! with an idempotency key have the number 0, and each has a client of its own: these are always
-//! searched for.
+//! A client numbers its operations, so an operation above the client's highest recorded number has
+//! no record. Operations with an idempotency key have the number 0 and a client id of their own,
+//! and are always looked up.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +12,9 @@ use crdt::OpId;
 #[derive(Debug, Default)]
 pub(super) struct Newest {
     numbers: BTreeMap<u128, u64>,
-    /// There were more clients than there is room for.
+    /// The map overflowed, so a client without an entry may have records.
     is_partial: bool,
-    /// There are records that were not noted.
+    /// The stored records have not been scanned yet, so any operation may have a record.
     is_unknown: bool,
 }
 
@@ -42,7 +41,7 @@ impl Newest {
         }
     }
 
-    /// Is it certain that this operation has no record?
+    /// Returns true if the operation certainly has no stored record.
     pub(super) fn is_new(&self, id: OpId) -> bool {
         match self.numbers.get(&id.client) {
             _ if self.is_unknown => false,
@@ -52,7 +51,7 @@ impl Newest {
     }
 }
 
-/// Clients that a vnode remembers. They take about 10 KiB.
+/// The most clients that a vnode tracks, in about 10 KiB.
 const MOST_CLIENTS: usize = 256;
 
 #[cfg(test)]
@@ -76,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn with_too_many_clients_nothing_is_known_of_the_others() {
+    fn clients_beyond_the_limit_are_always_looked_up() {
         let mut newest = Newest::default();
         (0..MOST_CLIENTS).for_each(|client| newest.note(id(client, 1)));
         assert!(newest.is_new(id(MOST_CLIENTS, 1)));

@@ -1,10 +1,10 @@
-//! One record: what is known of an operation, and its bytes.
+//! The record of an operation, and its encoding.
 //!
 //! ```text
 //!   u8 format = 2 | varint digest | u64 hlc | spans
 //!   | varint increments | each: varint place, bytes row key, zigzag amount
 //!   format 6: the same | varint taken back | each: dot
-//!   | set of the dots of items and of increments in windows | each: u64 hash of its row, or window
+//!   | set of the dots of items and of increments in lifetimes | each: u64 row hash or lifetime id
 //!   | set of the dots that were written over others | each: set of dots, not empty
 //!   format 7: format 2 | varint decisions | each: u64 ballot, u8 applied, varint version
 //!   format 8: format 6 | varint results | each: varint place, zigzag result
@@ -25,26 +25,27 @@ use crdt::kinds::rules::{Duplicates, RowLayout};
 use crdt::window::WindowId;
 use crdt::{Applications, Dot, Hlc};
 
-/// What is known of one operation.
+/// The known applications of an operation, and the details needed to make their effects count once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// A hash of the client's request: it shows that an operation id was reused for another one.
+    /// A hash of the client's request, to detect an id that is reused for a different request.
     pub(crate) digest: u32,
-    /// The earliest stamp of an application.
+    /// The earliest timestamp of any application.
     pub(crate) hlc: Hlc,
     /// The spans of dots under which the operation was applied.
     pub(crate) applied: Applications,
-    /// The increments among its events, in the order of their places. They follow from the request,
-    /// so they are the same in every span.
+    /// The operation's increments, ordered by place. Every span has the same increments, since
+    /// these depend only on the request.
     pub(crate) increments: Vec<Increment>,
-    /// What the counters were right after the increments at these places.
+    /// The counter's value right after each increment, by place.
     results: BTreeMap<u64, i64>,
-    /// The increments of bounded counters that the nodes which made them took back.
+    /// The duplicate increments of bounded counters that have been taken back.
     pub(crate) taken_back: BTreeSet<Dot>,
-    /// For each inserted list item a hash of its row. The row depends on what the client had read
-    /// of the list, so two applications may insert an item into different rows.
-    /// The same for maxima, minima and sketches, which an application may find no need to write.
-    /// For each increment in a window, that window.
+    /// Where each event wrote, in the cases where applications can differ:
+    ///
+    /// - For a list item, a hash of the row, which depends on the list as the client had read it.
+    /// - For a maximum, minimum or sketch, also a hash of the row, which an application may skip.
+    /// - For an increment of an expiring key, the id of the lifetime.
     items: BTreeMap<Dot, u64>,
     /// The versions of other operations that each application overwrote unseen
     /// ([`Event::covers`]).
@@ -53,14 +54,14 @@ pub(crate) struct Record {
     pub(crate) decisions: Vec<Decision>,
 }
 
-/// One increment of an operation.
+/// An increment of a plain or bounded counter within an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Increment {
-    /// Its place among the operation's events.
+    /// The offset of the increment's event within each span.
     pub(crate) place: u64,
-    /// A row of the counter: the one that the first application seen here changed.
+    /// The counter row that was changed by the first application seen here.
     pub(crate) row: RowKey,
-    /// What it adds; negative for a spend.
+    /// Negative for a decrement or a spend.
     pub(crate) amount: i64,
 }
 
@@ -93,7 +94,8 @@ impl Record {
         self.hlc = self.hlc.min(event.hlc);
         match effect {
             Effect::Carried => {
-                // An earlier release does not say what the block of a sketch stands for.
+                // Sketch events of an earlier release do not list the versions that the block
+                // replaced, so such blocks are not treated as aliases (*no lost writes*).
                 let is_known = event.row.leaf() != Leaf::Sketch || !event.covers.is_empty();
                 let item = hash_of_item(&event.row).filter(|_| is_known);
                 self.items.extend(item.map(|row| (event.dot, row)));
@@ -129,7 +131,8 @@ impl Record {
         }
     }
 
-    /// Of two applications, the one that found less counts: somebody must be told of the first.
+    /// If two applications have different results, keeps the result closer to zero: some client
+    /// must learn that its increment was the first.
     fn insert_result(&mut self, place: u64, result: i64) {
         let known = self.results.entry(place).or_insert(result);
         *known = std::cmp::min_by_key(*known, result, |&result| (result.unsigned_abs(), result));
@@ -149,12 +152,13 @@ impl Record {
         }
     }
 
-    /// Was the operation applied more than once? Of several proposals, at most one counts.
+    /// Returns true if the operation was applied more than once. The proposals of a strong write
+    /// are not duplicates, because at most one is chosen.
     pub(super) fn has_duplicates(&self) -> bool {
         self.applied.has_duplicates() && self.decisions.is_empty()
     }
 
-    /// Joins what another replica knows of the same operation.
+    /// Merges another replica's record of the same operation.
     pub(crate) fn join(&mut self, other: Self) {
         self.applied.join(&other.applied);
         self.hlc = self.hlc.min(other.hlc);
@@ -170,13 +174,13 @@ impl Record {
         }
     }
 
-    /// Returns the versions of other operations that the application with this dot overwrote,
-    /// although its client had not seen them ([`Event::covers`]).
+    /// Returns the versions of other operations that the event `dot` overwrote without its client
+    /// having seen them ([`Event::covers`]).
     pub(super) fn covered_by(&self, dot: Dot) -> Option<&DotSet> {
         self.covers.get(&dot)
     }
 
-    /// Returns the dots of its increments of plain counters, in all applications.
+    /// Returns the dots of all increments of plain counters, in all applications.
     pub(crate) fn dots_in_shares(&self) -> impl Iterator<Item = Dot> {
         let of_shares = self
             .increments
@@ -185,17 +189,17 @@ impl Record {
         of_shares.flat_map(|increment| self.applied.at_offset(increment.place))
     }
 
-    /// Returns the share that has the application of an increment with this dot.
+    /// Returns the key of the share that the application `dot` of `increment` changed.
     pub(crate) fn share_of(&self, increment: &Increment, dot: Dot) -> RowKey {
         let window = self.items.get(&dot).copied().and_then(WindowId::new);
         increment.row.share_of(dot.actor).in_window(window)
     }
 
-    /// Returns the aliases of a version in a row, itself included: the dots at its place of every
-    /// span.
+    /// Returns the aliases of the version `dot` in `row`, including `dot`. These are normally the
+    /// dots at the same place of every span.
     ///
-    /// An item that another application inserted into another row is another item. The place of a
-    /// maximum, a minimum or a sketch says nothing, so its row alone decides.
+    /// A list item that another application inserted into another row is not an alias. Maxima,
+    /// minima and sketches have no fixed place in a span, and are matched by row alone.
     pub(super) fn aliases_of(&self, dot: Dot, row: &RowKey) -> Vec<Dot> {
         if row.leaf().rules().duplicates == Duplicates::Idempotent {
             let hash = hash_of_item(row);
@@ -210,8 +214,8 @@ impl Record {
         dots.filter(|&dot| self.is_in_row(dot, row)).collect()
     }
 
-    /// Did the application with this dot write into this row? Of an item without a known row the
-    /// answer is no: an item too many does less harm than a lost one.
+    /// Returns true if the event `dot` wrote into `row`. Returns false for an item whose row is
+    /// unknown: a repeated item does less harm than a missing item (*no lost writes*).
     fn is_in_row(&self, dot: Dot, row: &RowKey) -> bool {
         mutant!(AliasElsewhere => return true);
         let item = hash_of_item(row);
@@ -392,7 +396,7 @@ fn dots_of<T>(keyed: &BTreeMap<Dot, T>) -> DotSet {
     dots
 }
 
-/// Hashes the key of a row if not every application of an operation writes it.
+/// Hashes the row key, for the kinds of rows that only some applications of an operation may write.
 fn hash_of_item(row: &RowKey) -> Option<u64> {
     let is_item = matches!(row.leaf().rules().rows, RowLayout::Items(_));
     let is_offer = matches!(row.leaf(), Leaf::Max | Leaf::Min | Leaf::Sketch);
@@ -400,7 +404,7 @@ fn hash_of_item(row: &RowKey) -> Option<u64> {
 }
 
 const FORMAT: u8 = 2;
-/// The format of records with parts that few records have.
+/// The format of records with `taken_back`, `items` or `covers`, which are rare.
 const FORMAT_MORE: u8 = 6;
 /// The format of the records of strong writes.
 const FORMAT_STRONG: u8 = 7;
@@ -452,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_decoded_from_its_bytes_and_from_no_part_of_them() {
+    fn a_record_round_trips_and_truncated_bytes_are_rejected() {
         for taken_back in [&[][..], &[6]] {
             for items in [&[][..], &[5], &[5, 7, 8]] {
                 for covers in [&[][..], &[6, 9]] {

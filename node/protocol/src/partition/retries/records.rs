@@ -1,19 +1,19 @@
-//! The records of a vnode's operations, from which it recognises a retry.
+//! Stores and expires a vnode's operation records. This keeps the [invariant](super) *recorded*.
 //!
-//! A record lists every span of dots under which an operation was applied
-//! ([`crdt::Applications`]). It is written in the batch of the effect and travels with the dots, so
-//! every replica that has the effect has the record.
+//! A record lists every span of dots under which an operation was applied ([`crdt::Applications`]).
+//! The record is written in the same batch as the effect and travels with the dots, so every
+//! replica that has the effect has the record.
 //!
-//! A first try that finds nothing to change leaves no record, and its id stays unused. A retry
-//! always leaves one, because the first try may still arrive.
+//! A first attempt that changes nothing leaves no record, and its id stays unused. A retry always
+//! leaves a record, because the first attempt may still arrive.
 //!
-//! A record is kept for two retry windows, counted from when this vnode learnt of it or started,
-//! and then until a pass over the records finds it. It is kept longer while an increment of the
-//! operation still counts twice, and while one that this node made in a bounded counter may have a
-//! copy that is not known here. A retry after that is not recognised.
+//! A record expires two retry windows after this vnode learnt of the operation or started, and a
+//! periodic sweep then removes it. Later retries are not recognised. A record stays longer while an
+//! increment still counts twice, or while this node's increment of a bounded counter may have an
+//! unknown duplicate.
 //!
-//! The exception is an operation that its client reports as finished. Its record is never stored,
-//! and goes with its entries in the event log (`deferred`).
+//! An operation that its client reports as finished cannot be retried. Such a record is never
+//! stored, and disappears with the operation's log entries (`deferred`).
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -38,49 +38,50 @@ use crdt::dots::DotSet;
 use crdt::{Dot, OpId};
 use ring::VnodeId;
 
-/// The records of a vnode's operations. The store holds them; this is what a vnode remembers.
+/// Access to a vnode's stored records, with their in-memory indexes and the state of the sweep.
 #[derive(Debug)]
 pub(crate) struct Records {
     pub(super) vnode: VnodeId,
-    /// How many are stored. After a start with a summary, an estimate until the first pass ends.
+    /// The number of stored records. After recovery from a summary, an estimate until the first
+    /// sweep ends.
     count: u64,
     /// How many records lie before `sweep_from`.
     passed: u64,
-    /// The store has a marker for each of the duplicates.
+    /// Whether the store has a marker for each duplicated operation.
     are_duplicates_marked: bool,
     pub(crate) duplicates: Duplicates,
     deferred: Deferred,
-    /// Concerns only the stored records.
+    /// Rules out lookups of stored records. Deferred records are not included.
     newest: Newest,
-    /// The same, without clients whose records are gone. The pass over the records fills it.
+    /// Rebuilt by the current sweep to replace `newest`, which drops clients without records.
     next_newest: Newest,
-    /// Where the pass over the records continues; empty when none is under way.
+    /// The key at which the sweep continues; empty between sweeps.
     sweep_from: Vec<u8>,
-    /// When the last pass ended.
+    /// When the last sweep ended.
     swept: Option<Time>,
     ages: Ages,
-    /// What the last pass has found, and what the one under way has found so far.
+    /// The findings of the last complete sweep. `finding` collects for the current sweep.
     found: Findings,
     finding: Findings,
     #[cfg(feature = "mutants")]
     pub(super) late: LateRecords,
 }
 
-/// What a pass learns about the records, beside which have expired.
+/// Facts that a sweep collects while looking for expired records.
 #[derive(Debug, Default)]
 struct Findings {
-    /// The dots of records that have come without their events. They have to age too.
+    /// The dots of records that arrived without their events. These dots are not in the clock, but
+    /// must age too, or the records would never expire.
     strays: DotSet,
     /// The least term in which a strong write that may still be retried was proposed.
     least_term: u32,
 }
 
-/// An operation and its record.
 type Recorded = (OpId, Record);
 
 impl Records {
-    /// Reads which records a store has of a vnode. If a summary says `about` how many there are, it
-    /// reads only those of duplicates.
+    /// Rebuilds the indexes from the store. If a summary says `about` how many records there are,
+    /// only the records of duplicated operations are read.
     pub(crate) fn recover(
         vnode: VnodeId,
         about: Option<u64>,
@@ -104,7 +105,7 @@ impl Records {
             late: LateRecords::default(),
         };
         if let Some(about) = about {
-            // With a count of 0 there would be no pass that corrects it.
+            // A count of 0 would never start the sweep that corrects the estimate.
             records.count = about.max(1);
             records.newest = Newest::unknown();
             records.recover_duplicates(source)?;
@@ -137,7 +138,7 @@ impl Records {
         Ok(())
     }
 
-    /// Defers the records of these logged operations again, unless they have been stored.
+    /// Restores the deferred records that recovery found in the log, except any stored since.
     pub(crate) fn recover_deferred(
         &mut self,
         logged: Deferred,
@@ -156,7 +157,8 @@ impl Records {
         Ok(())
     }
 
-    /// Marks the duplicates in the store from now on, so that a start need not search for them.
+    /// Starts to keep a marker for each duplicated operation, so that recovery need not scan all
+    /// records.
     pub(crate) fn mark_duplicates(&mut self, stage: &mut Stage<'_>) {
         if !std::mem::replace(&mut self.are_duplicates_marked, true) {
             self.duplicates
@@ -172,24 +174,23 @@ impl Records {
         }
     }
 
-    /// Counts the first record of an operation.
+    /// Counts a newly stored record. If the sweep has passed its key, the sweep's tally grows too.
     fn count_new(&mut self, id: OpId) {
         self.count += 1;
         let is_passed = !self.sweep_from.is_empty() && record_key(self.vnode, id) < self.sweep_from;
         self.passed += u64::from(is_passed);
     }
 
-    /// How many are stored.
+    /// Returns the number of stored records, which excludes deferred records.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }
 
-    /// How many are deferred.
     pub(crate) fn deferred_count(&self) -> usize {
         self.deferred.len()
     }
 
-    /// Reads the record of an operation.
+    /// Reads the record of an operation from the store, or rebuilds a deferred record from the log.
     pub(crate) fn get(&self, id: OpId, stage: &Stage<'_>) -> Result<Option<Record>, SourceError> {
         mutant!(RecordOutsideBatch => if self.late.has(id) { return Ok(self.late.get(id)) });
         if let Some(span) = self.deferred.get(id) {
@@ -203,8 +204,8 @@ impl Records {
         stored.map(|bytes| decode_record(&key, &bytes)).transpose()
     }
 
-    /// Defers the record of an operation that has none. The caller logs all of its events, of which
-    /// this is one.
+    /// Defers the record of an operation that has none yet. `event` is any event of the operation,
+    /// and the caller must log all its events.
     pub(crate) fn defer(&mut self, id: OpId, event: &Event) {
         mutant!(NoRecord => return);
         self.deferred.insert(id, event);
@@ -217,8 +218,9 @@ impl Records {
             .remove_finished(durable, |id| reports.contains(id))
     }
 
-    /// Stores deferred records that need the entries of some of these events, until it has read
-    /// `limit` entries. Returns the events whose entries are not needed any more.
+    /// Prepares to trim `dots` from the log, by storing the deferred records that depend on these
+    /// entries (*recorded*). Stops after about `limit` entries. Returns the dots that are now safe
+    /// to trim.
     pub(crate) fn store_deferred(
         &mut self,
         dots: DotSet,
@@ -249,12 +251,12 @@ impl Records {
         Ok(dots.difference(&later))
     }
 
-    /// Returns dots that include those of all deferred records. A start has to read their entries.
+    /// Returns a superset of the dots of all deferred records. Recovery must read their entries.
     pub(crate) fn deferred_dots(&self) -> DotSet {
         hull(self.deferred.after(None).map(|(_, span)| span))
     }
 
-    /// Returns the deferred records after an operation, in order, as another owner gets them.
+    /// Returns the deferred records after `id`, in order and encoded for another owner.
     pub(crate) fn deferred_after<'a>(
         &'a self,
         id: Option<OpId>,
@@ -270,8 +272,8 @@ impl Records {
         })
     }
 
-    /// Stores events in the records of their operations. Reads and writes each record once, and
-    /// returns those of operations that were applied more than once.
+    /// Adds events to the records of their operations, with a single read and write per request.
+    /// Returns the records that have duplicates.
     pub(crate) fn enter(
         &mut self,
         events: &[&Event],
@@ -283,7 +285,8 @@ impl Records {
             events.to_mut().sort_by_key(id_of);
         }
         let mut duplicates = Vec::new();
-        // One pull can bring both twins of an operation, which must not enter one record together.
+        // A pull can bring two different requests with a reused id. Grouping by digest too keeps
+        // both from entering a new record together.
         let change_of = |event: &Event| event.operation.map(|it| (it.id, it.digest));
         for events in events.chunk_by(|a, b| change_of(a) == change_of(b)) {
             if let Some(id) = events.first().and_then(id_of) {
@@ -299,7 +302,7 @@ impl Records {
         Ok(duplicates)
     }
 
-    /// Does the same for the events of one operation that has no record yet, which saves a read.
+    /// Like [`Self::enter`], but skips the lookup: the caller knows that `id` has no record.
     pub(crate) fn enter_first(
         &mut self,
         id: OpId,
@@ -326,9 +329,11 @@ impl Records {
         self.write(id, record, stage)
     }
 
-    /// Joins records that another owner sent. It skips those that this version cannot read: their
-    /// operations are not recognised, as after the retry window. Returns the records of operations
-    /// that were applied more than once.
+    /// Merges the records that another owner sent. Returns the changed records that have
+    /// duplicates.
+    ///
+    /// Records that this release cannot decode are skipped. Retries of these operations go
+    /// unrecognised, as after the retry window.
     pub(crate) fn join(
         &mut self,
         records: &[KeyedRecord],
@@ -346,7 +351,8 @@ impl Records {
                 continue;
             };
             let joined = match self.get(id, stage)? {
-                // In a full sync, most records have come before with a row.
+                // In a full sync, most records have already arrived with a row. For a reused id,
+                // the local record stays.
                 Some(ours) if ours == theirs || ours.is_twin_of(theirs.digest) => continue,
                 Some(mut ours) => {
                     ours.join(theirs);
@@ -362,7 +368,7 @@ impl Records {
         Ok(duplicates)
     }
 
-    /// Stages a record. Returns it if its operation was applied more than once.
+    /// Stages and indexes a record. Returns the record if the operation has duplicates.
     pub(crate) fn write(
         &mut self,
         id: OpId,
@@ -389,7 +395,7 @@ impl Records {
         stage.put(Table::Records, record_key(self.vnode, id), record.encode());
     }
 
-    /// Notes an operation if it was applied more than once. Returns whether it was.
+    /// Indexes the operation and returns true if its record has duplicates.
     fn note_duplicates(&mut self, id: OpId, record: &Record) -> bool {
         let has_duplicates = record.has_duplicates();
         if has_duplicates {
@@ -399,7 +405,7 @@ impl Records {
         has_duplicates
     }
 
-    /// Notes which events the vnode has now.
+    /// Starts the ageing of any new events in `seen`.
     pub(crate) fn age(&mut self, seen: &DotSet, now: Time, window: RetryWindow) {
         let mut dots = Cow::Borrowed(seen);
         if !self.found.strays.is_empty() {
@@ -408,12 +414,12 @@ impl Records {
         self.ages.note(&dots, now, window.record_life());
     }
 
-    /// Is this event so old that its operation cannot be retried any more?
+    /// Returns true if the event is so old that its operation can no longer be retried.
     pub(crate) fn is_old(&self, dot: Dot, now: Time, window: RetryWindow) -> bool {
         self.ages.is_old(dot, now, window.record_life())
     }
 
-    /// Returns a term before which no strong write was proposed that may still be retried.
+    /// Returns a lower bound on the terms of the strong writes that may still be retried.
     pub(crate) fn least_term(&self) -> u32 {
         self.found.least_term
     }
@@ -425,24 +431,25 @@ impl Records {
         (self.count > 0).then(|| next.unwrap_or_default())
     }
 
-    /// Returns when the last pass ended; `None` without records.
+    /// Returns when the last sweep ended; `None` without records.
     pub(crate) fn swept_at(&self) -> Option<Time> {
         (self.count > 0).then(|| self.swept.unwrap_or_default())
     }
 
-    /// Is a pass under way that would take over a quarter of a record's life at two steps a second?
+    /// Returns true if a sweep is running that would take over a quarter of a record's life at two
+    /// steps a second.
     pub(crate) fn must_hurry(&self, window: RetryWindow) -> bool {
         !self.sweep_from.is_empty()
             && 2 * self.count > RECORDS_PER_SWEEP as u64 * window.record_life().as_secs()
     }
 
-    /// Is no pass under way, and no duplicate left to cancel?
+    /// Returns true if no sweep is running and no duplicate is left to cancel.
     pub(crate) fn is_idle(&self) -> bool {
         (self.count == 0 || self.sweep_from.is_empty()) && !self.duplicates.has_open()
     }
 
-    /// Looks at the next [`RECORDS_PER_SWEEP`] records, and returns those that have expired and of
-    /// which nothing counts twice.
+    /// Advances the sweep by up to [`RECORDS_PER_SWEEP`] records. Returns the expired records that
+    /// have no duplicate left to cancel. The caller decides which to remove.
     pub(crate) fn next_expired(
         &mut self,
         seen: &DotSet,
@@ -466,6 +473,7 @@ impl Records {
         for (key, value) in step.entries.iter() {
             let (id, record) = decode(key, value)?;
             self.next_newest.note(id);
+            // A record is as old as the application that this vnode has known longest.
             let firsts = || record.applied.spans().map(|(first, _)| first);
             if !firsts().any(|dot| seen.contains(dot)) {
                 firsts().for_each(|dot| self.finding.strays.insert(dot));
@@ -478,6 +486,7 @@ impl Records {
         }
         self.passed += step.entries.len() as u64;
         if step.next.is_none() {
+            // The sweep has seen every record, so its tallies replace the estimates.
             self.count = self.passed;
             self.swept = Some(now);
             self.found = std::mem::take(&mut self.finding);
@@ -487,7 +496,7 @@ impl Records {
         Ok(expired)
     }
 
-    /// Removes records.
+    /// Deletes records that [`Self::next_expired`] returned, with their markers and index entries.
     pub(crate) fn remove(&mut self, expired: Vec<Recorded>, stage: &mut Stage<'_>) {
         self.count = self.count.saturating_sub(expired.len() as u64);
         self.passed = self.passed.saturating_sub(expired.len() as u64);
@@ -516,7 +525,6 @@ impl Findings {
     }
 }
 
-/// Reads a stored record and the operation that its key names.
 fn decode(key: &[u8], value: &[u8]) -> Result<Recorded, SourceError> {
     let id = operation_of_key(key).map_err(|error| SourceError::corrupt(key, error))?;
     Ok((id, decode_record(key, value)?))
@@ -526,7 +534,7 @@ fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, SourceError> {
     Record::decode(value).map_err(|error| SourceError::corrupt(key, error))
 }
 
-/// Reads which operation the key of a record names.
+/// Decodes the operation id that follows the vnode prefix in a record's key.
 pub(crate) fn operation_of_key(key: &[u8]) -> Result<OpId, DecodeError> {
     let rest = key.get(5..).ok_or(DecodeError::Truncated {
         field: "record key",
@@ -537,5 +545,5 @@ pub(crate) fn operation_of_key(key: &[u8]) -> Result<OpId, DecodeError> {
     Ok(id)
 }
 
-/// Records that one step of a pass looks at.
+/// The most records that a step of the sweep reads.
 pub(crate) const RECORDS_PER_SWEEP: usize = 512;

@@ -1,6 +1,7 @@
-//! What clients have reported about their finished operations, to any vnode of a shard.
+//! Clients' reports of finished operations, shared by all vnodes of a shard.
 //!
-//! It is not stored. A report that is lost only makes some records live as long as all others.
+//! Reports are kept only in memory. Losing a report is safe: the records are then stored, and
+//! expire as usual.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ pub(crate) struct FinishedReports(BTreeMap<u128, OfClient>);
 
 #[derive(Debug)]
 struct OfClient {
-    /// The latest runs of finished operations. An operation that was retried lies between two.
+    /// The latest ranges of finished sequence numbers. A retried operation leaves a gap.
     runs: Vec<Finished>,
     heard: Time,
 }
@@ -42,7 +43,7 @@ impl FinishedReports {
         }
     }
 
-    /// Has its client reported this operation as finished?
+    /// Returns true if the client has reported the operation as finished.
     pub(crate) fn contains(&self, id: OpId) -> bool {
         let runs = self
             .0
@@ -59,9 +60,9 @@ impl FinishedReports {
 
 /// Clients that a shard remembers. A client counts once for each bucket.
 const MOST_CLIENTS: usize = 16_384;
-/// Runs that it remembers of each.
+/// The most ranges that are kept per client.
 const MOST_RUNS: usize = 32;
-/// Events are trimmed long before this, unless an owner is down.
+/// How long a silent client is remembered. Events are trimmed much sooner, unless an owner is down.
 const MEMORY: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -77,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_in_any_order_never_cover_what_lies_between_them() {
+    fn reordered_reports_never_cover_the_gaps_between_ranges() {
         let mut reports = FinishedReports::default();
         for (start, end) in [(5, 7), (1, 4), (1, 2), (5, 8)] {
             report(&mut reports, 1, start, end);

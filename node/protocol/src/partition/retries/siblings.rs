@@ -1,11 +1,13 @@
-//! Retry siblings: what a retry does not overwrite, although its kind would.
+//! Retry siblings: versions that a first attempt would overwrite, but a retry must keep.
 //!
-//! An assignment or an add overwrites what its coordinator has. A retry leaves what others wrote
-//! standing beside it: they may have written over its first try, which is not here, or the first
-//! try may have been made without them. The next write covers both.
+//! An assignment or an add normally overwrites all versions at its coordinator. For a retry, that
+//! could break the [invariant](super) *no lost writes*: the first attempt may have been applied
+//! elsewhere, and other clients' versions may be later than that attempt or concurrent with it. So
+//! the retry keeps these versions as siblings, until the next write covers them all.
 //!
-//! A retry that has heard a quorum knows more. It leaves only what was written since its first try
-//! over something that is not here, and nothing that could veto it.
+//! After a clock query, a retry knows more. It keeps only versions written since the first attempt,
+//! and only in rows where an event that is missing here was overwritten. It keeps no version that
+//! could veto the write.
 
 use crate::base::command::{Command, PENDING};
 use crate::base::keys::RowKey;
@@ -15,14 +17,15 @@ use crdt::kinds::register;
 use crdt::kinds::rules::Duplicates;
 use crdt::{Context, OpId, Row};
 
-/// A retry of an operation, as far as it decides what the retry overwrites.
+/// The facts about a retry that decide which versions are overwritten.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retry {
     operation: OpId,
-    /// The operation was not tried before this time of the wall clock.
+    /// A lower bound on the wall-clock time of the first attempt.
     first_tried_ms: u64,
-    /// What it writes expires.
+    /// Whether the new versions have a time to live.
     expires: bool,
+    /// Whether the retry follows a clock query, or needs none.
     has_heard: bool,
 }
 
@@ -30,13 +33,13 @@ pub(crate) struct Retry {
 #[derive(Debug, Default)]
 pub(crate) struct RetrySiblings {
     pub all: DotSet,
-    /// Those of them that are surely older than the first try.
+    /// The subset of `all` that is certainly older than the first attempt.
     pub older: DotSet,
 }
 
 impl Retry {
-    /// Returns how a command is a retry; `None` if it is a first try. An owner that
-    /// `is_quorum` by itself has nobody to hear.
+    /// Returns `None` for a first attempt. `is_quorum` says that this owner is a quorum by itself,
+    /// which is as good as a clock query.
     pub(crate) fn of(command: &Command, is_quorum: bool, now_ms: u64) -> Option<Self> {
         let has_heard = command.can_hear || is_quorum;
         let margin_ms = if has_heard { 0 } else { CLOCKS_DIFFER_MS };
@@ -49,17 +52,18 @@ impl Retry {
         })
     }
 
-    /// Returns what the retry must leave standing in a row. That is nothing that its client has
-    /// `seen`, whatever the timestamps say.
+    /// Returns the versions in `row` that the retry must keep. Versions that the client has `seen`
+    /// are never kept, whatever their timestamps.
     ///
-    /// A version that expires leaves only what is newer than its first try: what is older must not
-    /// reappear when it expires. The same holds where an older version may veto the new one, which
-    /// would have no effect beside it; and there only if the row was changed over something that is
-    /// not here.
+    /// Versions older than the first attempt are also overwritten if the new version expires, since
+    /// the old value would reappear, or if they could veto the new version, which would then have
+    /// no effect.
     pub(crate) fn siblings(&self, key: &RowKey, row: &Row, seen: &Context) -> RetrySiblings {
         mutant!(RetryCovers => return RetrySiblings::default());
         let rules = key.leaf().rules();
         let is_strict = rules.vetoes || self.has_heard;
+        // A row has a context when an overwritten event is beyond the clock's bases. That event may
+        // be the first attempt. The strict cases keep siblings only on this evidence.
         let may_leave = !is_strict || !row.context().is_empty();
         let mut siblings = RetrySiblings::default();
         if !may_leave || (rules.vetoes && self.has_heard) || rules.duplicates != Duplicates::Aliases
@@ -85,10 +89,10 @@ impl Retry {
     }
 }
 
-/// More than the clocks of two coordinators differ.
+/// An upper bound on the clock skew between two coordinators.
 const CLOCKS_DIFFER_MS: u64 = 1_000;
-/// The most versions that a retry leaves standing in a row, and the most bytes of their values.
-/// Where there are more it overwrites all.
+/// Limits on the number and total size of the siblings that a retry keeps in a row. Beyond either
+/// limit, the retry overwrites all versions.
 const MAX_SIBLINGS: u64 = 16;
 const MAX_SIBLING_BYTES: usize = 256 << 10;
 
@@ -122,7 +126,7 @@ mod tests {
         KeyPrefix::new(3, Token(7), BucketId(9), b"k", b"").row(Leaf::Register, b"")
     }
 
-    /// A row with a version of each of these ages, written by operations 0, 1, ...
+    /// A row with a version for each timestamp, written by operations 0, 1, ...
     fn row(stamps_ms: &[u64]) -> Row {
         let mut row = Row::default();
         for (at, &stamp) in (0..).zip(stamps_ms) {
@@ -134,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_leaves_what_others_wrote_and_not_its_first_try() {
+    fn a_retry_keeps_other_writes_and_overwrites_its_first_attempt() {
         let row = row(&[FIRST_TRY_MS, FIRST_TRY_MS + 1, 1]);
         let siblings = retry(false).siblings(&register(), &row, &Context::default());
         assert_eq!((siblings.all.len(), siblings.older.len()), (2, 1));
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_overwrites_all_where_too_much_would_stay() {
+    fn a_retry_overwrites_all_versions_beyond_the_sibling_limit() {
         let stamps = vec![FIRST_TRY_MS; 2 + usize::try_from(MAX_SIBLINGS).unwrap()];
         let siblings = retry(false).siblings(&register(), &row(&stamps), &Context::default());
         assert!(siblings.all.is_empty());

@@ -1,11 +1,14 @@
-//! Twins: two different changes under one operation id.
+//! Reused ids: two different requests under the same operation id.
 //!
-//! An owner that knows one twin refuses the other. But each side of a network partition can accept
-//! one, and a change cannot be taken back. So both count, and each vnode keeps the record of the
-//! twin that it met first. Every owner that has applied a twin still finds that twin's duplicates.
+//! An owner that knows either request refuses the other. But each side of a network partition can
+//! accept one, and an applied change cannot be undone. Treating the two as duplicates would break
+//! the [invariant](super) *no lost writes*. So both count, and each vnode keeps the record of the
+//! request that arrived first. The owner that applied a request still finds that request's
+//! duplicates.
 //!
-//! Twins that only overwrite the same values are the exception. `update` computes its value again
-//! for each attempt, so these twins are aliases, of which one counts.
+//! Requests that only overwrite the same values are the exception. `update` recomputes its value
+//! for each attempt, so such requests are attempts of the same write, and become aliases (*single
+//! effect*).
 
 use super::Record;
 use crate::base::event::{Effect, Event};
@@ -18,14 +21,15 @@ use crdt::kinds::Leaf;
 use ring::VnodeId;
 
 impl Record {
-    /// Does a request with this digest ask for another change than the recorded one?
+    /// Returns true if a request with this digest reuses the id of the recorded request.
     pub(crate) fn is_twin_of(&self, digest: u32) -> bool {
         mutant!(TwinsCancel => return false);
         // Of the proposals of a strong write, at most one is chosen.
         self.digest != digest && self.decisions.is_empty()
     }
 
-    /// Returns those of an operation's events that belong into this record.
+    /// Filters out the events of a different request that reuses this record's id, unless all of
+    /// these events overwrite the same values as the recorded request.
     pub(super) fn without_twins<'a>(
         &self,
         vnode: VnodeId,
@@ -45,6 +49,8 @@ impl Record {
         Ok(events.to_vec())
     }
 
+    /// Returns true if the event writes the same top-level value, or end of a lifetime, as the
+    /// recorded event at the same place.
     fn overwrites_same_value(
         &self,
         vnode: VnodeId,
@@ -67,7 +73,8 @@ impl Record {
         else {
             return Ok(false);
         };
-        // The event is still logged, because the twin's owner has only just heard of it.
+        // Compare with the recorded event at the same place. That event is still logged, because
+        // the other request's coordinator has only just learnt of it.
         let key = event_key(
             vnode,
             Dot::new(first.actor, first.counter + (twin.dot.counter - twin.first)),

@@ -1,4 +1,4 @@
-//! How long an operation may be retried. All other times of records follow from it.
+//! The retry window, from which the retention of records and the pace of their sweep follow.
 
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ impl RetryWindow {
         self.milliseconds
     }
 
-    /// Is an operation too old to be retried, whose first try was so long ago?
+    /// Returns true if an operation first tried `age_ms` ago is too old to be retried.
     #[must_use]
     pub const fn has_passed(self, age_ms: u64) -> bool {
         age_ms > self.milliseconds
     }
 
-    /// For how long a record is kept: for two windows. A retry in its last moment may itself take a
-    /// while.
+    /// Returns how long a record is kept: two windows, because a last-moment retry may itself take
+    /// a while.
     #[must_use]
     pub const fn record_life_ms(self) -> u64 {
         self.milliseconds.saturating_mul(2)
@@ -41,8 +41,7 @@ impl RetryWindow {
         Duration::from_millis(self.record_life_ms())
     }
 
-    /// How long after the end of one pass over the records the next one begins. So a pass looks at
-    /// each record about five times before it removes it.
+    /// The pause between two sweeps. Each record is read about five times before its removal.
     pub(super) const fn sweep_pause(self) -> Duration {
         Duration::from_millis(self.milliseconds / 2)
     }
