@@ -2,12 +2,12 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`owners`] | what it knows of the other owners' clocks; catching up |
+//! | [`owners`] | the last known clocks of the other owners; catching up |
 //! | [`retries`] | records of operations, by which each counts once |
 //! | [`counters`] | who may spend from a bounded counter; garbage collection of counters |
 //! | [`journal`] | which rows of a watched bucket recent events have changed |
 //! | [`transfer`] | how far a full sync has come |
-//! | [`vnode`] | clock, rows and event log; it owns the other parts, which do not know it |
+//! | [`vnode`] | clock, rows and event log; owns the other parts, which do not depend on it |
 
 pub(crate) mod counters;
 pub mod journal;

@@ -1,5 +1,5 @@
-//! How a vnode keeps the records of operations, and sees to it that each operation counts once
-//! ([`crate::retries`]).
+//! Applies the rules of [`crate::retries`] to a vnode: expires records, cancels duplicate
+//! increments and removes aliases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +22,13 @@ use crdt::kinds::{Leaf, cleared, counter};
 use crdt::{Context, Dot, Hlc, OpId, Row};
 
 impl Vnode {
-    /// How many operation records the vnode has.
+    /// Returns the number of operation records, both stored and deferred.
     #[must_use]
     pub fn records(&self) -> u64 {
         self.state.records.count() + self.deferred_records() as u64
     }
 
-    /// How many of them only the event log holds.
+    /// Returns the number of records that only the event log holds.
     #[must_use]
     pub fn deferred_records(&self) -> usize {
         self.state.records.deferred_count()
@@ -44,8 +44,9 @@ impl Vnode {
         self.state.records.forget_finished(&durable, reports)
     }
 
-    /// Takes back duplicates in bounded counters, and cancels those that came without their events.
-    /// Checks a bounded number of operations; the next call continues. Returns its events.
+    /// Takes back duplicates in bounded counters, and cancels duplicate increments that arrived
+    /// without their events (*single effect*). Checks a bounded number of operations; the next call
+    /// continues. Returns the new events.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -81,17 +82,17 @@ impl Vnode {
         Ok(changes)
     }
 
-    /// Notes that the vnode has its events at this time. Their records age from then on.
+    /// Starts the ageing of the records whose events have arrived since the last call.
     pub fn age_records(&mut self, now: Time, limits: &Limits) {
         (self.state.records).age(self.state.clock.dots(), now, limits.retry_window);
     }
 
-    /// Is this event so old that its operation cannot be retried any more?
+    /// Returns true if the event is so old that its operation can no longer be retried.
     pub(crate) fn has_outlived_retries(&self, dot: Dot, now: Time, limits: &Limits) -> bool {
         self.state.records.is_old(dot, now, limits.retry_window)
     }
 
-    /// Returns a term before which no strong write was proposed that may still be retried.
+    /// Returns a lower bound on the terms of the strong writes that may still be retried.
     pub(crate) fn least_retried_term(&self) -> u32 {
         self.state.records.least_term()
     }
@@ -101,13 +102,13 @@ impl Vnode {
         self.state.records.next_sweep(limits.retry_window)
     }
 
-    /// Returns when the last pass over the records ended; `None` without records.
+    /// Returns when the last sweep of the records ended; `None` without records.
     pub(crate) fn records_swept_at(&self) -> Option<Time> {
         self.state.records.swept_at()
     }
 
-    /// Returns when a window or something of a watched bucket is due, in milliseconds since the
-    /// Unix epoch.
+    /// Returns when a journal, an expiring version or a lifetime next needs a sweep, in
+    /// milliseconds since the Unix epoch.
     pub(crate) fn next_sweep_ms(&self) -> Option<u64> {
         let journals = self.state.journals.iter().map(Journal::next_due_ms);
         journals
@@ -116,10 +117,12 @@ impl Vnode {
             .min()
     }
 
-    /// Looks at the next records and removes those that have expired. A record stays while an owner
-    /// may lack one of its events: that owner may hold the same operation under other dots, and
-    /// count it twice. Beyond half of the limit for records, and after a cut, only those of retries
-    /// and the [spare](Conditions::spare_records) ones stay. Returns how many it removed.
+    /// Runs a step of the sweep for expired records. Returns the number of records removed.
+    ///
+    /// An expired record stays while an owner may lack any of its events: that owner may hold the
+    /// same operation under other dots, which would count twice (*recorded*). Beyond half of the
+    /// record limit, or once the log is truncated, this holds only for the records of retries and
+    /// for [spare](Conditions::spare_records) records.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -156,8 +159,8 @@ impl Vnode {
 }
 
 impl State {
-    /// Removes the versions that stand although a change has removed an alias of them. Returns the
-    /// removals.
+    /// Removes the versions that have lost an alias in `change` (*removed together*). Returns the
+    /// new events.
     pub(crate) fn remove_aliases(
         &mut self,
         hlc: Hlc,
@@ -180,7 +183,8 @@ impl State {
         Ok(vec![removal])
     }
 
-    /// Does the same for the rows of a clear. Its purge would, but readers must not wait for that.
+    /// Removes the surviving aliases of the versions that a clear covers. The purge would do so
+    /// later, but readers must not see the aliases until then.
     fn remove_cleared_aliases(
         &mut self,
         hlc: Hlc,
@@ -223,14 +227,15 @@ impl State {
         self.cancel_duplicates_of(hlc, open, stage)
     }
 
-    /// May a row be a share with an increment that was applied twice?
+    /// Returns true if the row may be a share with a duplicated increment.
     pub(super) fn may_count_twice(&self, key: &RowKey) -> bool {
         mutant!(DuplicateKept => return false);
         let duplicates = &self.records.duplicates;
         key.leaf() == Leaf::Share && duplicates.in_share(key, 1, u64::MAX).next().is_some()
     }
 
-    /// Returns the operations that may count twice since a share has got increments or a reset.
+    /// Returns the duplicated operations to recheck after `change` has incremented or reset a
+    /// share.
     pub(super) fn duplicates_in(
         &self,
         change: &RowChange<'_>,
@@ -242,6 +247,8 @@ impl State {
         }
         let before = share_of(key, change.before)?;
         let after = share_of(key, &stage.row(key)?)?;
+        // A new reset may affect every increment since the previous reset. Otherwise only the new
+        // increments need a check.
         let unchanged = match before.reset_part() == after.reset_part() {
             true => before.added().upto,
             false => before.reset_part().upto,
@@ -274,7 +281,8 @@ impl State {
         Ok(changes)
     }
 
-    /// Cancels the duplicate increments of one operation. Returns whether all of them are here.
+    /// Cancels the duplicate increments of an operation, and appends the new events to `changes`.
+    /// Returns false if some application has yet to arrive.
     fn cancel_increments(
         &mut self,
         hlc: Hlc,
@@ -299,7 +307,9 @@ impl State {
                 let first = self.next_dot();
                 let last = Dot::new(first.actor, first.counter + 1);
                 let cancelled = Row::write(first, counter::version(&share, hlc, None), over);
-                // The event of a share is expected to show in its row, unless it covers itself.
+                // The second event changes nothing, but makes the winning share travel with the
+                // cancellation (*cause first*). That event covers its own dot, because an event of
+                // a share is otherwise expected to show in the row.
                 let unchanged = Row::delete(Context::of(DotSet::from_iter([last])));
                 for (dot, row, delta) in [(first, row, cancelled), (last, cause, unchanged)] {
                     let before = stage.row(&row)?;
@@ -320,8 +330,9 @@ impl State {
         Ok(is_done)
     }
 
-    /// Returns what the duplicates that are not cancelled yet add to each counter, by the head of
-    /// its rows. A bounded counter waits for every owner, and a backup must not.
+    /// Returns the excess that uncancelled duplicates add to each counter, by the head of its rows.
+    /// Backups need this: taking back a duplicate in a bounded counter waits for every owner, and a
+    /// backup must not.
     pub(super) fn counted_twice(
         &self,
         now_ms: u64,
@@ -362,5 +373,5 @@ impl State {
     }
 }
 
-/// The events of duplicates that a clear looks up at most. Its purge finds the rest.
+/// The most log entries that a clear reads to find aliases. The purge finds the rest.
 const EVENTS_PER_CLEAR: usize = 4_096;

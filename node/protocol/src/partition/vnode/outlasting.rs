@@ -1,8 +1,8 @@
-//! Removes values that have lost against a concurrent one, and would outlast it.
+//! Removes values that lost against a concurrent write, but would outlive the winner.
 //!
 //! Readers choose the latest version of a register, or of a value in a bucket with `latest`. The
-//! others stay in the row until the next write. If the latest one expires first, another would show
-//! again. So an event removes it, as soon as the latest one has survived the loss of a disk.
+//! losers stay in the row until the next write, and would reappear if the winner expired first. So
+//! the vnode removes such losers, as soon as the winner can survive the loss of a disk.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +16,19 @@ use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, register, value};
 use crdt::{Context, Dot, Hlc, Row};
 
-/// Rows with concurrent values that may expire, each with the time at which it was first looked at.
+/// Rows with concurrent values that may expire, each with the time of its first check.
 #[derive(Debug, Default)]
 pub(super) struct Contested(BTreeMap<RowKey, Option<u64>>);
 
 impl Contested {
-    /// Does a row have several versions, of which one may expire?
+    /// Returns true if `row` has several versions, and any may expire.
     pub(super) fn may_include(row: &Row) -> bool {
         let mut versions = row.versions().values();
         row.versions().len() > 1
             && (is_in_window(row) || versions.any(|version| version.expires_ms.is_some()))
     }
 
-    /// Remembers such a row. If there are too many, the sweep for expired versions finds it.
+    /// Remembers `row` if contested. Rows beyond the limit are left to the expiry sweep.
     pub(super) fn observe(&mut self, key: &RowKey, row: &Row) {
         let has_values = || matches!(key.leaf(), Leaf::Register | Leaf::Value);
         if Self::may_include(row) && has_values() && self.0.len() < MAX_ROWS {
@@ -42,7 +42,8 @@ impl Contested {
 }
 
 impl State {
-    /// Removes the values that would show again. Returns the events.
+    /// Removes the losing values that would reappear when the winner expires. Returns the new
+    /// events.
     pub(crate) fn remove_outlasting(
         &mut self,
         hlc: Hlc,
@@ -58,7 +59,7 @@ impl State {
             }
             let since_ms = since_ms.unwrap_or(passed_ms);
             let before = self.rows.get(&key, &self.clock, stage)?;
-            // A value that had expired when it arrived has hidden nothing from any reader.
+            // A value that was already expired on arrival never won for any reader.
             let mut shown = before.clone();
             Windows::read(stage, &key.prefix())?.apply(&mut shown);
             shown.hide_expired(since_ms);
@@ -89,7 +90,7 @@ impl State {
     }
 }
 
-/// Returns the versions of other writes that may live longer than the latest one.
+/// Returns the versions of other operations that may outlive `latest`.
 fn outlasting(row: &Row, latest: Dot) -> DotSet {
     let versions = row.versions();
     let window = |dot| {
@@ -109,7 +110,8 @@ fn outlasting(row: &Row, latest: Dot) -> DotSet {
         .keys()
         .copied()
         .filter(|&dot| operation(dot) != operation(latest));
-    // A default may belong to the next life of the key, and still lose against a value of the last.
+    // Defaults stay: a default in the key's next lifetime still loses against a value of the
+    // previous lifetime.
     let is_default = |dot| {
         versions
             .get(&dot)

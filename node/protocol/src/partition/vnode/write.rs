@@ -87,7 +87,7 @@ impl Vnode {
     /// Applies a client's write.
     ///
     /// # Errors
-    /// The outer error is the store's: the batch is given up. The inner one refuses the write.
+    /// The outer error is a store failure, which aborts the batch. The inner rejects the write.
     pub fn write(
         &mut self,
         hlc: Hlc,
@@ -111,7 +111,8 @@ impl Vnode {
         if written.as_ref().is_ok_and(|written| written.repeated)
             && let Some(record) = self.state.records.get(command.operation, stage)?
         {
-            // An attempt in between may have reached an owner that has been missing since.
+            // Keep the record even if the log is truncated (*recorded*): yet another attempt may
+            // have reached an owner that has been unreachable since.
             let firsts = record.applied.spans().map(|(first, _)| first);
             self.cuts.retries.join(&firsts.collect());
         }
@@ -226,7 +227,8 @@ impl Writer<'_> {
             .map(Ok)
     }
 
-    /// Returns the command under its other id, if only that one has a record.
+    /// Returns the command under `other_id`, if only that id has a record. Operation ids change at
+    /// the end of an upgrade, which may fall between two attempts.
     fn under_other_id(
         &self,
         command: &Command,
@@ -248,7 +250,7 @@ impl Writer<'_> {
         }))
     }
 
-    /// Finds out whether this vnode has applied the operation before.
+    /// Looks for earlier applications of the operation in this vnode. Rejects a reused id.
     fn earlier(
         &self,
         command: &Command,
@@ -329,7 +331,7 @@ impl Writer<'_> {
         })
     }
 
-    /// Gives the planned changes consecutive dots and applies them.
+    /// Assigns consecutive dots to the plans, and stages their rows, events and record.
     fn carry_out(
         &mut self,
         hlc: Hlc,
@@ -365,8 +367,8 @@ impl Writer<'_> {
                 }),
             };
             if let Some(context) = contexts.get_mut(plan.target) {
-                // The dot of an increment stands for the whole total, also for that of other
-                // clients.
+                // An increment's dot covers the share's whole total. If that includes increments
+                // which the client has not seen, the dot must stay out of the client's context.
                 let is_unseen =
                     |share| Seen::of(&event.row, &plan.before, share, context) != Seen::All;
                 let hides_others = matches!(&plan.body, Body::Added(share, _) if is_unseen(share));
@@ -476,7 +478,7 @@ enum Recording {
     Never,
 }
 
-/// Returns the delta of an event. Its version has `timestamp`, and expires `ttl_ms` after the
+/// Builds the delta of an event. The new version has `timestamp`, and expires `ttl_ms` after the
 /// event.
 fn delta(
     body: Body,

@@ -5,8 +5,8 @@ use crate::base::storage::versions_of;
 use crate::partition::vnode::plan::{Body, Checked, Planner};
 
 impl Planner<'_> {
-    /// Plans an addition, or with a negative amount a spend. Several in one command count as their
-    /// sum.
+    /// Plans an addition, or a spend if `amount` is negative. Changes to the same counter within a
+    /// command are summed.
     pub(super) fn change_bounded(&mut self, target: &Target, amount: i64) -> Checked<()> {
         let rights = self.vnode.rights(self.stage);
         if let Some(waits_for) = rights.awaited() {

@@ -1,15 +1,15 @@
-//! Plans the removal of a whole key, of a field, or of one leaf of a field.
+//! Plans the removal of a whole key, a field, or a leaf of a field.
 //!
-//! A few rows are removed one by one, each by an event that names exactly the versions that were
-//! seen. Many or large rows are removed by one clear ([`crdt::kinds::cleared`]). Only the counters
-//! among them are still reset one by one; index entries tell where they are (`marks/in_maps`).
+//! A few rows are removed individually, each by an event that names exactly the versions that were
+//! seen. Many or large rows are removed by a single clear ([`crdt::kinds::cleared`]). Counters in
+//! the range must still be reset individually, and are found through an index (`marks/in_maps`).
 //!
-//! A clear also takes over if some rows that have to go may exist only at other owners, because it
-//! does not have to name them. A counter cannot be reset without its increments, so a vnode that
-//! may lack some refuses.
+//! A clear need not name its rows, so it is also used when some rows may exist only at other
+//! owners. A counter cannot be reset without its increments, so a vnode that may lack increments
+//! refuses the removal.
 //!
-//! A delete that has more rows to change than one batch may takes **steps**. Each attempt removes
-//! some, leaves no record, and fails as unfinished. The last one is the operation itself.
+//! A delete that is too large for a batch proceeds in **steps**. Each attempt removes some rows,
+//! leaves no record, and fails as unfinished. Only the last step is recorded as the operation.
 
 use std::collections::BTreeSet;
 
@@ -30,12 +30,12 @@ use crdt::kinds::map::{self, Path};
 use crdt::kinds::{Edit, Leaf};
 use crdt::{Context, Dot, Row};
 
-/// Earlier removals from a key that some of the owners that were heard lack.
+/// Earlier removals from a key that have not reached every owner in the clock query.
 #[derive(Default)]
 struct Unshared {
-    /// There are some, or may be.
+    /// Whether such removals may exist. Also true if the search of the log was incomplete.
     has_removals: bool,
-    /// The shares of counters that they have reset.
+    /// The counter shares that these removals reset.
     resets: BTreeSet<RowKey>,
 }
 
@@ -58,6 +58,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Plans the removal of a range of rows, either row by row or with a clear.
     fn clear_range(&mut self, target: &Target, path: &Path, leaf: Option<Leaf>) -> Checked<()> {
         let range = match leaf {
             Some(leaf) => target.prefix.leaf_range(path, leaf),
@@ -81,6 +82,8 @@ impl Planner<'_> {
             return self.erase_all(target, step, to);
         }
         let mut unshared = self.unshared(target, &range)?;
+        // Only a clear reaches rows that exist just at other owners. For a large range, a clear is
+        // merely cheaper.
         let needs_clear = !lacking.is_empty() || unshared.has_removals;
         let prefers_clear = step.next.is_some();
         let has_room = || self.vnode.has_room_for_clear(self.limits);
@@ -94,7 +97,8 @@ impl Planner<'_> {
             && target.is_blind()
             && !checks_whole_key(target)
         {
-            // A clear does not look at the versions that it covers.
+            // A clear does not inspect the versions that it covers. In case this attempt is late,
+            // cover only events that are known to be earlier (*no lost writes*).
             if !earlier.covers(&heard.by_any) {
                 return Ok(Err(Rejected::Unheard));
             }
@@ -106,7 +110,7 @@ impl Planner<'_> {
         }
         for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row } = decode_keyed(key, stored)?;
-            // The search of the log may have ended before it found this one.
+            // The search of the log may have stopped before reaching this share's reset.
             if key.leaf() == Leaf::Share && self.is_lacking_there(&row) {
                 unshared.resets.insert(key);
             }
@@ -137,7 +141,7 @@ impl Planner<'_> {
         seen
     }
 
-    /// Is it certain that no owner has any of these events, which this vnode lacks?
+    /// Returns true if certainly no owner has any of the `lacking` events, or there are none.
     fn are_lost(&self, lacking: &DotSet) -> bool {
         let is_unknown = |heard: &Heard| heard.by_any.intersection(lacking).is_empty();
         lacking.is_empty()
@@ -146,15 +150,15 @@ impl Planner<'_> {
                 .is_some_and(|heard| heard.is_everyone && is_unknown(heard))
     }
 
-    /// Searches the events that other owners lack for removals from a range. The rows that those
-    /// have emptied are not here to be removed again.
+    /// Searches the events that other owners lack for removals within a range. Only the log can
+    /// reveal these removals, because the emptied rows no longer exist here.
     fn unshared(&mut self, target: &Target, (from, to): &Bounds) -> Result<Unshared, SourceError> {
         let Some(disagreement) = &mut self.disagreement else {
             return Ok(Unshared::default());
         };
         let vnode = self.vnode;
         let limit = self.limits.events_per_pull;
-        // All keys of a batch have the same partition key.
+        // All keys of a batch have the same partition key, so a single search serves the batch.
         let wanted = || {
             vnode
                 .log
@@ -202,18 +206,18 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns what the removal of a whole covers in one row.
+    /// Returns the versions to remove from `row` when its key or field is removed.
     fn removal_context(&self, target: &Target, row: &Row) -> Context {
         if target.is_blind() {
             self.widened(target, &Action::Clear(None), row, versions_of(row))
         } else {
-            // It may cover versions that are not here yet.
+            // The client's context may cover versions that are not here yet.
             target.context.clone()
         }
     }
 
-    /// Plans the removal of the rows of `step`, and of those that follow it up to `end`. Only one
-    /// step is in memory at a time.
+    /// Plans the removal of each row from the start of `step` up to `end`, reading a step at a time
+    /// to bound memory.
     fn erase_all(&mut self, target: &Target, mut step: Step, end: &[u8]) -> Checked<()> {
         let mut room = self.limits.rows_per_operation;
         loop {
@@ -229,7 +233,7 @@ impl Planner<'_> {
                     self.erase(target, key, row)?;
                     continue;
                 });
-                // A concurrent write that survives the delete still needs the end of its window.
+                // A concurrent write that survives the delete still needs the end of its lifetime.
                 if key.leaf() != Leaf::Cleared && key.window().is_none() {
                     self.erase(target, key, row)?;
                 }
@@ -245,7 +249,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans the removal of one row of a whole.
+    /// Plans the removal of a single row of a range, or the reset of a counter share. Sets
+    /// `is_step` instead if the batch is full.
     fn erase(&mut self, target: &Target, key: RowKey, mut row: Row) -> Result<(), SourceError> {
         let share = (key.leaf() == Leaf::Share)
             .then(|| share_of(&key, &row))
@@ -279,7 +284,7 @@ impl Planner<'_> {
                 self.push(key, row, Body::None, context);
             }
             None if key.leaf() == Leaf::Share && self.is_lacking_there(&row) => {
-                // It is reset already, but the other owners must acknowledge that too.
+                // The share is already reset here, but other owners must acknowledge that too.
                 let reset = share_of(&key, &row)?.encode();
                 let context = versions_of(&row);
                 self.push(key, row, Body::Reset(reset), context);
@@ -289,7 +294,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Does one of the owners that were heard lack a version of this row?
+    /// Returns true if an owner that replied to the clock query lacks a version of `row`.
     pub(super) fn is_lacking_there(&self, row: &Row) -> bool {
         self.disagreement.as_ref().is_some_and(|disagreement| {
             let mut shown = row.versions().keys();
@@ -297,8 +302,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Plans the reset of the counters at a path and below it, and of the shares in `keys`. A
-    /// counter that is a key of its own has no index entry.
+    /// Plans the reset of all counters at or below `path`, and of the shares in `keys`. Counters in
+    /// maps are found by their index entries; a top-level counter has none, and is scanned.
     fn reset_shares(
         &mut self,
         target: &Target,
@@ -311,7 +316,7 @@ impl Planner<'_> {
             |key: &[u8]| RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error));
         if path.names().is_empty() {
             let (from, to) = target.prefix.leaf_range(path, Leaf::Share);
-            // Those that are reset take no room in a step, and must not hide the others.
+            // Shares that earlier steps have reset must not use up the limit and hide the rest.
             let most = if self.may_take_steps {
                 usize::MAX
             } else {
@@ -339,7 +344,8 @@ impl Planner<'_> {
     }
 }
 
-/// Returns how much of a share a removal is meant for. A condition has compared the key already.
+/// Returns how much of a share the removal covers. A conditional removal covers everything, since
+/// its condition has already shown the key to be unchanged.
 fn seen_by(target: &Target, key: &RowKey, row: &Row, share: &Share) -> Seen {
     mutant!(UnseenIncrementsReset => return Seen::All);
     if target.is_blind() || target.only_if_current {
@@ -352,7 +358,8 @@ fn seen_by(target: &Target, key: &RowKey, row: &Row, share: &Share) -> Seen {
     }
 }
 
-/// The fingerprint of an excerpt does not notice later writes to other rows.
+/// Returns true if the target's condition fails after any later write to the key. The fingerprint
+/// of an excerpt does not notice writes to other rows.
 fn checks_whole_key(target: &Target) -> bool {
     target.only_if_current
         && target

@@ -1,4 +1,4 @@
-//! Checks the conditions of a write against what its key shows here.
+//! Checks the conditions of a write against the visible state of its key in this vnode.
 
 use std::ops::ControlFlow;
 
@@ -34,8 +34,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Does the key have the fingerprint of the target? Without one: does the client's context
-    /// cover all versions that the key shows?
+    /// Returns true if the key is unchanged since the client's read: the fingerprint matches or, if
+    /// none was sent, the client's context covers all visible versions.
     fn is_current(&self, target: &Target) -> Result<bool, SourceError> {
         let whole = || target.prefix.field_range(&Path::root());
         let Some(read) = &target.fingerprint else {
@@ -46,7 +46,7 @@ impl Planner<'_> {
             return Ok(self.fingerprint_of(excerpt)? == read.hash);
         }
         if read.hash == NOTHING_SHOWN && read.leaf.is_none() {
-            // A cancelled increment has a version but shows nothing. It must not block a creation.
+            // A cancelled increment has a version but no value, and must not block a creation.
             return Ok(!self.find(&whole(), shows_something)?);
         }
         let mut hash = NOTHING_SHOWN;
@@ -112,12 +112,13 @@ impl Planner<'_> {
                 })?;
                 Ok(!has_other && counter.unsigned_abs() < SMALL.into())
             }
-            // The vnode has checked it before it began to plan.
+            // Already checked before planning, by `has_required_size`.
             Requirement::AtMost { .. } => Ok(true),
         }
     }
 
-    /// Visits what a range of the key shows, until a row is the one that is sought.
+    /// Visits the visible rows of a range until `is_sought` accepts a row. Returns true in that
+    /// case.
     fn find(
         &self,
         (from, to): &Bounds,

@@ -1,20 +1,20 @@
-//! How this vnode differs from the owners that were heard before a removal, and what the removal
-//! must therefore cover beyond the versions that are shown here.
+//! Compares this vnode's clock with the result of a clock query. If the clocks differ, a removal
+//! must cover more than the local versions.
 //!
-//! - *They have more.* A write that was acknowledged may not be here yet. The removal covers its
-//!   dot, and so removes it wherever it is.
-//! - *They have less.* An earlier write may have removed a version here that other owners still
-//!   show, for instance a first attempt that failed. The removal covers that version again, or it
-//!   would be acknowledged by owners that keep it.
+//! - *Other owners are ahead.* An acknowledged write may not be here yet. The removal covers that
+//!   write's dot, and so takes effect at every owner.
+//! - *Other owners are behind.* An earlier write, such as a failed first attempt, may have removed
+//!   a version only here. The removal covers that version again. Otherwise owners could acknowledge
+//!   the removal and still keep the version.
 //!
-//! Usually the clocks are equal, and a removal names exactly the versions that it finds.
+//! Usually the clocks are equal, and a removal names exactly the local versions.
 
 use crate::base::command::{Command, Heard};
 use crate::partition::vnode::event_log::LogSearch;
 use crdt::dots::DotSet;
 use crdt::{Clock, Context, Row};
 
-/// How the clock of a vnode differs from those that were heard.
+/// The difference between this vnode's clock and the replies to a clock query.
 #[derive(Debug)]
 pub(super) struct Disagreement<'a> {
     heard: &'a Heard,
@@ -22,12 +22,12 @@ pub(super) struct Disagreement<'a> {
     pub(super) lacking_here: DotSet,
     /// The events that this vnode has and some owner lacks.
     pub(super) lacking_there: DotSet,
-    /// The log entries of those events, read at most once for all keys of a batch.
+    /// The log entries of `lacking_there`, read at most once for all keys of a batch.
     pub(super) logged: Option<LogSearch>,
 }
 
 impl<'a> Disagreement<'a> {
-    /// Returns the disagreement before a command; `None` if there is none.
+    /// Returns `None` if the clocks were not queried, or are all equal.
     pub(super) fn of(command: &'a Command, clock: &Clock) -> Option<Self> {
         let heard = command.heard.as_deref()?;
         let lacking_here = heard.by_any.difference(clock.dots());
@@ -40,9 +40,9 @@ impl<'a> Disagreement<'a> {
         })
     }
 
-    /// Must the command be left to an owner that has more? What is missing here may be another
-    /// attempt of it, and later writes. On a full disk, a removal with a context goes on without
-    /// them, because its context cannot cover a later write.
+    /// Returns true if this vnode lacks too much to apply the command. The missing events may
+    /// include another attempt of the command, and later writes. A full disk cannot pull, so there
+    /// a removal with a context proceeds anyway: its context cannot cover a later write.
     pub(super) fn prevents(&self, command: &Command, can_pull: bool) -> bool {
         let needs_all = command.can_hear && (can_pull || command.removes_blindly());
         if needs_all || command.needs_recent_state() {
@@ -53,12 +53,13 @@ impl<'a> Disagreement<'a> {
         }
         let mut scattered = self.lacking_here.clone();
         scattered.remove_bases(&self.heard.by_any);
-        // The events that are not here may be an earlier attempt of this very command. If it
-        // covered the versions of that, its own would go with them as their aliases.
+        // The missing events may be an earlier attempt of this command. If the command covered that
+        // attempt's versions, its new versions would be removed as their aliases (*removed
+        // together*).
         command.grows() || scattered.ranges().count() > MOST_RANGES
     }
 
-    /// Adds everything to the context of a removal that any of the owners may have had in its row.
+    /// Extends a removal's context to every version that a replying owner may have had in the row.
     pub(super) fn widen(&self, context: &mut Context, row: &Row, clock: &Clock) {
         // Not the whole clocks: a dot above a lasting gap would stay in the row for ever.
         let mut dots = self.heard.by_any.bases();

@@ -1,20 +1,22 @@
-//! Keeps an attempt that nobody waits for any more from undoing later writes.
+//! Keeps a late attempt, which no client waits for any more, from undoing later writes. This is the
+//! invariant *no lost writes* of [`crate::retries`].
 //!
 //! ```text
 //!   client   put a ── no answer ── retry: done ── put b: done
 //!   owner 1  paused ........................................ gets b ── finds "put a" in its socket
 //! ```
 //!
-//! The owner cannot see that the attempt is late, and what it overwrites is gone for good. It would
-//! know from the record of the retry, which a majority had before `b` began. So a write overwrites
-//! a version that its client has not seen only if one of these holds:
+//! Owner 1 cannot see that the attempt is late, and overwriting `b` would be final. But a majority
+//! had the retry's record before `b` began (*recorded*). An owner that has caught up with a
+//! majority since `b` was written therefore recognises the attempt. So a write overwrites a version
+//! that its client has not seen only in these cases:
 //!
-//! - The same client began that write before this one.
-//! - This vnode has all that a majority had when they reported that version.
-//! - It has all that a quorum had in a hearing which began after that version was written.
+//! - The version comes from an earlier operation of the same client.
+//! - This vnode has all events that a majority had when reporting that version.
+//! - This vnode has all events from a clock query that began after that version was written.
 //!
-//! Otherwise the coordinator hears the owners. A second hearing that finds no record is the last:
-//! the writes that keep coming are concurrent with this one.
+//! Otherwise the coordinator queries the clocks. If a second query finds no record either, the
+//! write proceeds: the versions that keep arriving are concurrent with it.
 
 use crate::base::command::{Command, PENDING, Rejected, Target};
 use crate::base::storage::SourceError;
@@ -26,7 +28,8 @@ use crdt::kinds::cleared::ClearScope;
 use crdt::kinds::map::Path;
 use crdt::{Context, Dot, OpId, Version};
 
-/// Returns the events that the first hearing of a command lets it remove.
+/// Returns the events that the first clock query has shown to be safe to overwrite. `None` before
+/// that query, and after the second, which lifts the restriction.
 pub(super) fn earlier_events(command: &Command) -> Option<&DotSet> {
     mutant!(LateAttemptOverwrites => return None);
     let heard = command.heard.as_deref();
@@ -35,7 +38,8 @@ pub(super) fn earlier_events(command: &Command) -> Option<&DotSet> {
 }
 
 impl Planner<'_> {
-    /// May the plans overwrite a write that has followed another attempt of the command?
+    /// Returns true if the plans overwrite a version that may have followed another attempt of the
+    /// command. The coordinator must then query the clocks (*no lost writes*).
     pub(super) fn may_overwrite_later_write(&self, command: &Command) -> bool {
         mutant!(LateAttemptOverwrites => return false);
         if !self.is_unheard && self.earlier.is_none() {
@@ -56,6 +60,8 @@ impl Planner<'_> {
         })
     }
 
+    /// Returns true if `version` cannot have followed a completed attempt of `operation` that is
+    /// unknown here. These are the three cases at the top of the file.
     fn is_earlier(&self, dot: Dot, version: &Version, operation: OpId) -> bool {
         let is_own =
             |other: OpId| other.client == operation.client && other.sequence <= operation.sequence;
@@ -64,8 +70,9 @@ impl Planner<'_> {
             || self.vnode.owners.is_settled(dot, &self.vnode.clock)
     }
 
-    /// Asks for another hearing if the key has expired since the last one. Meanwhile a retry may
-    /// have written into the window that has ended, and this attempt would write into the next.
+    /// Asks for another clock query if the key has expired since the last query began. Meanwhile a
+    /// retry may have written into the lifetime that has ended, and this attempt would repeat the
+    /// write in the next lifetime (*single effect*).
     pub(super) fn check_expiry_since_hearing(
         &self,
         command: &Command,
@@ -84,8 +91,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Gives a retry that changes nothing an event, and with it a record. Without one, another
-    /// attempt could still arrive, and find something to change.
+    /// Plans an empty event for a retry that changes nothing, so that the retry leaves a record
+    /// (*recorded*). Otherwise a late attempt could still find something to change.
     pub(super) fn leave_record(&mut self, command: &Command) -> Result<(), SourceError> {
         mutant!(RetryLeavesNoRecord => return Ok(()));
         let needs_event = self.retry.is_some() && self.plans.is_empty();
@@ -99,7 +106,7 @@ impl Planner<'_> {
 }
 
 impl Plan {
-    /// Does the new version say all that this one does?
+    /// Returns true if the planned version subsumes `version`, so that overwriting loses nothing.
     fn preserves(&self, version: &Version, command: &Command) -> bool {
         let leaf = self.row.leaf();
         match self.body {

@@ -1,11 +1,11 @@
 //! Plans all row changes of a command before any is applied, so that a refusal leaves no trace.
 //!
-//! Several changes of one row in one command become one event, since a dot names one change. The
-//! later change is made to what the earlier one would leave, and increments add up.
+//! A dot names a single change, so a command's edits of the same row are merged into one event.
+//! Each edit sees the result of the previous edits, and increments add up.
 //!
-//! Changes that follow from the command alone come first, in its order. Those that depend on what
-//! this vnode holds come last. So two applications of one operation correspond by their places
-//! ([`crdt::Applications`]).
+//! Changes that follow from the command alone come first, in the command's order. Changes that
+//! depend on the vnode's rows come last. So duplicate events have the same offset in every
+//! application of an operation ([`crdt::Applications`]).
 
 mod bounded;
 mod clear;
@@ -49,7 +49,7 @@ use wire::Siblings;
 
 pub(super) use seen_shares::Seen;
 
-/// The change of one row.
+/// The planned change of a row, which becomes a single event.
 pub(crate) struct Plan {
     /// The index of the command's target.
     pub(super) target: usize,
@@ -59,12 +59,12 @@ pub(crate) struct Plan {
     pub(super) body: Body,
     /// The versions that the change overwrites.
     pub(super) context: Context,
-    /// Older versions that a retry leaves standing. The context of the answer covers them, so that
-    /// the client's next write overwrites them, too.
+    /// Older versions that a retry keeps as siblings. The answer's context includes these dots, so
+    /// that the client's next write overwrites the siblings too.
     pub(super) beside: DotSet,
-    /// The window of the version that it writes.
+    /// The lifetime that the new version belongs to.
     pub(super) window: Option<Window>,
-    /// The value of the counter after an increment, if its event is to keep that.
+    /// The counter's value after an increment, if the command keeps results.
     pub(super) result: Option<i64>,
     /// The timestamp of the version, if the change is a default write.
     pub(super) default_timestamp: Option<Hlc>,
@@ -77,14 +77,14 @@ pub(crate) enum Body {
     Bytes(Bytes),
     /// The share of a counter with its total reset.
     Reset(Bytes),
-    /// The share of a counter, and the amount to add. The share names the dot of the event, so it
-    /// is finished when that is known.
+    /// The share of a counter, and the amount to add. The addition needs the event's dot, and so
+    /// happens only when the plan is applied.
     Added(Share, i64),
     /// This node's rights in a bounded counter, and by how much the counter changes.
     Rights(Bytes, i64),
 }
 
-/// The outer error is the store's, the inner one refuses the write.
+/// The outer error is a store failure; the inner error rejects the write.
 pub(crate) type Checked<T> = Result<Result<T, Rejected>, SourceError>;
 
 /// Plans the changes of one command.
@@ -96,29 +96,30 @@ pub(crate) struct Planner<'a> {
     /// `None` for a first try.
     retry: Option<Retry>,
     heard: Option<&'a Heard>,
-    /// The coordinator can hear other owners, and has not yet.
+    /// Whether the coordinator can query the clocks, and has not done so yet.
     is_unheard: bool,
-    /// The most events that a clear may cover. `None` for all events of this vnode.
+    /// The events that the first clock query has shown not to follow this write. If set, a blind
+    /// clear covers no others.
     earlier: Option<&'a DotSet>,
-    /// `None` unless the command removes something while the owners differ.
+    /// Set if a clock query found that the owners differ.
     disagreement: Option<Disagreement<'a>>,
     /// The time by the wall clock.
     now_ms: u64,
-    /// The index of the target at hand, and the windows of its key.
+    /// The index of the target being planned. `windows` belongs to the same target.
     target: usize,
     windows: KeyWindows,
     plans: Vec<Plan>,
-    /// Where the plan of a row is in `plans`, but for the first one: most commands have no other.
+    /// The index in `plans` of each row except the first, so that single-row commands need no map.
     places: BTreeMap<RowKey, usize>,
-    /// The bytes of the bodies that these other plans keep of their rows.
+    /// The total size of the old bodies held by all plans but the first.
     rewritten_bytes: usize,
     /// The most rows that the command may change.
     max_rows: usize,
-    /// The command is one delete without a context or a condition.
+    /// Whether the command is a single delete without context or condition, which may be split.
     may_take_steps: bool,
-    /// The plans are only a part of it.
+    /// Whether the batch is full, so that the plans are only a step of that delete.
     is_step: bool,
-    /// A removal has met a share of which its context may cover only a part.
+    /// Whether a removal found a share that its context may cover only partly.
     has_changed_counter: bool,
 }
 
@@ -152,7 +153,7 @@ impl Plan {
         covers
     }
 
-    /// Does the change depend on what this vnode holds, and not on the command alone?
+    /// Returns true if the change depends on the vnode's rows, and so may differ between attempts.
     fn depends_on_rows(&self) -> bool {
         match &self.body {
             Body::None | Body::Reset(_) => true,
@@ -203,7 +204,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the changes of a command. `now_ms` is the time by the wall clock.
+    /// Plans all changes of a command, or rejects the command. `now_ms` is the wall-clock time.
     pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Planned> {
         self.now_ms = now_ms;
         if command
@@ -211,19 +212,20 @@ impl<'a> Planner<'a> {
             .iter()
             .all(|target| target.fingerprint.is_some())
         {
-            // Such a write cannot be split, and may replace all rows of a full key by new ones.
+            // Such a write cannot be split, and may remove all rows of a full key and add as many.
             self.max_rows = self.max_rows.saturating_mul(2);
         }
         if !self.conditions.certainty.suffices(command.can_hear) && self.needs_time(command)? {
             return Ok(Err(Rejected::TimeUnknown));
         }
-        // A stand-in knows of no owners.
+        // With n = 1 the owner is a quorum by itself. A stand-in, which knows no owners, is not.
         let is_quorum = u8::from(self.vnode.id.n) == 1 && self.vnode.owners.are_known();
         self.retry = Retry::of(command, is_quorum, now_ms);
         self.heard = command.heard.as_deref();
         self.may_take_steps = command.is_one_delete();
         self.is_unheard = command.can_hear && self.heard.is_none();
         self.earlier = late_attempts::earlier_events(command);
+        // A retry queries the clocks first, since another owner may have its record.
         if self.is_unheard && self.retry.is_some() {
             return Ok(Err(Rejected::Unheard));
         }
@@ -269,6 +271,7 @@ impl<'a> Planner<'a> {
             return Ok(Err(Rejected::Unheard));
         }
         self.leave_record(command)?;
+        // The sort is stable, so the other changes have the same offsets in every attempt.
         self.plans.sort_by_key(Plan::depends_on_rows);
         Ok(Ok(Planned {
             plans: self.plans,
@@ -321,7 +324,7 @@ impl<'a> Planner<'a> {
                     .filter(|&&dot| !ended.contains(dot));
                 let staying = staying.filter(|&&dot| dot != PENDING && !context.contains(dot));
                 if staying.clone().count() >= limit {
-                    // Expired siblings wait for the sweep, and must not take the room of new ones.
+                    // Expired siblings that await the sweep must not count towards the limit.
                     let is_certain = self
                         .conditions
                         .certainty
@@ -472,7 +475,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Reads a row, including this command's planned change.
+    /// Reads a row, including this command's planned change, whose version has the dot `PENDING`.
     fn row(&self, key: &RowKey) -> Result<Row, SourceError> {
         let mut row = self.vnode.rows.get(key, &self.vnode.clock, self.stage)?;
         if let Some(place) = self.place_of(key) {
@@ -491,8 +494,8 @@ impl<'a> Planner<'a> {
         Ok(row)
     }
 
-    /// Adds the plan of a row, which is given as it is now. If the row has a plan, the new version
-    /// replaces the planned one, and the contexts are joined.
+    /// Plans a change of `row`, whose current state is `before`. If the row already has a plan, the
+    /// new body replaces the planned body, and the contexts are joined.
     fn push(&mut self, row: RowKey, mut before: Row, body: Body, context: Context) {
         if let Some(place) = self.place_of(&row) {
             let plan = &mut self.plans[place];

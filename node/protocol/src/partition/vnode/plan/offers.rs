@@ -13,7 +13,8 @@ use crdt::kinds::rules::{Update, UpdateError};
 use crdt::kinds::{Edit, Leaf, extremum, hll};
 use crdt::{Context, Dot, Row};
 
-/// Returns the edit for an offer that `row` outdoes.
+/// Returns the edit for an offer that does not improve on `row`. The offer replaces only versions
+/// that are no better. A sketch rewrites its block.
 pub(super) fn outdone_offer(leaf: Leaf, row: &Row, update: &Update) -> Result<Edit, UpdateError> {
     let &Update::Offer(offer) = update else {
         return Ok(Edit::put(row, hll::Block::of(row)?.encode()));
@@ -33,17 +34,19 @@ pub(super) fn outdone_offer(leaf: Leaf, row: &Row, update: &Update) -> Result<Ed
     }
     let mut body = extremum::raise(&Row::default(), offer)?.and_then(|edit| edit.body);
     if let Some(&(_, dot, closest)) = better.iter().min().filter(|_| is_full(row)) {
-        // The offer renews the next better one, so a removal can only remove less.
+        // The row is full, so rewrite the next better value under the new dot instead. A concurrent
+        // removal then leaves at least the offer.
         context.insert(dot);
         body = Some(closest.clone());
     }
     Ok(Edit { body, context })
 }
 
-/// Does an outdone offer have to take the value of another version?
+/// Returns true if the row has no room for another losing offer.
 pub(super) fn is_full(row: &Row) -> bool {
     row.versions().len() >= MOST_OFFERS
 }
 
-/// Of n random offers, about ln n are better than all later ones.
+/// Rarely reached: of n random offers, only about ln n beat all later offers and so stay in the
+/// row.
 const MOST_OFFERS: usize = 16;

@@ -1,5 +1,5 @@
-//! Finds the values that counters will have after a write. Its events keep them, so that every
-//! owner can answer a retry with the same numbers.
+//! Computes the values that counters will have after a write. The write's events carry these
+//! values, so that every owner can answer a retry with the same numbers.
 
 use std::ops::ControlFlow;
 

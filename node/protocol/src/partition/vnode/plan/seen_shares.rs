@@ -7,17 +7,17 @@ use crate::base::keys::RowKey;
 use crdt::kinds::counter::Share;
 use crdt::{Context, Row};
 
-/// Which of the increments that still count in a share a context covers.
+/// How many of a share's increments since the last reset are covered by a context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Seen {
     All,
     Nothing,
-    /// Perhaps some. A context names events of the whole partition, so it cannot tell.
+    /// Possibly some. A context's dots span the whole partition, and may belong to other rows.
     Unknown,
 }
 
 impl Seen {
-    /// `share` is the join of the versions in `row`.
+    /// Compares `context` with `share`, which is the join of the versions in `row`.
     pub(crate) fn of(key: &RowKey, row: &Row, share: &Share, context: &Context) -> Self {
         let has_total = |body| Share::decode(body).is_ok_and(|it| it.added() == share.added());
         let latest = row

@@ -1,4 +1,4 @@
-//! Bounds the plans of one command. They are in memory together, and are written in one batch.
+//! Limits the size of a command's plans, which must fit in memory and in a single batch.
 
 use bytes::Bytes;
 
@@ -8,8 +8,8 @@ use crate::partition::vnode::plan::Planner;
 use crdt::{Context, Row};
 
 impl Planner<'_> {
-    /// Drops the bodies of a row if a change with this context overwrites all of them. Otherwise
-    /// they count towards the limit.
+    /// Frees the bodies in `before` if `context` overwrites every version. Otherwise counts the
+    /// bodies towards the limit on rewritten bytes.
     pub(super) fn shrink(&mut self, before: &mut Row, context: &Context) {
         let versions = before.versions();
         if versions.keys().all(|&dot| context.contains(dot)) {
@@ -32,7 +32,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Does a delete that may take steps have no room for a further row with such a key?
+    /// Returns true if the current step of a delete has no room for another row with a key this
+    /// long.
     pub(super) fn is_full(&self, key: &RowKey) -> bool {
         let fitting = wire::MAX_MESSAGE / 2 / (key.as_bytes().len() + BYTES_PER_CHANGE);
         self.may_take_steps && self.plans.len() >= fitting.min(self.max_rows)
@@ -45,5 +46,5 @@ impl Planner<'_> {
     }
 }
 
-/// At least what the event and the delta of a removal usually take beside the key of their row.
+/// A generous estimate of the size of a removal's event and delta, without the row key.
 const BYTES_PER_CHANGE: usize = 200;

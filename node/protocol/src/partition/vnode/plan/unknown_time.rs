@@ -10,7 +10,8 @@ use crate::partition::vnode::plan::Planner;
 use wire::Expiry;
 
 impl Planner<'_> {
-    /// Would a command set a time to live, or have to judge one?
+    /// Returns true if the command sets a time to live, or depends on whether something has
+    /// expired.
     pub(super) fn needs_time(&self, command: &Command) -> Result<bool, SourceError> {
         let is_timed = |expiry| !matches!(expiry, Expiry::Default | Expiry::Never);
         let mut needs_time = command.ttl_ms.is_some();

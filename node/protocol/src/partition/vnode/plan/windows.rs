@@ -1,15 +1,15 @@
-//! Plans in which window a write takes place, and how the ends of the key's windows change
-//! ([`crdt::window`]).
+//! Plans which lifetime of an expiring key a write belongs to, and how the ends of the key's
+//! lifetimes change ([`crdt::window`]).
 //!
 //! | the key | the write |
 //! |---|---|
-//! | shows something | joins the open window that ends last |
-//! | was deleted, and its window is still open | joins that, and gives it the end of a new key |
-//! | has no open window | opens one |
+//! | has visible data | joins the open lifetime that ends last |
+//! | was deleted, but its lifetime is still open | joins, and sets the end as for a new key |
+//! | has no open lifetime | opens a new lifetime |
 //!
-//! A change of the time to live writes only the rows of the open windows, so it cannot bring a
-//! deleted version back. Nothing here removes a version or a window: a key that looks expired may
-//! have been extended on the other side of a cut. Only the sweep removes them (`vnode/windows`).
+//! Changing the time to live writes only the rows of the open lifetimes, and so cannot bring back a
+//! deleted version. Only the sweep (`vnode/windows`) removes expired versions and lifetimes: a key
+//! that looks expired here may have been extended across a network partition.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -26,21 +26,21 @@ use crdt::window::{End, Window, WindowId};
 use crdt::{OpId, Row};
 use wire::Expiry;
 
-/// The windows of the key that is being planned.
+/// The lifetimes of the key that is being planned.
 #[derive(Debug, Default)]
 pub(super) struct KeyWindows {
-    /// As they are before the write.
+    /// The lifetimes before the write.
     pub(super) before: Windows,
-    /// The one that gets the new versions.
+    /// The lifetime that gets the new versions.
     pub(super) joined: Option<Window>,
-    /// The ends to write.
+    /// The lifetimes whose ends must be written.
     changed: Vec<Window>,
-    /// The window that the write opens while an owner is absent, and when it was first tried.
+    /// A lifetime that the write opens while an owner is absent, and the time of the first attempt.
     opened: Option<(WindowId, u64)>,
 }
 
 impl KeyWindows {
-    /// Returns the versions of a row that lie in another window than the new ones.
+    /// Returns the versions of `row` that belong to a lifetime other than `joined`.
     pub(super) fn elsewhere(&self, row: &Row) -> DotSet {
         let joined = self.joined.map(|window| window.id);
         let others = row.versions().windows();
@@ -48,8 +48,9 @@ impl KeyWindows {
         others.map(|(dot, _)| dot).collect()
     }
 
-    /// May the first try of a command have extended a window that has ended here since? This try
-    /// would leave that extension to bring the key back.
+    /// Returns true if the command's first attempt may have extended a lifetime that has since
+    /// ended here. The retry would treat the key as expired, and the extension would later bring
+    /// the key back.
     pub(super) fn may_have_been_extended(
         &self,
         command: &Command,
@@ -67,7 +68,7 @@ impl KeyWindows {
         })
     }
 
-    /// Returns the versions of a row whose windows have ended.
+    /// Returns the versions of `row` whose lifetimes have ended.
     pub(super) fn ended(&self, row: &Row, now_ms: u64) -> DotSet {
         let ended = row.versions().windows();
         let ended = ended.filter(|&(_, window)| self.before.end_of(window).has_passed(now_ms));
@@ -76,7 +77,7 @@ impl KeyWindows {
 }
 
 impl Planner<'_> {
-    /// Decides what a write does with the windows of its key.
+    /// Chooses the lifetime that a write joins or opens, and the ends to write.
     pub(super) fn choose_windows(
         &self,
         command: &Command,
@@ -93,7 +94,7 @@ impl Planner<'_> {
         let now_ms = self.now_ms;
         let rows = &self.vnode.rows;
         let shown = rows.shown_window(&target.prefix, &windows.before, now_ms, self.stage)?;
-        // The row of this window was lost, or is still on its way.
+        // A visible version may name a lifetime whose own row was lost, or is still in transit.
         let orphan = shown.filter(|window| !windows.before.contains(window.id));
         let (ended, mut open): (Vec<Window>, Vec<Window>) =
             (windows.before.iter().chain(orphan)).partition(|window| window.end.has_passed(now_ms));
@@ -108,14 +109,14 @@ impl Planner<'_> {
                     }
                     _ => changed_end(window.end, last, expiry.if_present, began_ms),
                 };
-                // The other owners must acknowledge an end that stays, if they lack it. And the end
-                // that a first try may have written needs an alias.
+                // An unchanged end is rewritten if other owners lack it and so must acknowledge it.
+                // A retry rewrites it too, as an alias of any end that the first attempt wrote.
                 let is_unconfirmed = || -> Result<bool, SourceError> {
                     let row = self.stage.row(&target.prefix.window(window.id))?;
                     Ok(self.is_lacking_there(&row) || self.retry.is_some())
                 };
                 let is_asked = expiry.if_present != Expiry::Default;
-                // A concurrent end would win if this one were not written again.
+                // An explicit end is always rewritten, or a concurrent end would win.
                 let is_assigned = matches!(expiry.if_present, Expiry::At(_) | Expiry::Never);
                 if end != window.end
                     || is_assigned
@@ -130,7 +131,7 @@ impl Planner<'_> {
             let end = first_end(expiry.if_new, began_ms);
             for window in &mut open {
                 mutant!(DeletedEndInherited => continue);
-                // "Unset" would lose against the old end if another owner closes the window.
+                // "Unset" would lose against the old end if another owner closes the lifetime.
                 window.end = match end {
                     End::UNSET if self.conditions.gate.has(Feature::LastingExpiry) => {
                         End::UNSET_AGAIN
@@ -147,7 +148,8 @@ impl Planner<'_> {
                 windows.opened = is_noted.then_some((id, began_ms));
             }
             windows.changed.extend(&open);
-            // A reader whose clock is behind must not see the old window beside the new one.
+            // Close ended lifetimes, or a reader whose clock is behind would see old and new data
+            // together.
             let is_due = |window: &Window| rows.windows.may_close(window.end);
             let closed = ended.into_iter().filter(is_due).map(|window| Window {
                 end: window.end.closed(),
@@ -165,7 +167,7 @@ impl Planner<'_> {
         Ok(windows)
     }
 
-    /// Plans the rows of the windows whose ends change.
+    /// Plans the rows of the lifetimes whose ends change.
     pub(super) fn write_windows(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
         mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
         mutant!(OpeningRemoves => self.remove_ended(key)?);
@@ -186,7 +188,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns whether the write changes the end of a window.
+    /// Returns true if the write changes the end of a lifetime.
     #[cfg(feature = "mutants")]
     pub(super) fn changes_end(&self) -> bool {
         !self.windows.changed.is_empty()
@@ -205,7 +207,7 @@ fn first_end(expiry: Expiry, began_ms: u64) -> End {
     }
 }
 
-/// Returns the next end of an open window. `last_ms` is the latest time among all open ones.
+/// Returns the new end of an open lifetime. `last_ms` is the latest timed end of any open lifetime.
 fn changed_end(end: End, last_ms: Option<u64>, expiry: Expiry, began_ms: u64) -> End {
     let asked = first_end(expiry, began_ms);
     match (expiry, end.time_ms()) {
@@ -215,8 +217,8 @@ fn changed_end(end: End, last_ms: Option<u64>, expiry: Expiry, began_ms: u64) ->
     }
 }
 
-/// Returns the name of a new window. It follows from the operation, so that two coordinators which
-/// apply one write open the same window.
+/// Derives the id of a new lifetime from the operation, so that two coordinators which apply the
+/// same write open the same lifetime.
 #[cfg_attr(
     not(feature = "mutants"),
     expect(unused_variables, reason = "only the deliberate bug uses the end")
@@ -226,7 +228,7 @@ fn new_id(operation: OpId, end: End, known: &Windows) -> WindowId {
     let named = [operation.client, operation.sequence.into()].map(u128::to_be_bytes);
     let mut hash = xxh3_64(named.as_flattened());
     loop {
-        // An idempotency key may be used again when its record has expired.
+        // The id may be taken: an idempotency key can be reused after its record has expired.
         match WindowId::new(hash).filter(|&id| !known.contains(id)) {
             Some(id) => return id,
             None => hash = hash.wrapping_add(1),

@@ -23,7 +23,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Removes the versions of the windows that have ended when another one is opened.
+    /// Removes the versions of ended lifetimes when a new lifetime is opened.
     pub(super) fn remove_ended(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
         for KeyedRow { key, row } in self.unplanned_rows(key)? {
             let ended = self.windows.ended(&row, self.now_ms);
