@@ -1,26 +1,25 @@
 //! Garbage collection of counters: a share whose total was reset is removed, so that a deleted
 //! counter leaves nothing.
 //!
-//! A reset leaves the row of each actor that counted, which says how much of its total is gone.
-//! *The actor removes its own row*, by an event like any removal of what was seen, when all that it
-//! added is reset and every owner holds that durably. It looks at the row when it trims an event of
-//! the row.
+//! A reset leaves a row for each actor, which says how much of that actor's total is gone. *The
+//! actor removes its own row*, by an ordinary removal, once its whole total is reset and every
+//! owner holds the reset durably. The check runs when an event of the row is trimmed from the log.
 //!
 //! Why nothing is lost or counted twice:
 //!
-//! - *No increment is missed.* The actor alone makes the increments of its row, in order, and has
-//!   all of them in its own store. So at the removal every one of them is reset, wherever it is.
-//!   The row of an actor that has ended has to wait for all nodes (`vnode/folds`): a stand-in may
-//!   still have an increment that nobody has seen, and its running total would bring the past back.
-//! - *What is left elsewhere shows nothing.* Events of others in the row are resets and cancelled
-//!   increments. A reset shows 0 by itself, and a cancelled increment holds no total. They may come
-//!   from an owner that has not seen the reset yet, or from a disk that was put back.
-//! - *A new share is not mixed up with the old one.* The actor's next increment says that all
-//!   before it is reset, up to the counter just below its own ([`crdt::kinds::counter`]). The
-//!   removal itself has a dot of the actor, so that counter is above every counter of the old
-//!   share, and no old half of a share wins a join with a new one, in whatever order they arrive.
-//! - *Retries stay known.* Records list dots, not rows. A duplicate increment that the clock has
-//!   and the row has not was reset, and there is nothing to cancel.
+//! - *No increment is missed.* Only the actor increments its row, in order, and its own store has
+//!   every increment. So at the removal all increments are reset, wherever they are. The row of an
+//!   ended actor must wait for all nodes (`vnode/folds`): a stand-in may still hold an unseen
+//!   increment, whose running total would bring the old value back.
+//! - *Leftovers elsewhere have no value.* Other actors write only resets and cancellations into the
+//!   row. A reset alone reads as 0, and a cancellation holds no total. Either may still come from
+//!   an owner that has not seen the reset, or from a restored disk.
+//! - *Old and new shares do not mix.* The actor's next increment marks everything below its own dot
+//!   as reset ([`crdt::kinds::counter`]). The removal used a dot of the actor too, so that mark is
+//!   above every dot of the old share. No part of the old share can win a join with the new share,
+//!   in any order of arrival.
+//! - *Retries are still recognised.* Records list dots, not rows. A duplicate increment that is in
+//!   the clock but not in the row was reset, and needs no cancellation.
 //!
 //! The removal is trimmed like any event, and leaves no row, no log entry and no record.
 
@@ -31,18 +30,18 @@ use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 use crdt::{Dot, Row};
 
-/// What is to be done about the row of an event that is trimmed.
+/// The decision about a row whose event is being trimmed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Collection {
-    /// Nothing: the row is no share of this vnode, or something in it still counts.
+    /// The row is not this actor's share, or has not been fully reset.
     Keep,
-    /// To wait until every owner holds durably what the row shows.
+    /// The share is reset, but some owner may not hold its versions durably yet.
     Wait,
-    /// To remove it. This is the row as it is now.
+    /// The share can be removed. Holds the current row.
     Remove(Row),
 }
 
-/// Decides whether an event has left nothing in the vnode's own share that counts.
+/// Decides whether the row of `event` is a fully reset share that this vnode may remove.
 pub(crate) fn collect(
     event: &Event,
     clocks: Clocks<'_>,
@@ -58,7 +57,7 @@ pub(crate) fn collect(
     })
 }
 
-/// Returns the row of an event if it is a share whose total is reset, and that still shows it.
+/// Returns the row of `event` if that is a fully reset share which has not been removed yet.
 pub(crate) fn reset_share(event: &Event, stage: &Stage<'_>) -> Result<Option<Row>, SourceError> {
     let effect = event.operation.map(|operation| operation.effect);
     if event.row.leaf() != Leaf::Share || matches!(effect, Some(Effect::Increment(_))) {
@@ -70,13 +69,13 @@ pub(crate) fn reset_share(event: &Event, stage: &Stage<'_>) -> Result<Option<Row
     Ok(Some(row).filter(|row| share.is_reset() && !row.versions().is_empty()))
 }
 
-/// Returns the delta that removes a share. `removal` is its own dot: it belongs to the removed too,
-/// since an event of a share is otherwise expected to show in the row.
+/// Returns the delta that removes a share. The delta also covers its own dot, `removal`, since an
+/// event of a share is otherwise expected to show in the row.
 pub(crate) fn removal_of(row: &Row, removal: Dot) -> Row {
     let mut removed = versions_of(row);
     removed.insert(removal);
     Row::delete(removed)
 }
 
-/// Shares that one pass of trimming removes. The next pass continues.
+/// The most shares that a trimming pass removes. The next pass continues.
 pub(crate) const PER_PASS: usize = 512;

@@ -1,13 +1,12 @@
-//! Duplicate increments of bounded counters, which the node that made them takes back.
+//! Takes back this node's duplicate increments of bounded counters (*single effect*).
 //!
-//! Some duplicates are lost: only a record still lists them, since every owner that had them has
-//! lost its disk. Nobody would ever take such a duplicate back, and of the others one has to count.
-//! A duplicate is certainly lost when the node that made it has restarted under another actor and
-//! is fully synced: it has heard from every other owner since, none of them had the duplicate, and
-//! none accepts it any more.
+//! An application is *lost* if only a record still lists it, because every disk with the event is
+//! gone. A lost application can neither be taken back nor be the winner. The loss is certain once
+//! the originating node has restarted under another actor and is fully synced: every other owner
+//! has replied since, none had the event, and none accepts the event any more.
 //!
-//! So a backup of a node's disk must be put back before the node runs on another disk, not
-//! afterwards. It may hold an add that all owners believe lost, and of which a retry counts.
+//! So a backup of a node's disk must be restored before the node runs on another disk, not
+//! afterwards. The backup may hold an add that all owners consider lost, and whose retry counts.
 
 use crate::base::event::Application;
 use crate::base::keys::{KeyPrefix, RowKey};
@@ -18,15 +17,15 @@ use crdt::Dot;
 use crdt::kinds::bounded::Rights;
 use ring::NodeId;
 
-/// What is to be done about the duplicates of one operation.
+/// The remaining work on the duplicates of an operation.
 #[derive(Debug, Default)]
 pub(crate) struct DuplicatesLeft {
-    /// Own adds that count, and that were reserved as duplicates of adds that are lost.
+    /// This node's adds that were reserved as duplicates, but count because the winner is lost.
     pub released: Vec<(RowKey, Dot)>,
     /// The duplicates that this node made.
     pub own: Vec<OwnDuplicate>,
-    /// Another owner has a duplicate add to take back. It may lose its disk, and must then learn
-    /// from the record that the add is a duplicate.
+    /// Whether another owner has a duplicate add to take back. The record must stay, so that this
+    /// owner can recognise the duplicate even after losing its disk.
     pub others_open: bool,
 }
 
@@ -42,7 +41,7 @@ pub(crate) struct OwnDuplicate {
 }
 
 impl OwnRights<'_> {
-    /// Returns what is to be done about the duplicates of an operation.
+    /// Picks the winner of each increment in `record`, and returns the work left on the others.
     pub(crate) fn duplicates(&self, record: &Record) -> DuplicatesLeft {
         let mut found = DuplicatesLeft::default();
         for increment in increments_of(record) {
@@ -72,8 +71,8 @@ impl OwnRights<'_> {
         found
     }
 
-    /// Returns the node's rights after it has taken a duplicate back. `None` while it must not do
-    /// so, or has too few rights left for that.
+    /// Returns the node's rights after taking `duplicate` back. `None` while that is not yet safe,
+    /// or the node has too few rights left.
     pub(crate) fn without(&self, duplicate: &OwnDuplicate) -> Result<Option<Rights>, SourceError> {
         let dot = duplicate.application.dot;
         // A record may arrive before the increments that it lists.
@@ -85,6 +84,7 @@ impl OwnRights<'_> {
         let node = self.counters.node;
         let ledger = self.ledger(&duplicate.counter)?;
         let amount = duplicate.amount.unsigned_abs();
+        // Refund a duplicate spend. Spend a duplicate add, without touching other reservations.
         if duplicate.amount < 0 {
             return Ok(ledger.add(node, amount).ok());
         }
@@ -96,14 +96,14 @@ impl OwnRights<'_> {
         Ok(rights.filter(|_| amount <= left))
     }
 
-    /// Returns the applications at a place of an operation, without those that are lost.
+    /// Returns the applications at `place` that are not known to be lost, with the winner first.
     pub(super) fn remaining(&self, record: &Record, place: u64) -> impl Iterator<Item = Dot> {
         let can_tell = self.has_seen_all();
         let applications = record.applied.at_offset(place);
         applications.filter(move |&dot| !(can_tell && self.is_lost(dot)))
     }
 
-    /// Has no owner this application any more? Only a vnode that has seen all can tell.
+    /// Returns true if no owner has the event any more. Valid only if `has_seen_all` holds.
     fn is_lost(&self, dot: Dot) -> bool {
         if self.clocks.seen.contains(dot) {
             return false;
@@ -115,8 +115,8 @@ impl OwnRights<'_> {
         maker.is_some_and(|peer| peer.is_fully_synced && peer.incarnation != dot.actor.nonce)
     }
 
-    /// Returns the own add that counts if its entry was trimmed long ago: it was reserved as a
-    /// duplicate, and all others are gone.
+    /// Returns the winner for release if this node made it and has trimmed its log entry. Trimming
+    /// normally releases an add, but this add may have stayed reserved as a duplicate.
     fn released_at_last(&self, increment: &Increment, counting: Dot) -> Option<(RowKey, Dot)> {
         let is_own = counting.actor.node == self.counters.node;
         let is_trimmed = self.clocks.unlogged.contains(counting);

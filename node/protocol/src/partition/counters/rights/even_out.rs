@@ -6,11 +6,10 @@
 //!   parts     100   100   100        grants its own part of it, by one event of its row
 //! ```
 //!
-//! Nothing moves while every owner has at least seven eighths of its part. So an idle counter comes
-//! to rest after one round. In one that is sold through a single owner rights move each time that
-//! about a twelfth of what is left has been sold. What an owner knows of the others may be old.
-//! Then it grants too little or too much, which the next look at the counter corrects; it never
-//! grants what it does not have.
+//! Nothing moves while every owner has at least seven eighths of its part, so an idle counter is
+//! balanced after a single round. If all spends go through the same owner, rights move whenever
+//! about a twelfth of the remainder has been spent. An owner with a stale view grants too little or
+//! too much, which the next pass corrects, but never more than its own rights.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -21,20 +20,18 @@ use crate::partition::counters::rights::OwnRights;
 use crdt::kinds::bounded::Rights;
 use ring::NodeId;
 
-/// The counters whose rights have changed since the vnode last evened them out.
+/// The counters whose rights have changed since they were last balanced.
 #[derive(Debug, Default)]
 pub(crate) struct Uneven(BTreeSet<KeyPrefix>);
 
 impl Uneven {
-    /// Notes a counter. Beyond a limit it is not noted: the scrub pass
-    /// finds it later.
+    /// Queues a counter. If the queue is full, the scrub finds the counter later.
     pub(crate) fn insert(&mut self, counter: KeyPrefix) {
         if self.0.len() < MAX_UNEVEN {
             self.0.insert(counter);
         }
     }
 
-    /// Are there none?
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -48,8 +45,8 @@ impl Uneven {
 }
 
 impl OwnRights<'_> {
-    /// Returns the node's rights after it has granted to other owners what they lack of their
-    /// parts. `None` if it grants nothing. Only `reachable` owners count.
+    /// Returns the node's rights after granting its surplus to owners below their equal part, or
+    /// `None` if nothing moves. Only `reachable`, fully synced owners take part.
     pub(crate) fn evened_out(
         &self,
         counter: &KeyPrefix,
@@ -73,18 +70,18 @@ impl OwnRights<'_> {
     }
 }
 
-/// A node, and its rights or what it is granted.
+/// A node id and an amount of rights.
 type NodeRights = (u64, u64);
 
-/// A node, its rights, and its part of all rights.
+/// A node's current `rights`, and the equal `part` that the node should have.
 struct Part {
     node: u64,
     rights: u128,
     part: u128,
 }
 
-/// Returns what `own` grants to the others so that all have equal rights in the end. Nothing while
-/// every owner has about its part.
+/// Returns the grants that `own` contributes to an equal distribution. Empty while every owner has
+/// about its part.
 fn grants_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
     held.sort_unstable_by_key(|&(node, rights)| (Reverse(rights), node));
     let owners = held.len() as u128;
@@ -116,9 +113,9 @@ fn grants_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
     grants
 }
 
-/// Counters that one pass looks at. The next pass follows at once.
+/// The most counters that a pass balances. The next pass follows at once.
 const PER_PASS: usize = 64;
-/// Counters of one vnode that are noted as uneven.
+/// The most counters that a vnode queues for balancing.
 const MAX_UNEVEN: usize = 16_384;
 
 #[cfg(test)]

@@ -7,30 +7,29 @@ use crate::partition::counters::rights::OwnRights;
 use crdt::kinds::bounded::Rights;
 use ring::NodeId;
 
-/// What a spend lacks that this node refuses.
+/// The rights that this node lacks for a spend, and the owners that could grant some.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Shortage {
-    /// The counter.
     pub counter: KeyPrefix,
     /// How many rights this node lacks, at least 1.
     pub lacking: u64,
-    /// The other owners that have rights, as far as is known here; the one with the most first.
+    /// The other owners that are known to have rights, richest first.
     pub holders: Vec<Holder>,
 }
 
-/// Another owner, and what is known here of its rights.
+/// Another owner's rights, according to the local rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Holder {
     pub node: NodeId,
-    /// Its rights, reserved or not.
+    /// Includes reserved rights, and any that the owner can inherit.
     pub rights: u64,
-    /// What it has granted to this node so far.
+    /// The total that the owner has granted to this node so far.
     pub granted: u64,
 }
 
 impl OwnRights<'_> {
-    /// Returns what is lacking in the first counter in which this node cannot spend what a command
-    /// asks for.
+    /// Returns the shortage in the first counter for which the command needs more rights than this
+    /// node may spend.
     pub(crate) fn shortage(&self, command: &Command) -> Result<Option<Shortage>, SourceError> {
         for target in &command.targets {
             let asked = spent_by(&target.edits);
@@ -62,9 +61,9 @@ impl OwnRights<'_> {
         Ok(None)
     }
 
-    /// Returns the node's rights after it has granted some to another owner: what that owner lacks,
-    /// or half of what this node may spend if that is more, but never more than this node may
-    /// spend. `None` if it grants nothing, as while the vnode is not fully synced.
+    /// Returns the node's rights after a grant to `to`. The grant is `lacking` or half of the
+    /// spendable rights, whichever is more, but at most all spendable rights. `None` if nothing is
+    /// granted, as while the vnode is not fully synced.
     pub(crate) fn granted(
         &self,
         counter: &KeyPrefix,
@@ -82,7 +81,7 @@ impl OwnRights<'_> {
     }
 }
 
-/// Returns how much several changes of one counter spend together.
+/// Returns the net amount that the edits spend, or 0 for a net addition.
 fn spent_by(edits: &[FieldEdit]) -> u64 {
     let amounts = edits.iter().map(|edit| match edit.action {
         Action::Bounded(amount) => i128::from(amount),

@@ -1,13 +1,13 @@
-//! Rights of nodes that do not own the counter any more: they have left, or were removed.
+//! Recovers the rights of former owners, which have left or were removed.
 //!
-//! Such a node spends nothing more, so another one may write its row: the first owner. It grants
-//! itself what the row still has, and evens it out. No node does so while the owners change. So no
-//! two nodes inherit at a time, and each knows what the one before it has done: it was fully synced
-//! before it became an owner. It first hears every other owner, because one of them may be the only
-//! one that knows the last spend of the former owner.
+//! A former owner spends nothing more, so the first owner may write that node's row. The first
+//! owner grants itself the remaining rights, which are then balanced as usual. Nobody inherits
+//! while the owners change, so there is a single heir at a time. Each heir knows its predecessor's
+//! grants, having been fully synced before becoming an owner. The heir first waits for the clock of
+//! every other owner, since any of these may be alone in knowing the former owner's last spend.
 //!
-//! What may be a duplicate is not inherited. An add of such a node counts when the event log has
-//! forgotten it. By then every owner has it, with its record, and recognises a retry.
+//! Possible duplicates are not inherited. A former owner's add counts only once trimmed from the
+//! event log. By then every owner has the add and its record, and recognises a retry.
 
 use crate::base::keys::KeyPrefix;
 use crate::base::storage::SourceError;
@@ -16,7 +16,7 @@ use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{self, Ledger, Rights};
 use ring::NodeId;
 
-/// The rights of a former owner after the first owner has taken what was left.
+/// The rights of a former owner after granting the remainder to the first owner.
 #[derive(Debug)]
 pub(crate) struct Inheritance {
     pub node: u64,
@@ -24,8 +24,8 @@ pub(crate) struct Inheritance {
 }
 
 impl OwnRights<'_> {
-    /// Returns the rights of each former owner after this node has inherited from it. Empty if this
-    /// node is not the first owner.
+    /// Returns the new rights of each former owner that this node inherits from. Empty unless this
+    /// node is the first owner, and has caught up with all other owners since.
     pub(crate) fn inherited(&self, counter: &KeyPrefix) -> Result<Vec<Inheritance>, SourceError> {
         let own = self.counters.node;
         let mut peers = self.clocks.owners.peers().map(|(node, _)| node);
@@ -43,13 +43,13 @@ impl OwnRights<'_> {
         Ok(inherited.collect())
     }
 
-    /// Returns what the first owner can inherit of a counter.
+    /// Returns the total rights that the first owner can inherit in a counter.
     pub(super) fn inheritable(&self, ledger: &Ledger, counter: &KeyPrefix) -> u64 {
         let left = self.left_behind(ledger, counter);
         left.fold(0, |sum, (_, amount)| sum.saturating_add(amount))
     }
 
-    /// Returns the former owners that have rights, each with those that are no duplicates.
+    /// Returns each former owner with inheritable rights, and the amount without duplicates.
     fn left_behind(
         &self,
         ledger: &Ledger,
@@ -68,7 +68,7 @@ impl OwnRights<'_> {
         left.collect::<Vec<_>>().into_iter()
     }
 
-    /// Does the event log have events of a node?
+    /// Returns true if the event log still has an event made by `node`.
     fn has_logged(&self, node: u64) -> bool {
         let logged = self.clocks.seen.missing_from(self.clocks.unlogged);
         logged.iter().any(|dot| dot.actor.node == node)

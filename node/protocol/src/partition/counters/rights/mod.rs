@@ -1,52 +1,50 @@
 //! Bounded counters in a vnode: which node may spend, and when ([`crdt::kinds::bounded`]).
 //!
-//! A node spends from rights of its own, so it asks nobody, and no two nodes spend the same right.
-//! That needs two things: a node knows all of its own row, and no right is made twice. Both must
-//! survive lost and restored disks, late messages and retries.
+//! A node spends only its own rights, so spending needs no coordination. This is safe if each node
+//! knows the whole history of its own row, and no right is created twice. The rules below keep both
+//! true despite lost and restored disks, late messages and retries.
 //!
-//! *A vnode is fully synced before it acts* (`owners/first_clocks`). It adds, spends, grants
-//! and takes back only when it has heard from every other owner since it started, and has all that
-//! each of them had seen then. What a lost disk knew of the node's own row is then known again, if
-//! any disk still has it. An owner that has compared clocks with a new incarnation of a vnode
-//! accepts no row of a bounded counter from an earlier one any more, so nothing of the past arrives
-//! later.
+//! *A vnode is fully synced before acting* (`owners/first_clocks`). A vnode adds, spends, grants
+//! and takes back only after every other owner has reported its clock since the vnode started, and
+//! all these events have arrived. That recovers the node's own row after a disk loss, as far as any
+//! disk still has it. An owner that has compared clocks with a vnode's new incarnation refuses rows
+//! of bounded counters from earlier incarnations, so no old event turns up later.
 //!
-//! *No total without its events.* The value of a row is a running total. A vnode enters a total
-//! only if it has the version that the total was written over (`Vnode::lacks_increments`). So an
-//! owner that has a total has all events that it sums up, and their records.
+//! *No total without its events.* A row holds a running total. A vnode accepts a total only after
+//! the version that the total replaced (`Vnode::lacks_increments`). So an owner with a total also
+//! has all events in that total, and their records.
 //!
-//! *What was added is reserved at first* (`reserved`). An add that was retried through another
-//! coordinator is there twice, and would make its rights twice. So the node neither spends nor
-//! grants what it added until every owner is fully synced and holds the add durably, and this vnode
-//! has seen all that they had seen at that time. From then on every owner recognises a retry, and a
-//! duplicate that was made before is known here. Of the duplicates only the one with the smallest
-//! dot is ever released. (An owner that is not fully synced may have lost a duplicate that it made
-//! and that a third owner has.) Two sorts of own adds are reserved: those that still have an entry
-//! in the event log, and those that are known to be duplicates. Every owner keeps the record that
-//! tells of a duplicate add until that add is taken back.
+//! *Added rights are reserved at first* (`reserved`). An add that was retried through another
+//! coordinator would create its rights twice. So the node neither spends nor grants new rights
+//! until every owner is fully synced and holds the add durably, and this vnode has all events that
+//! the owners had by then. From then on every owner recognises a retry, and any earlier duplicate
+//! is known here. (An owner that is not fully synced may have lost its own duplicate, which a third
+//! owner still has.) Among duplicates, only the smallest dot is ever released. So a node's add is
+//! reserved while still in the event log, or while known to be a duplicate. Every owner keeps the
+//! record of a duplicate add until that add is taken back.
 //!
-//! *A duplicate is taken back once, by the node that made it* (`duplicates`). An add is used up,
-//! and a spend is added again, by an event that names the duplicate and so enters it in the record
-//! of the operation, in one batch with the row. As with other counters every owner must hold both
-//! durably first, or the one that counts could be lost with all owners that had it. Nobody else
-//! writes the row. So while an owner is down the duplicate stays in the rows, and its rights are
-//! out of reach. Readers get the rows as they will be without it.
+//! *A duplicate is taken back once, by the node that made it* (`duplicates`). The node spends a
+//! duplicate add, or refunds a duplicate spend. That event names the duplicate, which updates the
+//! operation's record in the same batch as the row. Every owner must first hold both applications
+//! durably, or the winner could be lost with its disks (*cause first*). Nobody else writes the row,
+//! so while an owner is down the duplicate stays and its rights are unavailable. Readers get the
+//! rows with the duplicate already subtracted.
 //!
-//! *Rights are granted by a row* (`grants`). An owner grants rights by an event of its own row, and
-//! the other owner may spend them when the row has arrived. No message is a promise. Owners even
-//! out their rights ahead of need (`even_out`), so that an unreachable owner holds no more than its
-//! part. For a spend that finds too few, the node asks the other owners for some.
+//! *Rights are granted through a row* (`grants`). The giver writes the grant into its own row, and
+//! the receiver may spend once that row has arrived. No other message transfers rights. Owners
+//! balance their rights ahead of need (`even_out`), so that an unreachable owner holds no more than
+//! its part. A node with too few rights for a spend asks the other owners.
 //!
-//! *Rights of a node that has left are inherited* (`inherited`) by the first owner.
+//! *The first owner inherits the rights of a node that has left* (`inherited`).
 //!
-//! *Reserved rights are released early when a spend waits for them.* Otherwise they are released
-//! when the entry of the add is trimmed, within about 3 s. For a waiting spend the replica has
-//! every owner sync the add and tell its clock; then the same rules release it
+//! *A waiting spend speeds up the release of reserved rights.* Normally the release happens when
+//! the add is trimmed from the log, within about 3 s. For a waiting spend, the vnode manager has
+//! every owner sync the add and report its clock. Then the same rules apply
 //! (`Vnode::release_added`).
 //!
-//! So at every moment the spends (duplicates too, less those taken back) are at most the released
-//! adds, each counted once: the counter is never below 0 by what disks hold. What was only on lost
-//! disks is lost: a spend that w owners acknowledged survives the loss of w - 1 of them.
+//! So the spends, including duplicates not yet taken back, never exceed the released adds, each
+//! counted once: the counter on the disks is never below 0. Events that were only on lost disks are
+//! lost. A spend that w owners acknowledged survives the loss of w - 1 disks.
 
 mod duplicates;
 mod even_out;
@@ -73,7 +71,7 @@ pub(crate) use grants::{Holder, Shortage};
 pub(crate) use inherited::Inheritance;
 pub(crate) use own::OwnRights;
 
-/// What a vnode remembers of bounded counters. The rights themselves are rows.
+/// A vnode's in-memory state for bounded counters. The rights themselves are stored in rows.
 #[derive(Debug)]
 pub(crate) struct BoundedCounters {
     /// The vnode's node, which has one row in each counter.
@@ -83,18 +81,18 @@ pub(crate) struct BoundedCounters {
     pub(crate) uneven: Uneven,
     /// The owner that inherits the rights of former owners. `None` while the owners change.
     pub(crate) first_owner: Option<NodeId>,
-    /// What the other owners have told since then.
+    /// The clocks that the other owners have reported since `first_owner` last changed.
     pub(crate) heard_as_first_owner: Filling,
     /// How often rights have changed since the vnode started.
     changes: u64,
     /// The operations in bounded counters that had duplicates when the vnode started.
     duplicates_at_start: BTreeSet<OpId>,
-    /// The operations with a duplicate that has not been taken back, each after its counter.
+    /// The operations with a duplicate that has not been taken back, ordered by counter.
     counting_twice: BTreeSet<(KeyPrefix, OpId)>,
 }
 
 impl BoundedCounters {
-    /// Begins without reserves. A start passes the logged events to [`Self::observe`].
+    /// Starts with nothing reserved. Recovery then passes the logged events to [`Self::observe`].
     pub(crate) fn new(node: NodeId) -> Self {
         Self {
             node: node.0,
@@ -109,7 +107,7 @@ impl BoundedCounters {
         }
     }
 
-    /// Completes a start: reserves the additions of the duplicates among the records.
+    /// Completes recovery by reserving the duplicate adds that the records list.
     pub(crate) fn recover(
         mut self,
         records: &Records,
@@ -133,24 +131,24 @@ impl BoundedCounters {
         self.changes
     }
 
-    /// Is something reserved that was added to a counter?
+    /// Returns true if any add is still reserved.
     pub(crate) fn has_reserved(&self) -> bool {
         !self.reserved.is_empty()
     }
 
-    /// Returns the events by which this node added what is reserved.
+    /// Returns the dots of this node's reserved adds.
     pub(crate) fn own_reserved(&self) -> DotSet {
         let own = self.reserved.all_events();
         own.filter(|dot| dot.actor.node == self.node).collect()
     }
 
-    /// Notes that a row is written.
+    /// Counts a write to a row of rights, so that waiting requests are tried again.
     pub(crate) fn handle_row(&mut self, row: &RowKey) {
         self.changes += u64::from(row.leaf() == Leaf::Rights);
     }
 
-    /// Notes an event. If it is one of this node's own row, what it adds is reserved, and what it
-    /// takes back no longer is.
+    /// Updates the reservations for a new event: reserves an add by this node, or drops the
+    /// reservation of a duplicate that was taken back. Also queues the counter for balancing.
     pub(crate) fn observe(&mut self, event: &Event) {
         if event.row.leaf() != Leaf::Rights {
             return;
@@ -168,8 +166,8 @@ impl BoundedCounters {
         }
     }
 
-    /// Reserves what duplicates of an operation added, until they are taken back. The event log may
-    /// have forgotten them.
+    /// Reserves an operation's duplicate adds until they are taken back. Works from the record,
+    /// since the events may have been trimmed from the log.
     pub(crate) fn reserve_duplicates(&mut self, id: OpId, record: &Record) {
         self.forget_operation(id, record);
         for increment in increments_of(record) {
@@ -194,12 +192,12 @@ impl BoundedCounters {
         }
     }
 
-    /// Returns the operations that had duplicates when the vnode started, and forgets them.
+    /// Takes the operations that had duplicates when the vnode started.
     pub(crate) fn take_duplicates_at_start(&mut self) -> BTreeSet<OpId> {
         std::mem::take(&mut self.duplicates_at_start)
     }
 
-    /// May a duplicate still count in the rows of some counter?
+    /// Returns true if some counter may have a duplicate that has not been taken back.
     pub(crate) fn may_count_twice(&self) -> bool {
         !self.counting_twice.is_empty()
     }
@@ -214,14 +212,14 @@ impl BoundedCounters {
         from_here.map_while(move |(of, id)| (of == counter).then_some(*id))
     }
 
-    /// Notes that the event log forgets an event: what it added may be spent.
+    /// Releases an add of this node when its event is trimmed from the log.
     pub(crate) fn handle_trimmed(&mut self, event: &Event) {
         if self.is_own(event) {
             self.release(&event.row, event.dot);
         }
     }
 
-    /// Forgets what the duplicates of an operation have reserved: their counter is gone.
+    /// Drops the reservations of an operation's duplicates, because their counter is gone.
     pub(crate) fn release_duplicates(&mut self, record: &Record) {
         for increment in increments_of(record) {
             let counter = increment.row.prefix();
@@ -232,7 +230,7 @@ impl BoundedCounters {
         }
     }
 
-    /// Lets the node spend what it added by this event.
+    /// Ends the reservation of the add `dot`, if any.
     pub(crate) fn release(&mut self, row: &RowKey, dot: Dot) {
         if self.reserved.remove(row, dot) {
             self.changes += 1;
@@ -240,8 +238,8 @@ impl BoundedCounters {
         }
     }
 
-    /// Has the operation an increment of this node that some owner may not hold yet? Then a
-    /// duplicate of it may still appear, and only the record can tell that it is one.
+    /// Returns true if the operation changes a bounded counter, and this node's application is
+    /// still logged. A duplicate may then still appear, which only the record can identify.
     pub(crate) fn needs_record(&self, record: &Record, clocks: Clocks<'_>) -> bool {
         let is_open = |dot: Dot| dot.actor.node == self.node && clocks.is_logged(dot);
         increments_of(record).next().is_some() && record.applied.dots().any(is_open)

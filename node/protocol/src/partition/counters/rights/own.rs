@@ -1,6 +1,5 @@
-//! What this node may do with its rights in the bounded counters of a vnode, as the store and the
-//! clocks say now. Nothing here changes anything: the vnode writes the rights that are returned
-//! into the node's row.
+//! Computes changes to this node's rights from the current rows and clocks. This module only reads:
+//! the vnode writes the returned rights into the node's row.
 
 use crate::base::command::Rejected;
 use crate::base::event::{Effect, Event};
@@ -42,15 +41,15 @@ impl<'a> OwnRights<'a> {
         self.counters.own_row(counter)
     }
 
-    /// Returns the owner for which the vnode waits before it may change a bounded counter; `None`
-    /// if it is fully synced.
+    /// Returns an owner that the vnode must catch up with before changing a bounded counter; `None`
+    /// once fully synced.
     pub(crate) fn awaited(&self) -> Option<NodeId> {
         mutant!(SpentBeforeSynced => return None);
         let owners = self.clocks.owners.peers().map(|(node, _)| node);
         self.counters.first_clocks.awaited(owners, self.clocks.seen)
     }
 
-    /// Has the vnode seen everything that it has ever heard of, from every owner?
+    /// Returns true if the vnode is fully synced, and covers every owner's last reported clock.
     pub(super) fn has_seen_all(&self) -> bool {
         self.awaited().is_none() && self.clocks.owners.are_covered_by(self.clocks.seen)
     }
@@ -69,7 +68,7 @@ impl<'a> OwnRights<'a> {
         ledger.map_err(|error| SourceError::senseless(&from, error))
     }
 
-    /// Returns what this node may spend or grant now.
+    /// Returns the amount that this node may spend or grant now: its rights minus reserved adds.
     pub(crate) fn spendable(&self, counter: &KeyPrefix) -> Result<u64, SourceError> {
         Ok(self.spendable_of(&self.ledger(counter)?, counter))
     }
@@ -82,7 +81,7 @@ impl<'a> OwnRights<'a> {
         rights.saturating_sub(reserved)
     }
 
-    /// Returns the node's rights after it has added an amount, or with a negative amount spent it.
+    /// Returns the node's rights after adding `amount`, or after spending if `amount` is negative.
     pub(crate) fn changed(
         &self,
         counter: &KeyPrefix,
@@ -118,8 +117,8 @@ impl<'a> OwnRights<'a> {
         }))
     }
 
-    /// Returns the events by which this node added what is still reserved in a counter, as far as
-    /// the event log has them. Without an entry they are duplicates, which are never released.
+    /// Returns this node's reserved adds to `counter` that are still logged. Any other reserved add
+    /// is a duplicate, and is not to be released.
     pub(crate) fn reserved_events(&self, counter: &KeyPrefix) -> DotSet {
         let mut logged = DotSet::default();
         let row = self.row(counter);
@@ -130,9 +129,10 @@ impl<'a> OwnRights<'a> {
         logged
     }
 
-    /// May the event log forget an event that every owner holds durably? An increment of this node
-    /// stays until a duplicate of it would be known here, and it must not be one that has to be
-    /// taken back.
+    /// Returns true if an event that every owner holds durably may be trimmed from the log.
+    ///
+    /// Trimming releases reserved rights. So this node's increment stays until any duplicate would
+    /// be known here, and for as long as the increment itself has to be taken back.
     pub(crate) fn may_forget(&self, event: &Event, records: &Records) -> Result<bool, SourceError> {
         let operation = event.operation.filter(|_| self.counters.is_own(event));
         let Some(operation) = operation else {
@@ -145,7 +145,7 @@ impl<'a> OwnRights<'a> {
             return Ok(false);
         }
         let record = records.get(operation.id, self.stage)?;
-        // A refilled disk may have met the twin of its own increment first. Both twins count.
+        // After a refill, the record may belong to another request with a reused id. Both count.
         let Some(record) = record.filter(|record| !record.is_twin_of(operation.digest)) else {
             return Ok(true);
         };

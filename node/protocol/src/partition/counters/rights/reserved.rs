@@ -1,23 +1,23 @@
-//! What this node added to bounded counters and may not spend yet.
+//! Rights that were added to bounded counters, but may not be spent yet.
 
 use std::collections::BTreeMap;
 
 use crate::base::keys::RowKey;
 use crdt::{Clock, Dot};
 
-/// The reserved adds of this node, by its rows.
+/// The amount of each reserved add, by row and dot. Includes other nodes' duplicate adds.
 #[derive(Debug, Default)]
 pub(super) struct Reserved(BTreeMap<RowKey, BTreeMap<Dot, u64>>);
 
 impl Reserved {
-    /// Reserves what an event added. A spend adds nothing.
+    /// Reserves an add. Spends are ignored.
     pub(super) fn insert(&mut self, row: RowKey, dot: Dot, amount: i64) {
         if let Ok(amount @ 1..) = u64::try_from(amount) {
             self.0.entry(row).or_default().insert(dot, amount);
         }
     }
 
-    /// Releases what an event added. False if it was not reserved.
+    /// Releases an add. Returns false if the add was not reserved.
     pub(super) fn remove(&mut self, row: &RowKey, dot: Dot) -> bool {
         let Some(adds) = self.0.get_mut(row) else {
             return false;
@@ -33,8 +33,8 @@ impl Reserved {
         self.0.is_empty()
     }
 
-    /// Returns how much of a row is reserved, but for one event. An add that the vnode has not seen
-    /// is not in the row either: its record has come before it, or it is lost.
+    /// Returns the reserved amount in `row`, leaving out `except`. Adds outside `seen` are not in
+    /// the row's total, and are left out too: either the record arrived first, or the add is lost.
     pub(super) fn amount(&self, row: &RowKey, except: Option<Dot>, seen: &Clock) -> u64 {
         let adds = self.0.get(row).into_iter().flatten();
         let others = adds.filter(|&(&dot, _)| Some(dot) != except && seen.contains(dot));
@@ -46,7 +46,7 @@ impl Reserved {
         self.0.values().flat_map(BTreeMap::keys).copied()
     }
 
-    /// Returns the events by which this node added what is reserved in a row.
+    /// Returns the dots of the reserved adds in `row`.
     pub(super) fn events(&self, row: &RowKey) -> impl Iterator<Item = Dot> {
         let adds = self.0.get(row).into_iter().flatten();
         adds.map(|(&dot, _)| dot)
