@@ -1,22 +1,21 @@
 //! Catching up: when a vnode that may lack acknowledged writes counts for reads again.
 //!
-//! After a machine crash, after a quarantine and at its creation a vnode may lack writes that were
-//! acknowledged with it. It accepts writes, but it does not count towards `r` until its clock has
-//! covered the clocks of the other reachable owners. Until then the store has a marker that says
-//! so. An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
-//! bucket is the first to use count at once.
+//! A vnode may lack acknowledged writes after a machine crash, after a quarantine, and when newly
+//! created. Such a vnode accepts writes, but does not count towards `r` until its clock covers the
+//! clocks of the other reachable owners. A marker in the store carries this state across restarts.
+//! An owner that has been unreachable for 5 seconds is skipped. If a new bucket is the first to use
+//! its n, the vnodes of that n count at once.
 //!
-//! A vnode that has *lost data* proves nothing by what it lacks, so empty vnodes must not count on
-//! each other's word. Such a vnode also needs one of these:
+//! Empty vnodes must not become readable just by agreeing with each other. So a vnode that has
+//! *lost data* must also have caught up with either of these:
 //!
-//! - It has caught up with half of one region's owners, which all counted when they sent their
-//!   clocks. Those owners meet every write majority of that region. To skip a neighbour, this must
-//!   hold for the vnode's own region, and n must be at least 4.
-//! - It has caught up with all owners in all regions. No better copy exists then, but the vnode
-//!   reports a possible loss.
+//! - Half of a region's owners, all of which counted for reads when sending their clocks. These
+//!   owners overlap every write majority of that region. To skip an owner in the vnode's own
+//!   region, the half must be in that region, and n must be at least 4.
+//! - All owners in all regions. No better copy exists then, but the vnode reports a possible loss.
 //!
-//! After `kill -9` or an orderly stop a vnode lacks nothing that it acknowledged as `wal` or
-//! `synced`, so it counts at once.
+//! After `kill -9` or an orderly stop, a vnode still has every write acknowledged as `wal` or
+//! `synced`, and counts at once.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -26,7 +25,7 @@ use crate::base::storage::{Source, SourceError, Stage, Table, WriteBatch};
 use crate::mutants::mutant;
 use ring::{NodeId, VnodeId};
 
-/// Whether a vnode is catching up, and with which owners it has.
+/// A vnode's progress in catching up with each other owner.
 #[derive(Debug, Clone)]
 pub(crate) struct CatchUp {
     is_under_way: bool,
@@ -54,7 +53,7 @@ pub(super) enum Progress {
     Intact,
 }
 
-/// The owners that reads ask, including removed ones, which were part of earlier majorities.
+/// The owners that reads ask, plus removed owners, which were part of earlier majorities.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OwnersByRegion {
     pub(crate) local: Vec<NodeId>,
@@ -62,8 +61,7 @@ pub(crate) struct OwnersByRegion {
 }
 
 impl CatchUp {
-    /// Returns the state of a vnode that has just started. It also catches up if the store has a
-    /// marker from before.
+    /// Returns the state of a starting vnode. A stored marker resumes an interrupted catch-up.
     pub(crate) fn new(must_catch_up: bool, is_marked: bool) -> Self {
         Self {
             is_under_way: must_catch_up || is_marked,
@@ -89,17 +87,17 @@ impl CatchUp {
         }
     }
 
-    /// Stages the marker with which a vnode starts as one that has lost its data.
+    /// Stages a marker that makes the vnode start as having lost its data.
     pub(crate) fn mark_loss(id: VnodeId, stage: &mut Stage<'_>) {
         stage.put(Table::Meta, catch_up_key(id), LOST_DATA.to_vec());
     }
 
-    /// Is the vnode catching up after the loss of its data?
+    /// Returns true while the vnode is catching up after losing its data.
     pub(crate) fn has_lost_data(&self) -> bool {
         self.is_under_way && self.has_lost_data
     }
 
-    /// Has the vnode begun to count although too few intact owners were left?
+    /// Returns true if the catch-up ended although too few intact owners were left.
     pub(crate) fn may_have_lost_writes(&self) -> bool {
         self.may_have_lost_writes
     }
@@ -108,7 +106,7 @@ impl CatchUp {
         self.regions = regions;
     }
 
-    /// Does the vnode still wait for an owner?
+    /// Returns true if the catch-up cannot end without `owner`.
     pub(crate) fn awaits(&self, owner: NodeId) -> bool {
         self.is_under_way
             && match self.progress.get(&owner) {
@@ -124,7 +122,7 @@ impl CatchUp {
         let local = &self.regions.local;
         let is_skipped = |progress: &&Progress| **progress == Progress::SkippedNeighbour;
         let skipped = self.progress.values().filter(is_skipped).count();
-        // Beside this vnode, n / 2 owners hold each majority write. One of them must be heard.
+        // At least n / 2 other owners hold each majority write, so fewer than that may be skipped.
         !self.has_lost_data || (skipped < local.len() / 2 && self.has_intact_half(local))
     }
 
@@ -138,13 +136,12 @@ impl CatchUp {
         2 * owners.iter().filter(is_intact).count() >= owners.len().max(1)
     }
 
-    /// Is the vnode catching up?
     pub(crate) fn is_under_way(&self) -> bool {
         mutant!(CatchingUpCounts => return false);
         self.is_under_way
     }
 
-    /// Has it caught up, and does the store say so?
+    /// Returns true if the vnode has caught up and its marker is deleted.
     pub(crate) fn is_over(&self) -> bool {
         !self.is_under_way && !self.is_marked
     }
@@ -177,12 +174,12 @@ impl CatchUp {
         self.may_have_lost_writes = false;
     }
 
-    /// Ends the catch-up. Returns whether it was under way.
+    /// Ends the catch-up unconditionally. Returns true if the vnode was catching up.
     pub(crate) fn end(&mut self) -> bool {
         std::mem::take(&mut self.is_under_way)
     }
 
-    /// Writes or deletes the marker in the store if that is due. True if the marker was written.
+    /// Brings the stored marker in line with the state. Returns true if the marker was written.
     pub(crate) fn update_marker(&mut self, id: VnodeId, stage: &mut Stage<'_>) -> bool {
         if self.is_under_way == self.is_marked {
             return false;
@@ -200,9 +197,9 @@ impl CatchUp {
 
 /// Marks every vnode in a store as catching up.
 ///
-/// A node that may have lost acknowledged writes does this, and syncs it to the disk, *before* it
-/// forgets why its vnodes must catch up. If the process ended between the two, the next one would
-/// take old clocks for current ones and count for reads.
+/// A node that may have lost acknowledged writes must sync this batch *before* erasing the evidence
+/// of the loss. Otherwise, after a crash in between, the next process would take stale clocks as
+/// current and count for reads.
 ///
 /// # Errors
 /// When the store cannot be read.

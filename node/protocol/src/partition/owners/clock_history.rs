@@ -1,9 +1,8 @@
-//! What a vnode had seen some seconds ago. By that an owner that is stuck, or far behind, is told
-//! from one that is merely some milliseconds behind.
+//! Recent snapshots of a vnode's clock, to tell a stuck or lagging owner from an owner that is only
+//! milliseconds behind.
 //!
-//! While clients write, every owner lacks the events that are on their way to it. That says
-//! nothing: a moment later it has these and lacks newer ones. What counts is how many events of at
-//! least [`OVERDUE`] an owner lacks.
+//! Under load, every owner always lacks the events that are in transit. So the measure of lag is
+//! the number of missing events that are at least [`OVERDUE`] old.
 //!
 //! ```text
 //!   recorded clocks   |--------|--------|--------|--------|--------|--- now
@@ -16,15 +15,15 @@ use std::time::Duration;
 use common::time::Time;
 use crdt::Clock;
 
-/// The clocks of a vnode in the last seconds, the oldest first: at most one for each [`SPACING`] in
-/// [`OVERDUE`], and two more. Some older ones are kept while another region lacks their events.
+/// Snapshots of a vnode's clock, oldest first: at most one per [`SPACING`] within [`OVERDUE`], plus
+/// two. Some older snapshots are kept while another region lacks their events.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClockHistory {
     recorded: VecDeque<(Time, Clock)>,
 }
 
 impl ClockHistory {
-    /// Records the clock as it is now.
+    /// Takes a snapshot, unless the last snapshot is recent or the clock is unchanged.
     pub(super) fn record(&mut self, now: Time, clock: &Clock) {
         let is_new = |(at, last): &(Time, Clock)| now.since(*at) >= SPACING && last != clock;
         if self.recorded.back().is_none_or(is_new) {
@@ -32,8 +31,8 @@ impl ClockHistory {
         }
     }
 
-    /// Forgets old clocks. The first one that each of the `lagging` clocks lacks stays, and later
-    /// ones at distances that grow with their age: some forty in a day.
+    /// Thins out overdue snapshots. Keeps the newest, the first that each `lagging` clock does not
+    /// cover, and later snapshots at intervals that grow with age: about forty for a day.
     pub(super) fn forget(&mut self, now: Time, lagging: &[&Clock]) {
         let old = self.recorded.partition_point(|(at, _)| is_old(now, *at));
         if old < 2 {
@@ -65,8 +64,8 @@ impl ClockHistory {
         first_lacked.map_or(Duration::ZERO, |(at, _)| now.since(*at))
     }
 
-    /// Returns how many events another clock lacks that this vnode has had for [`OVERDUE`]. For as
-    /// long after its start a vnode knows of none.
+    /// Counts the events that `clock` lacks and this vnode has had for [`OVERDUE`]. Always 0 until
+    /// the vnode has run that long.
     pub(super) fn overdue_in(&self, now: Time, clock: &Clock) -> u64 {
         let newest = self.recorded.iter().rfind(|(at, _)| is_old(now, *at));
         newest.map_or(0, |(_, recorded)| recorded.missing_from(clock).len())
@@ -80,8 +79,7 @@ fn is_old(now: Time, at: Time) -> bool {
 /// An owner that lacks an event for so long does not keep up. Events take milliseconds, clocks are
 /// compared every second, and a busy machine may be some seconds late with both.
 const OVERDUE: Duration = Duration::from_secs(10);
-/// The time between two recorded clocks. An overdue event is found at most so much later than after
-/// [`OVERDUE`].
+/// The least time between two snapshots, and so the extra delay in noticing an overdue event.
 const SPACING: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
@@ -129,7 +127,7 @@ mod tests {
             }
         });
         let first = found.iter().position(|&overdue| overdue > 0).unwrap();
-        // It stalls in the tenth second.
+        // The owner stalls in the tenth second.
         assert!((20..=22).contains(&first), "{found:?}");
         assert!(found[first..40].is_sorted(), "{found:?}");
         assert_eq!(found[40..], [0; 20]);

@@ -1,4 +1,4 @@
-//! What a vnode has seen and what it knows of the other owners. By this its parts decide.
+//! A read-only view of a vnode's clock and its peers' clocks, for the parts of the vnode.
 
 use crate::mutants::mutant;
 use crate::partition::owners::Owners;
@@ -11,28 +11,27 @@ use ring::NodeId;
 pub(crate) struct Clocks<'a> {
     /// The actor under which the vnode makes events.
     pub actor: Actor,
-    /// What the vnode has seen.
+    /// The vnode's own clock.
     pub seen: &'a Clock,
-    /// The part of it without entries in the event log.
+    /// The events in `seen` that have no entry in the event log.
     pub unlogged: &'a Clock,
-    /// What is known of the clocks of all owners.
+    /// The last reported clocks of the other owners.
     pub owners: &'a Owners,
 }
 
 impl Clocks<'_> {
-    /// Does the event log have an entry of this event?
     pub(crate) fn is_logged(&self, dot: Dot) -> bool {
         self.seen.contains(dot) && !self.unlogged.contains(dot)
     }
 
-    /// Has any owner seen the event, as far as is known here?
+    /// Returns true if this vnode or another owner is known to have the event.
     pub(crate) fn has_anyone_seen(&self, dot: Dot) -> bool {
         let mut peers = self.owners.peers();
         self.seen.contains(dot) || peers.any(|(_, peer)| peer.clock().contains(dot))
     }
 
-    /// Returns the events at which the bases stop short of these dots: for each actor with a dot
-    /// above its base, the first event that is missing here.
+    /// Returns the first missing event of each actor for which `dots` reaches above the clock's
+    /// base.
     pub(crate) fn gaps_below(&self, dots: &DotSet) -> DotSet {
         let mut above = dots.clone();
         above.remove_bases(self.seen.dots());
@@ -40,9 +39,10 @@ impl Clocks<'_> {
         above.actors().map(gap).collect()
     }
 
-    /// Is it no use to wait until the bases explain these dots, or do they already? A gap lasts if
-    /// no owner has its event, and its actor has ended. The event was probably lost with a disk,
-    /// but a stand-in or an old disk may still bring it.
+    /// Returns true if no gap below `dots` is worth waiting for, or there is no gap.
+    ///
+    /// A gap is lasting if no owner has its event and its actor has ended. The event was probably
+    /// lost with a disk, though a stand-in or an old disk may still bring it.
     pub(crate) fn do_gaps_last(&self, dots: &DotSet) -> bool {
         mutant!(GapsAwaitedForEver => return self.gaps_below(dots).is_empty());
         let lasts = |gap: Dot| !self.has_anyone_seen(gap) && !self.is_running(gap.actor);

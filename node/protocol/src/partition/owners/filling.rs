@@ -1,4 +1,4 @@
-//! Which owners a vnode has heard since a certain moment.
+//! Tracks whether a vnode has caught up with the clocks that owners reported after a given moment.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,7 @@ use crate::partition::owners::first_clocks::FirstClocks;
 use crdt::Clock;
 use ring::NodeId;
 
-/// What a vnode has heard since a moment: when its filling began, or when it became the first
-/// owner.
+/// The clocks reported since the vnode began to fill, or since its node became the first owner.
 #[derive(Debug, Default)]
 pub(crate) struct Filling {
     /// The owners that have been asked to compare clocks since then.
@@ -21,8 +20,8 @@ impl Filling {
         self.asked.insert(owner);
     }
 
-    /// Returns the first of these owners that has not been heard since, or that had seen more than
-    /// this vnode has.
+    /// Returns the first of `owners` that has not replied yet, or whose first reply has events
+    /// outside `seen`.
     pub(crate) fn awaited(
         &self,
         owners: impl Iterator<Item = NodeId>,
@@ -31,7 +30,8 @@ impl Filling {
         self.clocks.awaited(owners, seen)
     }
 
-    /// An owner has reported its clock; `None` if it equals the one here.
+    /// Records an owner's clock, where `None` means equal to `seen`. Ignored until the owner has
+    /// been asked, since the reply would belong to an earlier request.
     pub(crate) fn hear(
         &mut self,
         owner: NodeId,
@@ -44,7 +44,6 @@ impl Filling {
         }
     }
 
-    /// Has an owner been asked to compare clocks since then?
     pub(crate) fn has_asked(&self, owner: NodeId) -> bool {
         self.asked.contains(&owner)
     }

@@ -1,32 +1,31 @@
-//! Whether a vnode is fully synced: whether it has everything that any other owner had seen when
-//! the vnode first heard from it.
+//! Decides whether a vnode is *fully synced*: whether it covers the first clock that each other
+//! owner has reported since the vnode started.
 //!
 //! ```text
-//!   the vnode starts          it has heard from nobody
-//!   it hears from B           it waits until it has all that B has seen so far
-//!                             (if B restarts meanwhile, it starts over with B's new clock)
-//!   it has heard from all,    it is fully synced until it restarts
-//!   and has all of it
+//!   the vnode starts          no owner has replied
+//!   B reports its clock       the vnode waits for all events in that clock
+//!                             (if B restarts meanwhile, B's new clock counts instead)
+//!   all clocks are covered    the vnode is fully synced until its next restart
 //! ```
 //!
-//! This is stricter than catching up (`catch_up`), which continues without an unreachable
-//! owner. Bounded counters need it, because that owner may be the only one that knows what this
-//! node spent, and so does a new owner of a partition (`filling`).
+//! This is stricter than catching up (`catch_up`), which may skip an unreachable owner. Bounded
+//! counters need the stricter rule, because only that owner may know of this node's last spends. A
+//! new owner of a partition uses the same rule (`filling`).
 
 use std::collections::BTreeMap;
 
 use crdt::Clock;
 use ring::NodeId;
 
-/// What the other owners had seen when this vnode first heard from them.
+/// The first clock that each other owner has reported.
 #[derive(Debug, Default)]
 pub(crate) struct FirstClocks(BTreeMap<NodeId, First>);
 
 #[derive(Debug)]
 enum First {
-    /// The owner had seen this under this incarnation, and some of it was missing here.
+    /// This incarnation of the owner reported events that were missing here.
     Missing { incarnation: u64, clock: Clock },
-    /// All of it is here.
+    /// All events of the owner's first clock are here.
     Covered,
 }
 
@@ -45,13 +44,13 @@ impl FirstClocks {
         })
     }
 
-    /// Notes an owner that cannot know anything that this vnode lacks: it is new, and this vnode
-    /// was fully synced.
+    /// Exempts a new owner from the wait. This vnode was fully synced, so the newcomer cannot know
+    /// more.
     pub(crate) fn cover(&mut self, owner: NodeId) {
         self.0.insert(owner, First::Covered);
     }
 
-    /// Another owner has reported its clock; `None` if it equals the clock of this vnode.
+    /// Records an owner's clock, where `None` means equal to `seen`, this vnode's clock.
     pub(crate) fn hear(
         &mut self,
         owner: NodeId,
@@ -62,7 +61,7 @@ impl FirstClocks {
         let first = match (self.0.get(&owner), clock) {
             (Some(First::Covered), _) => return,
             (_, None) => First::Covered,
-            // The first clock is enough. A later one would run away from the vnode that pulls it.
+            // Keep the first clock. Under load, the vnode might never catch up with the latest.
             (
                 Some(First::Missing {
                     incarnation: before,
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vnode_waits_for_what_an_owner_had_seen_at_first_and_for_no_more() {
+    fn a_vnode_waits_only_for_the_first_clock_of_an_owner() {
         let mut clocks = FirstClocks::default();
         assert_eq!(awaited(&clocks, 9), Some(OWNER), "it was not heard");
         clocks.hear(OWNER, 1, Some(&seen(2)), &seen(0));
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_restarts_is_heard_again_unless_all_of_it_was_here() {
+    fn a_restart_replaces_the_first_clock_unless_already_covered() {
         let mut clocks = FirstClocks::default();
         clocks.hear(OWNER, 1, Some(&seen(2)), &seen(0));
         clocks.hear(OWNER, 2, Some(&seen(5)), &seen(0));

@@ -1,5 +1,4 @@
-//! Which incarnations of another owner's vnode have compared clocks with this one. What an earlier
-//! incarnation has sent may still arrive, and must be recognised.
+//! Tracks the incarnations of a peer's vnode, to recognise late messages from before a restart.
 
 use std::collections::VecDeque;
 
@@ -11,13 +10,12 @@ pub(crate) struct Incarnations {
 }
 
 impl Incarnations {
-    /// Returns the latest one.
     pub(crate) fn latest(&self) -> Option<u64> {
         self.latest
     }
 
-    /// Records the incarnation that sent a comparison, and returns whether it is new. A late
-    /// message from an earlier incarnation is ignored.
+    /// Records the incarnation that sent a comparison. Returns true for a new incarnation, and
+    /// ignores late messages from ended incarnations.
     pub(super) fn observe(&mut self, incarnation: u64) -> bool {
         if self.latest == Some(incarnation) || self.ended.contains(&incarnation) {
             return false;
@@ -29,8 +27,9 @@ impl Incarnations {
         true
     }
 
-    /// Records an incarnation that has run after the latest one was heard. It counts as ended if
-    /// its first comparison has overtaken that of its predecessor.
+    /// Makes `running` the latest incarnation if it was wrongly considered ended. That happens when
+    /// its first comparison overtakes its predecessor's. The caller knows that `running` has
+    /// replied since the latest incarnation was observed.
     pub(super) fn correct(&mut self, running: u64) {
         if let Some(at) = self.ended.iter().position(|&nonce| nonce == running) {
             self.ended.remove(at);
@@ -39,8 +38,7 @@ impl Incarnations {
     }
 }
 
-/// Ended incarnations of one peer that are remembered. Messages of older ones do not arrive any
-/// more.
+/// The most ended incarnations to remember per peer. Older messages no longer arrive.
 const MAX_ENDED: usize = 64;
 
 #[cfg(test)]

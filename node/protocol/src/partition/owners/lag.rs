@@ -1,4 +1,4 @@
-//! How far two owners are apart.
+//! The replication lag between two owners.
 
 /// How far two owners are apart, in events of all vnodes that both own, as far as this node knows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -7,7 +7,7 @@ pub struct Lag {
     pub missing_here: u64,
     /// Events that this node has and the peer lacks.
     pub missing_there: u64,
-    /// Those among them that this node has had for so long that they are not merely on their way.
+    /// The events in `missing_there` that are too old to be merely in transit.
     pub overdue_there: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What a vnode knows of the clocks of all owners of its partition.
+//! Tracks the clocks of a partition's owners: which events to pull, and which are durable where.
 
 mod catch_up;
 mod clock_history;
@@ -29,16 +29,16 @@ pub(crate) use filling::Filling;
 pub(crate) use first_clocks::FirstClocks;
 pub use lag::Lag;
 
-/// The owners of a partition, as the vnode of one of them knows them.
+/// A vnode's view of the owners of its partition.
 ///
-/// Many methods take the clock of this vnode: what an owner has told is compared with it.
+/// The `clock` argument of the methods is the vnode's own current clock.
 #[derive(Debug)]
 pub struct Owners {
     /// The part of this vnode's own clock that survives power loss.
     durable: Clock,
-    /// The same once the sync that is under way has ended, if that is more.
+    /// The value of `durable` after the running disk sync, if different.
     durable_soon: Option<Clock>,
-    /// What this vnode had seen some seconds ago.
+    /// Recent snapshots of this vnode's clock, for measuring lag.
     history: ClockHistory,
     peers: BTreeMap<NodeId, PeerView>,
     /// This vnode has been told who the other owners are.
@@ -46,51 +46,51 @@ pub struct Owners {
     catch_up: CatchUp,
 }
 
-/// What another owner has told of its vnode.
+/// The state of another owner's vnode, as last reported.
 #[derive(Debug, Clone, Default)]
 pub struct PeerView {
     /// The incarnation that reported its clock last.
     pub(crate) incarnation: u64,
     clock: Clock,
-    /// The part of its clock that survives power loss.
+    /// The part of `clock` that survives power loss.
     durable: Clock,
-    /// Events that it has and that this vnode has to pull.
+    /// The events to pull from the peer.
     missing: DotSet,
-    /// The last pull has brought only some of them.
+    /// Whether the last pull brought only a part of `missing`.
     has_more: bool,
-    /// When this vnode noticed the first of them.
+    /// When this vnode noticed the events in `missing`.
     missing_since: Time,
-    /// It was fully synced when it reported its clock.
+    /// Whether the peer was fully synced at its last report.
     pub(crate) is_fully_synced: bool,
-    /// It counted for reads when it reported its clock. `None` before its first report.
+    /// Whether the peer counted for reads at its last report. `None` before the first report.
     has_counted: Option<bool>,
-    /// It has answered the last comparison that it does not have the vnode in use.
+    /// Whether the peer replied to the last comparison that its vnode is not in use.
     pub(crate) lacks_vnode: bool,
-    /// It is in another region.
+    /// Whether the peer is in another region.
     pub(crate) is_distant: bool,
-    /// It has become an owner, and was not fully synced since. What it lacks is on its way.
+    /// Whether the peer is a new owner that has never been fully synced, and so is expected to lag.
     is_new: bool,
-    /// A fingerprint has shown that its clock has changed since.
+    /// Whether a fingerprint has shown that `clock` is out of date.
     pub(crate) has_news: bool,
-    /// The incarnations under which it has compared its clock with this vnode's.
+    /// The incarnations under which the peer has compared clocks with this vnode.
     incarnations: Incarnations,
-    /// The latest of them when it was last asked to compare clocks.
+    /// The peer's latest incarnation at the time of the last request to compare clocks.
     asked: Option<u64>,
 }
 
 impl PeerView {
-    /// The part of its clock that survives power loss, as it reported last.
+    /// The events that the peer last reported as durable.
     pub(crate) fn durable(&self) -> &Clock {
         &self.durable
     }
 
-    /// Its clock, as it reported last.
+    /// The peer's last reported clock.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.clock
     }
 
-    /// Does this vnode lack more of the owner's logged events than one pull brings?
+    /// Returns true if the last pull from the peer left more events to fetch.
     pub(crate) fn has_backlog(&self) -> bool {
         self.has_more && !self.missing.is_empty()
     }
@@ -105,20 +105,21 @@ impl PeerView {
         (!clock.dots().covers(&self.missing)).then_some(self.missing_since)
     }
 
-    /// Is it known to hold exactly these events, and all of them durably?
+    /// Returns true if the peer is known to hold exactly the events of `clock`, all durably.
     pub(crate) fn rests_at(&self, clock: &Clock) -> bool {
         let is_current = self.is_fully_synced && !self.has_news && self.missing.is_empty();
         is_current && self.durable == *clock && self.clock == *clock
     }
 
-    /// Forgets what it held durably: it has restarted, perhaps with another disk.
+    /// Forgets the peer's durable clock and sync state after a restart, which may have changed its
+    /// disk.
     pub(crate) fn forget_durable(&mut self) {
         self.durable = Clock::default();
         self.is_fully_synced = false;
     }
 
-    /// Does this answer come from an incarnation that has ended since it was asked? `answering` is
-    /// the incarnation that answers, if the answer names it.
+    /// Returns true if the peer has restarted since the request, and the reply may predate the
+    /// restart. `answering` is the incarnation that the reply names, if any.
     fn is_outdated(&self, answering: Option<u64>) -> bool {
         let latest = self.incarnations.latest();
         self.asked.is_some() && self.asked != latest && answering != latest
@@ -126,8 +127,7 @@ impl PeerView {
 }
 
 impl Owners {
-    /// Returns the state of a vnode that has just been read from the store: all that it has seen is
-    /// on the disk, and no other owner is known yet.
+    /// Returns the state after recovery: the whole clock is durable, and no peer is known yet.
     pub(crate) fn new(durable: Clock, catch_up: CatchUp) -> Self {
         Self {
             durable,
@@ -139,7 +139,8 @@ impl Owners {
         }
     }
 
-    /// Sets the other owners. What is known of nodes that no longer are owners is forgotten.
+    /// Sets the other owners, and forgets former owners. Peers added after the first call count as
+    /// new.
     pub(crate) fn set_peers(&mut self, peers: &BTreeSet<NodeId>) {
         let is_new = std::mem::replace(&mut self.are_known, true);
         self.peers.retain(|node, _| peers.contains(node));
@@ -159,17 +160,17 @@ impl Owners {
         }
     }
 
-    /// Has this vnode been told who the other owners are?
+    /// Returns true once [`Self::set_peers`] has been called.
     pub(crate) fn are_known(&self) -> bool {
         self.are_known
     }
 
-    /// The other owners and what is known of them.
+    /// Returns the other owners with their last reported state.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerView)> {
         self.peers.iter().map(|(&node, view)| (node, view))
     }
 
-    /// What is known of another owner; `None` if the node is not an owner.
+    /// Returns the last reported state of `node`; `None` unless the node is another owner.
     #[must_use]
     pub fn peer(&self, node: NodeId) -> Option<&PeerView> {
         self.peers.get(&node)
@@ -179,7 +180,6 @@ impl Owners {
         self.peers.get_mut(&node)
     }
 
-    /// Whether this vnode is catching up with the others.
     pub(crate) fn catch_up(&self) -> &CatchUp {
         &self.catch_up
     }
@@ -193,7 +193,7 @@ impl Owners {
         &self.durable
     }
 
-    /// Lets the clocks share an archive, as far as they have its events.
+    /// Shares `archive` among all clocks that have its events.
     pub(crate) fn share(&mut self, archive: &Arc<Archive>) {
         let peers = self.peers.values_mut();
         let clocks = peers.flat_map(|view| [&mut view.clock, &mut view.durable]);
@@ -202,12 +202,12 @@ impl Owners {
             .for_each(|clock| clock.share(archive));
     }
 
-    /// Notes that a sync has begun, which covers this clock.
+    /// Notes the start of a disk sync that will make `clock` durable.
     pub(crate) fn begin_sync(&mut self, clock: &Clock) {
         self.durable_soon = (self.durable != *clock).then(|| clock.clone());
     }
 
-    /// Notes that this sync is done.
+    /// Marks the clock passed to [`Self::begin_sync`] as durable.
     pub(crate) fn end_sync(&mut self) {
         if let Some(clock) = self.durable_soon.take() {
             self.durable = clock;
@@ -222,15 +222,16 @@ impl Owners {
         }
     }
 
-    /// Records that a peer is being asked to compare clocks. Returns what it is known to hold
-    /// durably; `None` if it is not an owner.
+    /// Notes a request to compare clocks. Returns the peer's durable clock; `None` if the peer is
+    /// not an owner.
     pub(crate) fn begin_comparison(&mut self, peer: NodeId) -> Option<&Clock> {
         let view = self.peers.get_mut(&peer)?;
         view.asked = view.incarnations.latest();
         Some(&view.durable)
     }
 
-    /// Records how the clock of a peer differs. False if the answer is outdated.
+    /// Records the clock that a peer has reported. Returns false if the reply is outdated, or the
+    /// peer is not an owner.
     pub(crate) fn handle_difference(
         &mut self,
         now: Time,
@@ -246,8 +247,8 @@ impl Owners {
         if view.asked == view.incarnations.latest() {
             view.incarnations.correct(incarnation);
         }
-        // Events that were missing before keep their time: the new ones are still on their way, the
-        // old ones are due.
+        // Keep the old set and its time until all its events have arrived. Newer events are
+        // probably in transit, and must not postpone the pull.
         view.missing = view.missing.difference(clock.dots());
         if view.missing.is_empty() || view.incarnation != incarnation {
             view.missing = difference.clock.missing_from(clock);
@@ -289,7 +290,7 @@ impl Owners {
         self.catch_up.end_if_done(self.peers.keys().copied());
     }
 
-    /// Stops waiting for an unreachable peer, unless that may have the last copy of a lost write.
+    /// Stops waiting for an unreachable peer, unless the peer may have the last copy of a write.
     pub(crate) fn skip(&mut self, peer: NodeId) {
         match self.peer(peer).map(|view| view.is_distant) {
             Some(true) => self.record_progress(peer, Progress::SkippedDistant),
@@ -304,7 +305,7 @@ impl Owners {
         owners.filter(|&node| self.catch_up.awaits(node))
     }
 
-    /// Checks whether this vnode has caught up with a peer.
+    /// Advances the catch-up if `clock` now covers the peer's last reported clock.
     pub(crate) fn catch_up_with(&mut self, peer: NodeId, clock: &Clock) {
         let view = self
             .peers
@@ -317,9 +318,8 @@ impl Owners {
         }
     }
 
-    /// Returns the events to pull from a peer now: those that it has and that have been missing
-    /// here for `delay`. Events that are merely on their way arrive before that. A vnode that is
-    /// catching up does not wait.
+    /// Returns the events to pull from `peer` now. Events must have been missing for `delay`, which
+    /// gives writes in transit time to arrive. A vnode that is catching up does not wait.
     pub(crate) fn due_from(
         &mut self,
         peer: NodeId,
@@ -336,7 +336,8 @@ impl Owners {
         (is_due && !view.missing.is_empty()).then(|| view.missing.clone())
     }
 
-    /// Returns since when events are missing here that a peer has. They may arrive by other ways.
+    /// Returns since when events of `peer` have been missing, after discounting any that have
+    /// arrived by other paths.
     pub(crate) fn missing_since(&mut self, peer: NodeId, clock: &Clock) -> Option<Time> {
         self.catch_up_with(peer, clock);
         let view = self
@@ -347,8 +348,8 @@ impl Owners {
         (!view.missing.is_empty()).then_some(view.missing_since)
     }
 
-    /// Records that a pull from a peer was answered or has failed. If the peer has more, it is
-    /// asked again at once. Otherwise what is still missing waits for the next comparison.
+    /// Records that a pull was answered or has failed. With `has_more`, the remaining events are
+    /// due at once. Otherwise the next comparison finds any that are still missing.
     pub(crate) fn handle_pulled(&mut self, peer: NodeId, has_more: bool, clock: &Clock) {
         if let Some(view) = self.peers.get_mut(&peer) {
             view.has_more = has_more;
@@ -361,23 +362,23 @@ impl Owners {
         self.catch_up_with(peer, clock);
     }
 
-    /// Is an event known to be missing here?
+    /// Returns true if there are events to pull from any peer.
     pub(crate) fn have_missing_events(&self) -> bool {
         self.peers.values().any(|view| !view.missing.is_empty())
     }
 
-    /// Were all other owners fully synced when they reported their clocks?
+    /// Returns true if all other owners were fully synced at their last reports.
     pub(crate) fn are_fully_synced(&self) -> bool {
         self.peers.values().all(|view| view.is_fully_synced)
     }
 
-    /// Has this vnode seen everything that the others have told?
+    /// Returns true if `clock` covers the last reported clock of every peer.
     pub(crate) fn are_covered_by(&self, clock: &Clock) -> bool {
         self.peers.values().all(|view| clock.covers(&view.clock))
     }
 
-    /// Do all owners but the absent ones hold these events durably, and has this vnode all that
-    /// they had by then? An owner that has lost data cannot tell.
+    /// Returns true if all owners except the `absent` hold `barrier` durably, and this vnode has
+    /// all events that these owners had by then. False while such an owner is recovering lost data.
     pub(crate) fn have_passed(&self, barrier: &DotSet, clock: &Clock, absent: &[NodeId]) -> bool {
         let mut present = self.peers().filter(|(node, _)| !absent.contains(node));
         let has_passed = |view: &PeerView| {
@@ -401,9 +402,9 @@ impl Owners {
         everywhere
     }
 
-    /// Returns those of the `logged` events that all owners hold durably but the ones that are left
-    /// behind; `None` if none is left behind or new. An owner is left behind if it lacks most of
-    /// them, and either `is_silent` or does not keep up.
+    /// Returns the `logged` events that all owners except laggards hold durably; `None` if no owner
+    /// is a laggard or new. A laggard lacks most of the logged events, and either `is_silent` or
+    /// has overdue events.
     pub(crate) fn durable_without_laggards(
         &self,
         now: Time,
@@ -425,18 +426,19 @@ impl Owners {
         (!left.is_empty() || !self.peers.values().all(is_filled)).then_some(held)
     }
 
-    /// Is every owner known to hold an event durably?
+    /// Returns true if every owner is known to hold the event durably.
     pub(crate) fn is_durable_everywhere(&self, dot: Dot) -> bool {
         self.durable.contains(dot) && self.peers.values().all(|view| view.durable.contains(dot))
     }
 
-    /// Do this vnode and another owner hold an event durably, if there is another?
+    /// Returns true if the event is durable here and, unless this is the only owner, at a peer.
     pub(crate) fn has_second_copy(&self, dot: Dot) -> bool {
         let is_alone = self.are_known && self.peers.is_empty();
         self.durable.contains(dot) && (is_alone || !self.durable_holders(&[dot]).is_empty())
     }
 
-    /// Has this vnode all that a majority of its region had at some time after an event was made?
+    /// Returns true if this vnode has all events that a majority of its region had at some time
+    /// after `dot` was written. The vnode then knows every write that a majority had before `dot`.
     pub(crate) fn is_settled(&self, dot: Dot, clock: &Clock) -> bool {
         let near = self.peers.values().filter(|view| !view.is_distant);
         let needed = near.clone().count().div_ceil(2);
@@ -446,13 +448,13 @@ impl Owners {
         !self.catch_up.has_lost_data() && near.filter(knows).take(needed).count() == needed
     }
 
-    /// Is an event of this vnode known to be at a majority of its region?
+    /// Returns true if a majority of the region is known to have `dot`, which this vnode must have.
     pub(crate) fn is_at_majority(&self, dot: Dot) -> bool {
         let near = self.peers.values().filter(|view| !view.is_distant);
         2 * near.clone().filter(|view| view.clock.contains(dot)).count() >= near.count()
     }
 
-    /// Is every owner known to hold all versions of a row durably?
+    /// Returns true if every owner is known to hold all versions of `row` durably.
     pub(crate) fn hold_durably(&self, row: &Row) -> bool {
         let mut shown = row.versions().keys();
         shown.all(|&dot| self.is_durable_everywhere(dot))
@@ -465,13 +467,13 @@ impl Owners {
         holders.map(|(&node, _)| node).collect()
     }
 
-    /// Returns for each other owner how many of these events it is not known to hold durably.
+    /// Counts, for each peer, the `events` that are not known to be durable there.
     pub(crate) fn lacking(&self, events: DotSet) -> impl Iterator<Item = (NodeId, u64)> {
         let peers = self.peers.iter();
         peers.map(move |(&node, view)| (node, events.difference(view.durable.dots()).len()))
     }
 
-    /// Remembers this vnode's clock, so that later it is known which events are old.
+    /// Takes a snapshot of this vnode's clock, for measuring the lag of peers later.
     pub(crate) fn record_clock(&mut self, now: Time, clock: &Clock) {
         let distant = self
             .peers
@@ -512,8 +514,7 @@ impl Owners {
         lags.get(lags.len() / 2).copied().unwrap_or_default()
     }
 
-    /// Records the incarnation under which a peer compares clocks. Returns whether it has
-    /// restarted.
+    /// Records the incarnation under which a peer compares clocks. Returns true after a restart.
     pub(crate) fn observe_incarnation(&mut self, peer: NodeId, incarnation: u64) -> bool {
         if let Some(view) = self.peers.get_mut(&peer)
             && view.incarnations.observe(incarnation)
@@ -525,8 +526,8 @@ impl Owners {
         false
     }
 
-    /// Takes over the known incarnations of the peers from the vnode that this one replaces within
-    /// one process: messages to that one may still arrive.
+    /// Copies the peers' known incarnations from a vnode that is replaced within the same process.
+    /// Messages sent to the old vnode may still arrive.
     pub(crate) fn keep_incarnations_of(&mut self, before: &Self) {
         for (node, before) in &before.peers {
             if let Some(view) = self.peers.get_mut(node) {
@@ -535,13 +536,13 @@ impl Owners {
         }
     }
 
-    /// Has the vnode of an owner compared clocks under another incarnation since this one?
+    /// Returns true if the owner's latest known incarnation differs from `incarnation`.
     pub(crate) fn has_restarted(&self, owner: NodeId, incarnation: u64) -> bool {
         let known = self.peer(owner).and_then(|peer| peer.incarnations.latest());
         known.is_some_and(|known| known != incarnation)
     }
 
-    /// Do all these owners hold these events durably?
+    /// Returns true if all `owners` are known to hold `events` durably.
     pub(crate) fn all_hold(&self, owners: &[NodeId], events: &Clock) -> bool {
         mutant!(LeftTooEarly => return true);
         let holds = |view: &PeerView| view.durable.covers(events);

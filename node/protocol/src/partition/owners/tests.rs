@@ -1,4 +1,4 @@
-//! What a vnode knows of the other owners.
+//! Tests of a vnode's view of the other owners.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -71,7 +71,7 @@ fn events_are_pulled_once_they_have_been_missing_for_a_while() {
     let here = clock(&[1]);
     owners.handle_difference(at(0), PEER, difference(&[1, 2], &[]), &here);
     assert_eq!(owners.due_from(PEER, at(100), DELAY, &here), None);
-    // A newer event that is missing does not make the older one wait longer.
+    // A newer missing event does not postpone the pull of the older event.
     owners.handle_difference(at(150), PEER, difference(&[1, 2, 3], &[]), &here);
     let due = owners.due_from(PEER, at(200), DELAY, &here);
     assert_eq!(due, Some(clock(&[2]).dots().clone()));
@@ -103,7 +103,7 @@ fn a_vnode_has_caught_up_when_it_has_seen_what_each_other_owner_had() {
 }
 
 #[test]
-fn a_new_owner_lacks_nothing_for_long_before_it_has_caught_up_once() {
+fn a_new_owner_has_no_overdue_events_until_fully_synced() {
     let mut owners = owners(false);
     let new = NodeId(4);
     owners.set_peers(&BTreeSet::from([PEER, new]));
