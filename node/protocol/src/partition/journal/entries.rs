@@ -1,4 +1,4 @@
-//! The journal of one bucket in one vnode: its entries, and which events they stand for.
+//! A bucket's journal in a vnode, which maps recent events to the rows they changed.
 //!
 //! ```text
 //!   meta "log"       one for each event: the key of its row
@@ -18,23 +18,23 @@ use crdt::dots::DotSet;
 use crdt::{Actor, Clock, Dot};
 use ring::{BucketId, NodeId, VnodeId};
 
-/// The journal of one bucket in one vnode.
+/// The in-memory state of a journal. The entries are only in the store.
 #[derive(Debug)]
 pub(crate) struct Journal {
     vnode: VnodeId,
     bucket: BucketId,
     subscriptions: Vec<Subscription>,
-    /// The events of the clock whose rows it cannot name.
+    /// The events in the vnode's clock whose rows the journal does not know.
     unknown: DotSet,
-    /// Those among them that the journal of another owner may know.
+    /// The subset of `unknown` that another owner's journal may have.
     wanted: DotSet,
-    /// The owners that know no more of these.
+    /// The owners that have no further entries for `wanted`.
     asked: BTreeSet<NodeId>,
     segments: Segments,
 }
 
 impl Journal {
-    /// Begins a journal after these events.
+    /// Starts a journal. The events `before` are unknown until copied from another owner.
     pub(super) fn new(vnode: VnodeId, bucket: BucketId, before: &DotSet) -> Self {
         Self {
             vnode,
@@ -51,22 +51,22 @@ impl Journal {
         self.bucket
     }
 
-    /// The events of the clock whose rows it cannot name.
+    /// The events in the vnode's clock whose rows the journal does not know.
     pub(crate) fn unknown(&self) -> &DotSet {
         &self.unknown
     }
 
-    /// The events that it has yet to ask other owners about.
+    /// The events whose entries are still to be requested from other owners.
     pub(crate) fn wanted(&self) -> &DotSet {
         &self.wanted
     }
 
-    /// About how many bytes its entries take.
+    /// The approximate size of all entries.
     pub(crate) fn bytes(&self) -> u64 {
         self.segments.bytes()
     }
 
-    /// Returns whether it is kept for as long as a poll needs.
+    /// Returns true if an existing subscription already satisfies `needed`.
     pub(crate) fn serves(&self, needed: Subscription) -> bool {
         self.subscriptions
             .iter()
@@ -84,7 +84,7 @@ impl Journal {
         self.store(stage);
     }
 
-    /// Writes the entry of an event. One that came together with the subscription stays unknown.
+    /// Writes the entry of an event. An event that arrived with the subscription stays unknown.
     pub(super) fn append(&mut self, dot: Dot, row: &RowKey, stage: &mut Stage<'_>) {
         if !self.unknown.contains(dot) {
             let key = entry_key(self.vnode, self.bucket, dot);
@@ -100,7 +100,8 @@ impl Journal {
         self.store(stage);
     }
 
-    /// Returns the rows of the first of these events, `limit` at most. It must know all of them.
+    /// Reads up to `limit` entries for `events`, none of which may be unknown. The result says
+    /// which events were covered.
     pub(crate) fn read(
         &self,
         events: DotSet,
@@ -129,7 +130,7 @@ impl Journal {
         !self.wanted.is_empty() && !self.asked.contains(&owner)
     }
 
-    /// Takes in what an owner knows of the events that were `asked` for.
+    /// Adds the entries that `owner` sent in reply to a request for the events in `asked`.
     pub(crate) fn handle_copy(
         &mut self,
         owner: NodeId,
@@ -139,7 +140,7 @@ impl Journal {
     ) {
         let new = copy.events.intersection(&self.wanted);
         if new.is_empty() {
-            // More may have become unknown while the answer was on its way.
+            // The owner has nothing more, unless `wanted` has grown since the request.
             self.asked
                 .extend(asked.covers(&self.wanted).then_some(owner));
             return;
@@ -152,7 +153,7 @@ impl Journal {
         self.store(stage);
     }
 
-    /// Stops wanting entries when all of these owners were asked.
+    /// Gives up on the wanted entries once none of the `owners` has any more.
     pub(crate) fn end_copy(
         &mut self,
         mut owners: impl Iterator<Item = NodeId>,
@@ -166,7 +167,8 @@ impl Journal {
         }
     }
 
-    /// Returns when it has to be looked at again, in milliseconds since the Unix epoch.
+    /// Returns when a segment must be closed or deleted, or the journal ends, in milliseconds since
+    /// the Unix epoch.
     pub(crate) fn next_due_ms(&self) -> u64 {
         let end = self
             .subscriptions
@@ -178,7 +180,8 @@ impl Journal {
             .min(end.unwrap_or(0))
     }
 
-    /// Deletes the entries that have been kept long enough. `passed_ms` has passed by every clock.
+    /// Closes the open segment if due, and deletes the segments that are past their retention.
+    /// `passed_ms` is a time that every node's clock has passed.
     pub(crate) fn expire(
         &mut self,
         now_ms: u64,
@@ -197,13 +200,13 @@ impl Journal {
         }
     }
 
-    /// Deletes its oldest entries before their time.
+    /// Deletes the oldest segment before its retention has ended.
     pub(crate) fn cut(&mut self, now_ms: u64, clock: &Clock, stage: &mut Stage<'_>) {
         self.segments.close(now_ms, self.known(clock));
         self.delete_oldest(stage);
     }
 
-    /// Deletes all of it.
+    /// Deletes the journal with all its entries.
     pub(super) fn delete(self, clock: &Clock, stage: &mut Stage<'_>) {
         self.delete_entries(&self.known(clock), stage);
         stage.delete(Table::Meta, journal_key(self.vnode, self.bucket));
@@ -292,5 +295,5 @@ impl Journal {
 }
 
 const FORMAT: u8 = 1;
-/// Fewer consecutive entries are deleted one by one: each deleted range slows reads down.
+/// Shorter runs of entries are deleted individually, because each range deletion slows reads down.
 const SHORTEST_RANGE: u64 = 16;

@@ -1,17 +1,17 @@
 //! Journals: which rows of a watched bucket the recent events of a vnode have changed.
 //!
-//! The event log says that too, but only for seconds. So a poll writes a *subscription* into a
-//! reserved row, which replicates like any other. Each owner that has the row keeps a journal of
-//! the bucket until the subscription ends. Nothing is kept for a single watcher. Backups share
-//! one journal of all buckets.
+//! The event log has the same information, but only for seconds. So a poll writes a *subscription*
+//! into a reserved row, which replicates like any other. Each owner with that row keeps a journal
+//! of the bucket until the subscription ends. There is no state per watcher. Backups share a single
+//! journal of all buckets.
 //!
 //! ```text
 //!   clock     unknown   events from before the journal, from a full sync, or out of its retention
 //!             known     all others: they have an entry, or have changed another bucket
 //! ```
 //!
-//! A watcher that has not seen an unknown event is told so, unless the event log still has it. A
-//! vnode asks each other owner once for the entries that it has never had.
+//! A watcher that has missed an unknown event is told so, unless the event is still logged. A vnode
+//! asks each other owner once for the entries from before its journal or from a full sync.
 
 mod entries;
 mod retention;
@@ -33,7 +33,7 @@ pub(crate) use entries::Journal;
 use ring::{BucketId, VnodeId};
 pub(crate) use subscription::Subscription;
 
-/// The journals of one vnode.
+/// A vnode's journals, by bucket.
 #[derive(Debug)]
 pub(crate) struct Journals {
     vnode: VnodeId,
@@ -41,7 +41,7 @@ pub(crate) struct Journals {
     news: News,
 }
 
-/// What has changed in the watched buckets since the waiting polls were last looked at.
+/// The rows of watched buckets that have changed since the waiting polls were last checked.
 #[derive(Debug, Default)]
 pub(crate) struct News {
     rows: BTreeSet<RowKey>,
@@ -57,7 +57,6 @@ impl News {
 }
 
 impl Journals {
-    /// Reads the journals of a vnode.
     pub(crate) fn recover(vnode: VnodeId, source: &dyn Source) -> Result<Self, SourceError> {
         let mut by_bucket = BTreeMap::new();
         let (from, to) = journal_range(vnode);
@@ -70,7 +69,7 @@ impl Journals {
             );
             Ok(ControlFlow::Continue(()))
         })?;
-        // The vnode that ran before may have taken news with it.
+        // The previous incarnation may have ended before waking the polls for its last changes.
         let news = News {
             is_unknown: true,
             ..News::default()
@@ -104,7 +103,7 @@ impl Journals {
             && bucket_of(row).is_some_and(|bucket| self.get(bucket).is_some())
     }
 
-    /// Returns the news once.
+    /// Returns the changes since the last call.
     pub(crate) fn take_news(&mut self) -> News {
         std::mem::take(&mut self.news)
     }
@@ -123,7 +122,7 @@ impl Journals {
         }
     }
 
-    /// Notes that the clock gets events whose rows nobody has named.
+    /// Notes events that enter the clock without naming their rows, as after a full sync.
     pub(crate) fn handle_unknown(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
         self.news.is_unknown = true;
         mutant!(SyncCountsAsJournaled => return);
@@ -131,7 +130,7 @@ impl Journals {
             .for_each(|journal| journal.add_unknown(dots, stage));
     }
 
-    /// Takes in the row with the subscriptions to a bucket, and begins its journal if need be.
+    /// Applies a bucket's row of subscriptions, and starts the bucket's journal if needed.
     pub(crate) fn handle_subscriptions(
         &mut self,
         bucket: BucketId,

@@ -1,7 +1,7 @@
-//! The segments of a journal, by which its entries are deleted without being read.
+//! Groups a journal's entries into segments, so that old entries can be deleted without being read.
 //!
-//! New entries belong to the open segment. It is closed after an eighth of the retention, or when
-//! it is large enough that a restart should not forget its size.
+//! New entries belong to the open segment. That segment is closed after an eighth of the retention,
+//! or when so large that a restart should not forget its size.
 
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
@@ -9,7 +9,7 @@ use crdt::dots::DotSet;
 /// The age and the size of the entries of a journal.
 #[derive(Debug, Default)]
 pub(super) struct Segments {
-    /// The oldest one first.
+    /// Oldest first.
     closed: Vec<Segment>,
     /// When the open segment began, in milliseconds since the Unix epoch.
     opened_ms: u64,
@@ -56,7 +56,8 @@ impl Segments {
         oldest.map_or(u64::MAX, |period| period.closed_ms.saturating_add(keep_ms))
     }
 
-    /// Closes the open segment. `known` are the events of all segments. Returns whether it had any.
+    /// Closes the open segment, which gets the `known` events that no closed segment has. Returns
+    /// false if there are no such events.
     pub(super) fn close(&mut self, now_ms: u64, known: DotSet) -> bool {
         self.opened_ms = now_ms;
         let closed = self.closed.iter();
@@ -76,7 +77,7 @@ impl Segments {
         true
     }
 
-    /// Merges the two neighbours that are smallest together. They are kept as long as the younger.
+    /// Merges the smallest pair of adjacent segments. The result expires when the younger would.
     fn merge_smallest(&mut self) {
         let pairs = self.closed.windows(2).enumerate();
         let smallest =

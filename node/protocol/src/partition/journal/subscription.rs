@@ -14,24 +14,24 @@ use crdt::{Dot, Row};
 pub(crate) struct Subscription {
     /// How long each entry is kept.
     pub(super) keep_ms: u64,
-    /// When it ends, since the Unix epoch.
+    /// When the subscription ends, since the Unix epoch.
     pub(super) until_ms: u64,
 }
 
 impl Subscription {
-    /// Returns what a poll needs, so that its cursor stays usable for `keep_ms`.
+    /// Returns the subscription that keeps a poll's cursor usable for `keep_ms`.
     pub(crate) fn needed(now_ms: u64, keep_ms: u64) -> Self {
         let until_ms = now_ms.saturating_add(keep_ms);
         Self { keep_ms, until_ms }
     }
 
-    /// Returns one that lasts a quarter longer, so that few polls have to renew it.
+    /// Extends the subscription by a quarter of its retention, so that few polls need a renewal.
     pub(crate) fn with_reserve(self) -> Self {
         let until_ms = self.until_ms.saturating_add(self.keep_ms / 4);
         Self { until_ms, ..self }
     }
 
-    /// Returns whether it asks for at least as much as another one.
+    /// Returns true if `self` keeps entries at least as long as `other`, and ends no earlier.
     pub(crate) fn includes(self, other: Self) -> bool {
         self.keep_ms >= other.keep_ms && self.until_ms >= other.until_ms
     }
@@ -47,7 +47,7 @@ impl Subscription {
         })
     }
 
-    /// Returns the body of its version.
+    /// Encodes the subscription as the body of a version.
     pub(crate) fn body(self) -> Bytes {
         let mut encoder = Encoder::default();
         self.encode(&mut encoder);
