@@ -36,11 +36,12 @@ pub(crate) struct FullSync {
     progress: Option<Progress>,
     /// Copied events that enter the clock only after all earlier events of their actor.
     held_back: DotSet,
-    /// Rows may have been stored with contexts that no entry of the event log settles.
+    /// Whether rows may have contexts that trimming the log will not strip, and so need a settle
+    /// pass.
     has_contexts: bool,
     settle_pass: SettlePass,
-    /// Rows whose aliases can only be judged with the records that a sync brings. Each has the row
-    /// as it was at an owner that lacked one of its versions, with all that this owner had seen.
+    /// Rows to check for aliases once the sync has brought the records. Each key comes with the row
+    /// of an owner that lacked a version, with that owner's clock as context.
     undecided: Vec<(RowKey, Row)>,
 }
 
@@ -49,8 +50,8 @@ pub(crate) struct FullSync {
 const MOST_UNDECIDED: usize = 4_096;
 
 impl FullSync {
-    /// Notes a row whose aliases are judged when a sync has ended. `other` is the row at an owner
-    /// with the clock `seen`.
+    /// Queues a row for the alias check at the end of the sync. `other` is the row at an owner with
+    /// the clock `seen`.
     pub(crate) fn note_undecided(&mut self, key: &RowKey, other: &Row, seen: &Clock) {
         if self.undecided.len() < MOST_UNDECIDED {
             let mut other = other.map_bodies(|_| Bytes::new());
@@ -63,7 +64,7 @@ impl FullSync {
         std::mem::take(&mut self.undecided)
     }
 
-    /// Reads how far the sync of a vnode with this clock was when its process ended.
+    /// Restores an interrupted sync and settle pass from the store.
     pub(crate) fn recover(
         vnode: VnodeId,
         clock: &Clock,
@@ -118,12 +119,13 @@ impl FullSync {
         released
     }
 
-    /// Notes that a row was stored with a context that no entry of the event log settles.
+    /// Notes that a row was stored with a context that trimming the log will not strip.
     pub(crate) fn note_context(&mut self) {
         self.has_contexts = true;
     }
 
-    /// Begins a full sync from `source`, unless one is under way.
+    /// Begins a full sync from `source`. If an interrupted sync is in the way, marks `source` as
+    /// blocked instead, which may abandon that sync.
     pub(crate) fn begin(&mut self, source: NodeId, owners: &Owners) {
         match &mut self.progress {
             None => self.progress = Some(Progress::new(source)),
@@ -166,12 +168,12 @@ impl FullSync {
         }
     }
 
-    /// Is a full sync under way, interrupted, or about to end?
+    /// Returns true if a full sync is running, interrupted, or about to end.
     pub(crate) fn is_under_way(&self) -> bool {
         self.progress.is_some()
     }
 
-    /// Has the last full sync left nothing to do?
+    /// Returns true if neither a sync nor a settle pass is pending.
     pub(crate) fn is_over(&self, clock: &Clock) -> bool {
         !self.is_under_way() && !self.settle_pass.is_due(clock)
     }
@@ -189,14 +191,14 @@ impl FullSync {
         (is_brought || held_back.contains(dot)) && !clock.contains(dot)
     }
 
-    /// Does the clock get this event at the end of the sync, even if a row shows its version now?
-    /// Added one by one in the order of rows, such events would leave a gap for each other row.
+    /// Returns true if the event enters the clock only at the end of the sync, even if a row
+    /// already shows its version. Adding such events in row order would fragment the clock.
     pub(crate) fn adds_at_end(&self, dot: Dot) -> bool {
         let progress = self.progress.as_ref();
         progress.is_some_and(|sync| !sync.lacks_contexts() && sync.will_bring(dot))
     }
 
-    /// Does a bundle have an event that the sync will bring, or the version that it wrote?
+    /// Returns true if `bundle` has an event or a version whose dot the sync will bring.
     pub(crate) fn will_bring_some(&self, bundle: &Bundle, clock: &Clock) -> bool {
         let rows = bundle.rows.iter();
         let shown = rows.flat_map(|keyed| keyed.row.versions().keys().copied());
@@ -258,7 +260,7 @@ impl FullSync {
         }
     }
 
-    /// Do rows of a full sync still need their contexts?
+    /// Returns true if copying has ended, but the copied rows still need their contexts.
     pub(crate) fn lacks_contexts(&self) -> bool {
         let progress = self.progress.as_ref();
         progress.is_some_and(Progress::lacks_contexts)
@@ -273,7 +275,7 @@ impl FullSync {
         self.progress.as_mut()
     }
 
-    /// Returns the pass that settles the rows of the last sync, and those above a gap.
+    /// Returns the pass that strips the contexts left by a sync, or by a gap in the clock.
     pub(crate) fn settle_pass(&mut self) -> &mut SettlePass {
         &mut self.settle_pass
     }
@@ -327,8 +329,8 @@ mod tests {
     #[test]
     fn an_event_above_a_gap_is_held_back_until_the_gap_is_closed() {
         let mut progress = Progress::new(NodeId(2));
-        // The source closes the gap between two pages. Nothing but its bases explains the rows of
-        // the second one.
+        // The source closes the gap between two pages. Only its bases account for the removals in
+        // the second page.
         assert!(progress.accept(&page(&[1, 2])));
         assert!(progress.accept(&page(&[1, 2, 3, 4])));
         let mut sync = FullSync {

@@ -1,15 +1,13 @@
 //! Missing causes: events that are not here, although rows here already show their effects.
 //!
-//! When an owner sends a row, the versions that it has seen removed are gone from it. It sends the
-//! removals along that are still in its event log. Those that it has trimmed come at the end of a
-//! full sync. Until then a removed version is gone here without a trace: the clock has the version
-//! and does not have the removal. If every disk with the removal is lost in between, another owner
-//! that still shows the version has the same clock as this vnode. There would be nothing to pull,
-//! and the two would never become equal.
+//! A row from another owner lacks the versions that were removed there. The sender includes the
+//! removal events that are still in its log, but trimmed removals arrive only at the end of a full
+//! sync. Until then, this vnode's clock has the removed version's dot and not the removal's. If
+//! every disk with the removal is lost meanwhile, an owner that still shows the version has the
+//! same clock as this vnode. With nothing to pull, the two would never converge.
 //!
-//! So in the batch that stores such rows, a vnode also stores the dots of the events whose effects
-//! they may show: the *missing causes*. An owner that takes rows from this vnode takes over its
-//! missing causes, too.
+//! So the batch that stores such rows also stores the dots of the events that the rows may reflect:
+//! the *missing causes*. An owner that copies rows from this vnode inherits the missing causes too.
 //!
 //! ```text
 //!   rows arrive without some of their events   the dots of these are stored
@@ -18,12 +16,12 @@
 //!                                              one dot of its own, without a row or a log entry
 //! ```
 //!
-//! A dot without a log entry reaches other owners only by a full sync. So before an owner has the
-//! no-op, it takes over all rows of this vnode, with the versions that are gone from them. Or
-//! the no-op is among its own missing causes until then.
+//! A dot without a log entry reaches other owners only by a full sync. So the no-op forces each
+//! owner to copy this vnode's rows, and with these the removals. Until then, the no-op may be among
+//! that owner's own missing causes.
 //!
-//! The vnode remembers a no-op until every owner holds it durably. If the vnode is damaged
-//! before that, nobody must wait until another owner has the no-op (`Remains`).
+//! The vnode remembers a no-op until it is durable at every owner. If the vnode is damaged before
+//! that, nobody must wait for another owner to have the no-op (`Remains`).
 //!
 //! ```text
 //!   meta "borrowed"   the missing causes | the no-ops, left out if there are none
@@ -41,14 +39,13 @@ use ring::VnodeId;
 #[derive(Debug)]
 pub(crate) struct MissingCauses {
     vnode: VnodeId,
-    /// Some of them may have arrived since.
+    /// May include events that have arrived since.
     causes: DotSet,
     /// No-ops that some owner may not hold durably yet.
     no_ops: DotSet,
 }
 
 impl MissingCauses {
-    /// Reads the missing causes of a vnode.
     pub(crate) fn recover(vnode: VnodeId, source: &dyn Source) -> Result<Self, SourceError> {
         let key = missing_causes_key(vnode);
         let stored = source.get(Table::Meta, &key)?;
@@ -67,18 +64,18 @@ impl MissingCauses {
         &self.no_ops
     }
 
-    /// Is there nothing to resolve, and no no-op to forget?
+    /// Returns true if no cause is left to resolve, and no no-op to forget.
     pub(crate) fn is_empty(&self) -> bool {
         self.causes.is_empty() && self.no_ops.is_empty()
     }
 
-    /// Returns the missing causes of a vnode with this clock.
+    /// Returns the causes that `clock` still lacks.
     pub(crate) fn missing(&self, clock: &Clock) -> DotSet {
         self.causes.difference(clock.dots())
     }
 
-    /// Adds the events whose effects new rows may show. This happens before the events that came
-    /// with the rows are added to the clock, so some of those may be among them.
+    /// Adds the events that incoming rows may reflect. The events that came with these rows are not
+    /// in `clock` yet, and so may be added too.
     pub(crate) fn add(&mut self, causes: &DotSet, clock: &Clock, stage: &mut Stage<'_>) {
         let missing = causes.difference(clock.dots());
         if !self.causes.covers(&missing) {
@@ -200,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_causes_get_a_no_op_when_every_owner_has_told_its_clock() {
+    fn lost_causes_get_a_no_op_when_every_owner_has_reported_its_clock() {
         let mut stage = Stage::new(&EmptyStore);
         let mut causes = MissingCauses::recover(ID, &EmptyStore).unwrap();
         let here = Clock::default();

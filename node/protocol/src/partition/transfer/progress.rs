@@ -1,4 +1,4 @@
-//! How far a full sync is.
+//! The state machine of a full sync, and its stored cursor.
 //!
 //! ```text
 //!   meta "syncing"   source | next page | events it brings | bases of the sources | missing events
@@ -9,9 +9,9 @@
 //! those events. A page counts only from the incarnation that reported the clock: a later
 //! incarnation may have lost its disk.
 //!
-//! None of these events may arrive in another way without the rows that the pages have left out. An
-//! earlier version, which does not know this entry, may have let one in. Then fewer of them are
-//! missing than were when the entry was written. The sync is given up then, and begins again.
+//! No event of the sync may enter the clock by another path, without the removals that the pages
+//! imply. An earlier release, which ignores this entry, may have let that happen. Recovery then
+//! finds fewer events missing than the entry says, and abandons the sync, which starts over.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ use wire::Refill;
 #[derive(Debug)]
 pub(crate) struct Progress {
     source: NodeId,
-    /// The incarnation of the source whose pages count; `None` until the first page tells it.
+    /// The only incarnation of the source whose pages are accepted; `None` until known.
     sender: Option<u64>,
     state: State,
     /// Where the next page begins.
@@ -44,7 +44,7 @@ pub(crate) struct Progress {
 #[derive(Debug)]
 enum State {
     UnderWay,
-    /// The source does not answer, or has restarted. These owners cannot continue with the sync.
+    /// The source does not answer, or has restarted. Lists the owners that cannot take over.
     Interrupted(BTreeMap<NodeId, RuledOut>),
     /// The sync has ended, and the copied rows from this key on still need contexts. Either all
     /// pages have arrived, or no owner can continue the sync.
@@ -58,7 +58,7 @@ enum State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RuledOut {
     Unreachable,
-    /// The owner lacks some events of the sync, and has none of them that this vnode lacks.
+    /// The owner lacks some events of the sync, and this vnode already has the rest.
     Incomplete,
     /// The owner lacks some events of the sync, and has events that this vnode cannot take while
     /// the sync lasts.
@@ -74,7 +74,8 @@ struct Brings {
     bases: DotSet,
 }
 
-/// The rows that need contexts.
+/// The range of copied rows that need explicit contexts, because the clock will not account for
+/// their removed versions.
 #[derive(Debug)]
 pub(crate) struct Unexplained {
     /// The first key.
@@ -88,14 +89,14 @@ pub(crate) struct Unexplained {
 }
 
 impl Brings {
-    /// Returns the events that only bases explain at the sources: no row tells of them.
+    /// Returns the events of the sync within the sources' bases. The sources have stripped these
+    /// dots from the contexts of their rows.
     fn within_bases(&self) -> DotSet {
         self.unlogged.dots().intersection(&self.bases)
     }
 }
 
 impl Progress {
-    /// Returns the state of a sync that begins.
     pub(crate) fn new(source: NodeId) -> Self {
         Self {
             source,
@@ -111,28 +112,28 @@ impl Progress {
         self.source
     }
 
-    /// Where the next page begins; `None` while the sync is interrupted, and when it is given up.
+    /// Returns where the next page begins; `None` while interrupted, and once copying has ended.
     pub(crate) fn next_page(&self) -> Option<&Cursor> {
         matches!(self.state, State::UnderWay).then_some(&self.next)
     }
 
-    /// Will the sync bring this event?
+    /// Returns true if the source had trimmed the event before the first page.
     pub(crate) fn will_bring(&self, dot: Dot) -> bool {
         let brings = self.brings.as_ref();
         brings.is_some_and(|brings| brings.unlogged.contains(dot))
     }
 
-    /// Has the first page arrived? It decides which events the sync brings.
+    /// Returns true after the first page, which decides the events that the sync brings.
     pub(crate) fn has_first_page(&self) -> bool {
         self.brings.is_some()
     }
 
-    /// Has the sync ended, apart from giving its rows their contexts?
+    /// Returns true if copying has ended, but the copied rows still need their contexts.
     pub(crate) fn lacks_contexts(&self) -> bool {
         matches!(self.state, State::LacksContexts { .. })
     }
 
-    /// Does this incarnation of an owner send the pages?
+    /// Returns true if this incarnation of `owner` is currently sending the pages.
     pub(crate) fn is_sender(&self, owner: NodeId, incarnation: u64) -> bool {
         self.next_page().is_some() && self.source == owner && self.sender == Some(incarnation)
     }
@@ -153,7 +154,7 @@ impl Progress {
         }
     }
 
-    /// Has a clock all events that the sync will bring?
+    /// Returns true if `clock` has all events that the sync will bring.
     pub(crate) fn is_within(&self, clock: &Clock) -> bool {
         self.brings
             .as_ref()
@@ -174,7 +175,8 @@ impl Progress {
         brings.map(|brings| (brings.unlogged, brings.bases))
     }
 
-    /// Would this clock explain all rows if it got the events that the sync has brought?
+    /// Returns true if the copied rows need no contexts: with the events of the sync, the bases of
+    /// `clock` would cover every such event that the sources have stripped from their rows.
     pub(crate) fn explains_rows(&self, clock: &Clock) -> bool {
         self.brings.as_ref().is_none_or(|brings| {
             let mut all = clock.dots().clone();
@@ -183,7 +185,7 @@ impl Progress {
         })
     }
 
-    /// Interrupts the sync. Before its first page there is nothing to continue with.
+    /// Interrupts the sync. Returns `None` before the first page, when there is nothing to resume.
     pub(crate) fn interrupted(mut self) -> Option<Self> {
         if let State::UnderWay = self.state {
             self.state = State::Interrupted(BTreeMap::new());
@@ -208,7 +210,7 @@ impl Progress {
         }
     }
 
-    /// Notes that an owner cannot continue with the sync, if it is interrupted.
+    /// Notes that `owner` cannot take over. Has no effect unless the sync is interrupted.
     pub(crate) fn rule_out(&mut self, owner: NodeId, reason: RuledOut) {
         if let State::Interrupted(ruled_out) = &mut self.state {
             ruled_out.insert(owner, reason);
@@ -220,9 +222,10 @@ impl Progress {
         let State::Interrupted(ruled_out) = &self.state else {
             return;
         };
+        // `None` while some owner has not been ruled out.
         let reasons: Option<Vec<_>> = owners.map(|owner| ruled_out.get(&owner).copied()).collect();
-        // Giving up rewrites every row that has come, and leaves a gap in the clock for each. So
-        // the sync waits for an unreachable owner as long as that keeps no event out.
+        // Giving up rewrites every copied row, and leaves a gap in the clock for each. So wait for
+        // an unreachable owner, unless waiting blocks another owner's events.
         if reasons.is_some_and(|reasons| {
             reasons.contains(&RuledOut::Blocked) || !reasons.contains(&RuledOut::Unreachable)
         }) {
@@ -241,7 +244,8 @@ impl Progress {
         Some(Context::of(brings.within_bases()))
     }
 
-    /// Notes that the rows which have come need contexts. `is_whole` says that all have come.
+    /// Ends copying, and starts adding contexts to the copied rows. `is_whole` is false if the sync
+    /// is abandoned.
     pub(crate) fn lack_contexts(&mut self, is_whole: bool) {
         let next = Vec::new();
         self.state = State::LacksContexts { next, is_whole };
@@ -274,12 +278,13 @@ impl Progress {
         }
     }
 
-    /// Is this the page that was asked for?
+    /// Returns true if `page` begins at the cursor of a running sync.
     pub(crate) fn expects(&self, page: &Page) -> bool {
         self.next_page() == Some(&page.from)
     }
 
-    /// Takes a page in. False if another incarnation of the source has sent it.
+    /// Records the clocks of a page. Returns false if another incarnation of the source sent the
+    /// page.
     pub(crate) fn accept(&mut self, page: &Page) -> bool {
         if *self.sender.get_or_insert(page.sender) != page.sender {
             return false;
@@ -292,7 +297,7 @@ impl Progress {
         true
     }
 
-    /// Sets where the next page begins, and stores that. `clock` is that of the vnode.
+    /// Advances and stores the cursor. `clock` is the receiving vnode's clock.
     pub(crate) fn continue_at(
         &mut self,
         next: Cursor,
@@ -324,7 +329,8 @@ impl Progress {
         }
     }
 
-    /// Reads how far the sync of a vnode with this clock was; `None` if it has to begin again.
+    /// Restores a stored sync as interrupted, or as abandoned if the number of its events that
+    /// `clock` lacks has changed. `None` if no sync is stored.
     pub(crate) fn recover(
         vnode: VnodeId,
         clock: &Clock,

@@ -1,10 +1,9 @@
-//! Settling the rows that no entry of the event log marks.
+//! Strips the contexts of rows that no entry of the event log points to.
 //!
-//! A row is *settled* when its context is empty: the clock explains everything that was removed
-//! from it. In a full sync some rows are stored with contexts, since the clock gets their events
-//! only at the end. Others keep a context because it lies above a gap in the clock. A pass goes
-//! through all rows to settle them. It is repeated after a restart, and whenever an event arrives
-//! in such a gap.
+//! A row is *settled* when its context is empty, because the clock accounts for all its removed
+//! versions. A full sync stores some rows with contexts, since the clock gets their events only at
+//! the end. Other rows keep dots that lie above a gap in the clock. A pass over all rows settles
+//! both kinds. The pass is repeated after a restart, and whenever an event arrives in such a gap.
 //!
 //! ```text
 //!   meta "settling"   the events that the contexts name
@@ -22,14 +21,15 @@ use ring::VnodeId;
 pub(crate) struct SettlePass {
     /// Where the next step begins, empty for the first row; `None` when no pass is under way.
     next: Option<Vec<u8>>,
-    /// The contexts name these events. Some of them may still have to be pulled.
+    /// The events that the contexts name, some of which may still have to be pulled.
     named: Clock,
-    /// The missing events that rows wait for which the pass does not have ahead of it.
+    /// The gaps in the clock that keep rows unsettled. An event that fills a gap starts another
+    /// pass.
     gaps: DotSet,
 }
 
 impl SettlePass {
-    /// Reads whether the pass of a vnode was under way when its process ended.
+    /// Restarts an unfinished pass from the first row.
     pub(super) fn recover(vnode: VnodeId, source: &dyn Source) -> Result<Self, SourceError> {
         let key = settling_key(vnode);
         let stored = source.get(Table::Meta, &key)?;
@@ -42,14 +42,15 @@ impl SettlePass {
         })
     }
 
-    /// Begins a pass, from the first row, as soon as the clock of the vnode has these events.
+    /// Schedules a pass from the first row, to run once the `named` events have arrived.
     pub(super) fn begin(&mut self, vnode: VnodeId, named: &DotSet, stage: &mut Stage<'_>) {
         self.named.join(named);
         stage.put(Table::Meta, settling_key(vnode), self.named.encode());
         self.next = Some(Vec::new());
     }
 
-    /// Notes that rows keep the dots of `context`, which the bases do not explain yet.
+    /// Notes that rows keep `context` because of gaps in the clock, so that a pass runs when a gap
+    /// fills.
     pub(crate) fn defer(
         &mut self,
         vnode: VnodeId,
@@ -69,7 +70,7 @@ impl SettlePass {
         self.gaps.join(&gaps);
     }
 
-    /// Is a pass under way, or about to begin?
+    /// Returns true if a pass is pending, or an awaited gap has been filled.
     pub(crate) fn is_due(&self, clock: &Clock) -> bool {
         self.next.is_some() || self.gaps.iter().any(|gap| clock.contains(gap))
     }
@@ -84,7 +85,7 @@ impl SettlePass {
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let clock = clocks.seen;
-        // While events are on their way, the clock does not explain the contexts yet.
+        // Wait for events that can still arrive, or the pass could not strip the contexts.
         if !self.is_due(clock)
             || !clocks.owners.are_covered_by(clock)
             || !clocks.do_gaps_last(self.named.dots())
