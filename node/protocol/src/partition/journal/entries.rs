@@ -118,6 +118,7 @@ impl Journal {
                 entries.push(ChangedRow { dot, row });
             }
         }
+        debug_assert!(entries.len() <= limit, "the limit holds across all ranges");
         let events = match entries.last() {
             Some(last) if entries.len() == limit => events.up_to(Some(last.dot)),
             Some(_) | None => events,

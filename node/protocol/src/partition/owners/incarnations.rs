@@ -32,6 +32,11 @@ impl Incarnations {
     /// replied since the latest incarnation was observed.
     pub(super) fn correct(&mut self, running: u64) {
         if let Some(at) = self.ended.iter().position(|&nonce| nonce == running) {
+            debug_assert_ne!(
+                self.latest,
+                Some(running),
+                "the latest incarnation is not listed as ended"
+            );
             self.ended.remove(at);
             self.observe(running);
         }

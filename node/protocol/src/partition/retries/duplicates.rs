@@ -33,6 +33,10 @@ enum State {
 impl Duplicates {
     /// Adds an operation, or reopens a resolved operation: another application may have arrived.
     pub(super) fn insert(&mut self, id: OpId, applied: &Applications, increments: &[Increment]) {
+        debug_assert!(
+            applied.has_duplicates(),
+            "only duplicated operations are indexed"
+        );
         self.operations.insert(id, State::Open);
         self.increments
             .extend(index_keys(applied, increments).map(|key| (key, id)));
@@ -44,6 +48,7 @@ impl Duplicates {
 
     /// Marks an operation as having no increment left that counts twice.
     pub(crate) fn resolve(&mut self, id: OpId) {
+        debug_assert!(self.contains(id), "only an indexed operation is resolved");
         self.operations.insert(id, State::Resolved);
     }
 

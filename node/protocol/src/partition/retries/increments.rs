@@ -146,6 +146,10 @@ impl Applied {
         cause: &Self,
         stage: &Stage<'_>,
     ) -> Result<Cancellation, SourceError> {
+        debug_assert!(
+            cause.state == State::Reset || cause.dot < self.dot,
+            "an increment yields only to a reset or to a smaller dot"
+        );
         let mut cancelled = Share::default();
         let mut over = Context::default();
         for (&dot, version) in stage.row(&self.row)?.versions() {

@@ -223,6 +223,14 @@ impl Record {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
+        debug_assert!(
+            self.increments.is_sorted_by(|a, b| a.place < b.place),
+            "increments are ordered by place, or the record would not decode"
+        );
+        debug_assert!(
+            self.decisions.is_sorted_by(|a, b| a.ballot < b.ballot),
+            "decisions are ordered by ballot, or the record would not decode"
+        );
         let mut encoder = Encoder::with_capacity(128);
         let format = match (self.decisions.is_empty(), self.has_more()) {
             (false, _) => FORMAT_STRONG,

@@ -170,6 +170,10 @@ impl Records {
     fn put_marker(&self, id: OpId, stage: &mut Stage<'_>) {
         mutant!(SummaryForgetsDuplicates => return);
         if self.are_duplicates_marked {
+            debug_assert!(
+                self.duplicates.contains(id),
+                "a marked operation is indexed, or its marker would leak"
+            );
             stage.put(Table::Meta, duplicate_key(self.vnode, id), Vec::new());
         }
     }
@@ -208,6 +212,11 @@ impl Records {
     /// and the caller must log all its events.
     pub(crate) fn defer(&mut self, id: OpId, event: &Event) {
         mutant!(NoRecord => return);
+        debug_assert_eq!(
+            event.operation.map(|operation| operation.id),
+            Some(id),
+            "a deferred record points to its own operation's events"
+        );
         self.deferred.insert(id, event);
     }
 
@@ -320,6 +329,12 @@ impl Records {
         stage: &mut Stage<'_>,
     ) -> Option<Recorded> {
         mutant!(NoRecord => return None);
+        debug_assert!(
+            events
+                .iter()
+                .all(|event| event.operation.is_some_and(|operation| operation.id == id)),
+            "a record gets only the events of its own operation"
+        );
         let is_new = known.is_none();
         let mut record = known.or_else(|| Record::new(events.first()?))?;
         if is_new {
@@ -389,6 +404,10 @@ impl Records {
         }
         self.newest.note(id);
         self.next_newest.note(id);
+        debug_assert!(
+            !self.newest.is_new(id),
+            "lookups must not skip a stored record"
+        );
         self.found.note_terms(record);
         self.finding.note_terms(record);
         mutant!(RecordOutsideBatch => return self.late.put(id, record));

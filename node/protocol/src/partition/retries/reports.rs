@@ -39,6 +39,10 @@ impl FinishedReports {
             if client.runs.len() == MOST_RUNS {
                 client.runs.remove(0);
             }
+            debug_assert!(
+                client.runs.len() < MOST_RUNS,
+                "a client's ranges are bounded"
+            );
             client.runs.push(report);
         }
     }

@@ -107,6 +107,7 @@ impl MissingCauses {
         }
         self.causes = DotSet::default();
         if !missing.is_empty() {
+            debug_assert!(!clock.contains(next), "a no-op takes an unused dot");
             self.no_ops.insert(next);
         }
         self.store(stage);

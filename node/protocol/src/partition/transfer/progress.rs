@@ -247,6 +247,10 @@ impl Progress {
     /// Ends copying, and starts adding contexts to the copied rows. `is_whole` is false if the sync
     /// is abandoned.
     pub(crate) fn lack_contexts(&mut self, is_whole: bool) {
+        debug_assert!(
+            self.has_first_page(),
+            "only a sync that has copied a page adds contexts"
+        );
         let next = Vec::new();
         self.state = State::LacksContexts { next, is_whole };
     }
@@ -273,6 +277,10 @@ impl Progress {
 
     /// Sets from which key on rows still need contexts.
     pub(crate) fn add_contexts_from(&mut self, key: Vec<u8>) {
+        debug_assert!(
+            self.lacks_contexts(),
+            "contexts are added only after copying has ended"
+        );
         if let State::LacksContexts { next, .. } = &mut self.state {
             *next = key;
         }
@@ -305,6 +313,10 @@ impl Progress {
         clock: &Clock,
         stage: &mut Stage<'_>,
     ) {
+        debug_assert!(
+            self.has_first_page(),
+            "the cursor advances only after an accepted page"
+        );
         self.next = next;
         self.store(vnode, clock, stage);
     }

@@ -179,6 +179,13 @@ impl State {
         if outdated.is_empty() {
             return Ok(Vec::new());
         }
+        debug_assert!(
+            outdated
+                .dots()
+                .iter()
+                .all(|dot| after.versions().contains_key(&dot)),
+            "only aliases that are in the row are removed"
+        );
         let removal = self.own_change(hlc, key, Row::delete(outdated), stage)?;
         Ok(vec![removal])
     }

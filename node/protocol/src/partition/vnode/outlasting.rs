@@ -73,6 +73,7 @@ impl State {
                 self.rows.contested.0.insert(key, Some(since_ms));
                 continue;
             }
+            debug_assert!(!outlasting.contains(latest), "the winning value stays");
             let delta = Row::delete(Context::of(outlasting));
             let removal = self.own_change(hlc, &key, delta, stage)?;
             let change = RowChange {

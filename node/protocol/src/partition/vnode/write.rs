@@ -214,6 +214,10 @@ impl Writer<'_> {
             Ok(planned) => planned,
             Err(rejected) => return Ok(Err(rejected)),
         };
+        debug_assert!(
+            plans.iter().all(|plan| plan.target < command.targets.len()),
+            "each plan belongs to a target, whose context gets the dot"
+        );
         let recording = match earlier.is_recorded {
             _ if is_step => Recording::Never,
             true => Recording::Again,

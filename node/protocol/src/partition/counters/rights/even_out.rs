@@ -96,6 +96,11 @@ fn grants_of(own: u64, mut held: Vec<NodeRights>) -> Vec<NodeRights> {
     if !parts.iter().any(|part| part.rights * 8 < part.part * 7) {
         return Vec::new();
     }
+    debug_assert_eq!(
+        parts.iter().map(|part| part.part).sum::<u128>(),
+        total,
+        "balancing neither creates nor loses rights"
+    );
     let lacking = |part: &Part| (part.node, part.part.saturating_sub(part.rights));
     let mut takers: Vec<(u64, u128)> = parts.iter().map(lacking).collect();
     let mut grants = Vec::new();

@@ -22,6 +22,7 @@ impl Reserved {
         let Some(adds) = self.0.get_mut(row) else {
             return false;
         };
+        debug_assert!(!adds.is_empty(), "a row without reserved adds has no entry");
         let was_reserved = adds.remove(&dot).is_some();
         if adds.is_empty() {
             self.0.remove(row);

@@ -271,6 +271,15 @@ impl<'a> Planner<'a> {
             return Ok(Err(Rejected::Unheard));
         }
         self.leave_record(command)?;
+        debug_assert_eq!(
+            self.places.len(),
+            self.plans.len().saturating_sub(1),
+            "each row has a single plan"
+        );
+        debug_assert!(
+            self.may_take_steps || !self.is_step,
+            "only a plain delete is split into steps"
+        );
         // The sort is stable, so the other changes have the same offsets in every attempt.
         self.plans.sort_by_key(Plan::depends_on_rows);
         Ok(Ok(Planned {
@@ -499,6 +508,7 @@ impl<'a> Planner<'a> {
     fn push(&mut self, row: RowKey, mut before: Row, body: Body, context: Context) {
         if let Some(place) = self.place_of(&row) {
             let plan = &mut self.plans[place];
+            debug_assert_eq!(plan.row, row, "the index points to the row's own plan");
             let mut pending = DotSet::default();
             pending.insert(PENDING);
             let context = Context::of(context.dots().difference(&pending));
