@@ -2,15 +2,16 @@
 //!
 //! ```text
 //!   a clear arrives    its range is hidden at once, in every read, pull and write
-//!   step by step       a purge goes through the rows of the range and removes what is hidden
-//!   at the end         the clear is forgotten, when every owner holds it, the clock has all that
-//!                      it removed, and its event is trimmed
+//!   step by step       a purge goes through the range and removes the hidden versions
+//!   at the end         the clear is forgotten, once it is durable on every owner, the clock has
+//!                      all removed dots, and the clear's event is trimmed
 //! ```
 //!
-//! Until it is forgotten, a clear also removes versions that are still on their way to this vnode.
-//! The clock does not know them yet, so the clear alone can tell that they are gone. So a clear
-//! that covers lost events stays, in case they arrive after all. A gap *below* the events that it
-//! covers does not keep it: the few rows with such events keep them in their contexts.
+//! While in effect, a clear also removes versions that are still in flight to this vnode. Their
+//! dots are not in the clock yet, so only the clear shows that the versions are deleted. A clear
+//! that covers lost events therefore stays, in case the events arrive after all. A gap *below* the
+//! covered events does not keep the clear: the few affected rows store the removed dots in their
+//! contexts.
 //!
 //! The rows of dropped buckets are hidden in the same places (`vnode::dropped`).
 
@@ -29,24 +30,24 @@ use crdt::kinds::{Leaf, cleared};
 use crdt::{Clock, Context, Row};
 use ring::VnodeId;
 
-/// The clears in effect by the keys of their rows, so that those of one key stand together.
+/// The clears in effect, ordered by row key so that all clears of a client key are adjacent.
 #[derive(Debug, Clone, Default)]
 pub struct Clears {
     by_key: BTreeMap<RowKey, Clear>,
-    /// Their rows are hidden whatever their dots, and for ever.
+    /// Buckets whose rows are hidden permanently, regardless of dots.
     pub(super) dropped: DroppedBuckets,
 }
 
-/// One range that was cleared.
+/// A cleared range of rows.
 #[derive(Debug, Clone)]
 struct Clear {
     /// The first key of the range.
     from: Vec<u8>,
-    /// The first key after it.
+    /// The exclusive end of the range.
     to: Vec<u8>,
-    /// The dots of the versions that it removed.
+    /// The dots of the removed versions.
     removed: DotSet,
-    /// Where the purge continues; `None` when it has gone through the whole range.
+    /// Where the purge continues; `None` once the whole range is purged.
     purge_from: Option<Vec<u8>>,
 }
 
@@ -58,7 +59,8 @@ impl Clear {
 }
 
 impl Clears {
-    /// Reads the markers of the clears whose ranges have not been purged to their end.
+    /// Loads the clears from their stored markers. Each purge restarts at the beginning of its
+    /// range.
     pub(super) fn recover(id: VnodeId, source: &dyn Source) -> Result<Self, SourceError> {
         let mut clears = Self::default();
         let (from, to) = cleared_range(id);
@@ -73,8 +75,8 @@ impl Clears {
         Ok(clears)
     }
 
-    /// Writes the marker of a clear: until its range is purged, the store must say what to remove.
-    /// The row of the clear may lose its version earlier, when another owner has a later clear.
+    /// Stages the marker that persists a clear's removed dots. The clear's own row is not enough: a
+    /// later clear from another owner may replace the row's version before the range is purged.
     pub(super) fn put_marker(&self, id: VnodeId, key: &RowKey, stage: &mut Stage<'_>) {
         if let Some(clear) = self.by_key.get(key) {
             let mut encoder = Encoder::with_capacity(64);
@@ -83,20 +85,20 @@ impl Clears {
         }
     }
 
-    /// How many clears there are.
+    /// The number of clears in effect.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_key.len()
     }
 
-    /// Are there none?
+    /// Returns true if no clear is in effect.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }
 
-    /// Observes the row of a clear as it is now. True if it removes more than was known: its range
-    /// has to be purged once more. A body that this version of the program cannot decode removes
+    /// Updates a clear from its current `row`. Returns true if the clear now removes more dots,
+    /// which restarts the purge of its range. A body that this release cannot decode removes
     /// nothing.
     pub fn observe(&mut self, key: &RowKey, row: &Row) -> bool {
         let Some(range) = key.cleared() else {
@@ -123,8 +125,8 @@ impl Clears {
         clear.purge_from = purge_from;
     }
 
-    /// Hides the versions of a row that a clear has removed, and all of a row that is dropped.
-    /// True if there was anything.
+    /// Hides the cleared versions of `row`, or the whole row if its bucket is dropped. Returns true
+    /// if anything was hidden.
     pub fn hide(&self, key: &RowKey, row: &mut Row) -> bool {
         if self.is_dropped(key) {
             return !std::mem::take(row).is_empty();
@@ -136,8 +138,9 @@ impl Clears {
         row.versions().len() < before
     }
 
-    /// Removes the same versions for good, from a row of the vnode with this clock. The row then
-    /// says so without the clear, which may be forgotten. True if there was anything.
+    /// Like `hide`, but for a row that will be stored or sent. Removed dots above the bases of
+    /// `clock` go into the row's context, so the removal outlives the clear. Returns true if
+    /// anything was removed.
     pub(crate) fn remove(&self, key: &RowKey, row: &mut Row, clock: &Clock) -> bool {
         if self.is_dropped(key) {
             return self.hide(key, row);
@@ -149,13 +152,13 @@ impl Clears {
         row.versions().len() < before
     }
 
-    /// Returns whether a row is to be deleted with its bucket. That of a clear goes by its own
-    /// rules, when the clear is forgotten.
+    /// Returns true if a row is to be deleted with its bucket. The row of a clear is exempt, and is
+    /// deleted when the clear is forgotten.
     pub(crate) fn is_dropped(&self, key: &RowKey) -> bool {
         self.dropped.has_key(key.as_bytes()) && key.leaf() != Leaf::Cleared
     }
 
-    /// The rows of the clears whose ranges contain a row.
+    /// Returns the row keys of the clears that cover `key`.
     pub fn around(&self, key: &RowKey) -> impl Iterator<Item = &RowKey> {
         self.covering(key).map(|(clear, _)| clear)
     }
@@ -166,19 +169,19 @@ impl Clears {
         of_key.filter(move |(_, clear)| clear.covers(key))
     }
 
-    /// The rows of the clears whose ranges overlap a range of keys.
+    /// Returns the row keys of the clears that overlap `from..to`.
     pub fn overlapping(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = &RowKey> {
         let overlaps = move |clear: &Clear| clear.from[..] < *to && *from < clear.to[..];
         let clears = self.by_key.iter().filter(move |(_, clear)| overlaps(clear));
         clears.map(|(key, _)| key)
     }
 
-    /// The clears by the keys of their rows, each with the dots of the versions that it removed.
+    /// Returns each clear's row key and removed dots.
     pub fn iter(&self) -> impl Iterator<Item = (&RowKey, &DotSet)> {
         self.by_key.iter().map(|(key, clear)| (key, &clear.removed))
     }
 
-    /// The first clear whose range is not purged yet, and what is left of the range.
+    /// Returns the first clear that is not fully purged, and its remaining range.
     fn unpurged(&self) -> Option<(RowKey, Bounds)> {
         self.by_key.iter().find_map(|(key, clear)| {
             let from = clear.purge_from.clone()?;
@@ -186,7 +189,7 @@ impl Clears {
         })
     }
 
-    /// Records where the purge of a clear continues; `None` when it has reached the end.
+    /// Records where the purge of a clear continues; `None` marks the purge as complete.
     fn set_purged(&mut self, key: &RowKey, next: Option<Vec<u8>>) {
         if let Some(clear) = self.by_key.get_mut(key) {
             clear.purge_from = next;
@@ -204,7 +207,8 @@ impl Clears {
     }
 }
 
-/// Removes the versions with these dots from a row. Its context gets those above the bases (I2).
+/// Removes the versions in `gone` from `row`. Removed dots above the clock's bases go into the
+/// row's context (I2).
 fn remove_versions(row: &mut Row, gone: &DotSet, clock: &Clock) {
     let removed = row.versions().keys().filter(|&&dot| gone.contains(dot));
     let unexplained = removed.filter(|dot| dot.counter > clock.base(dot.actor));
@@ -212,7 +216,7 @@ fn remove_versions(row: &mut Row, gone: &DotSet, clock: &Clock) {
     row.hide(gone);
 }
 
-/// Decodes the row key of a clear, and the dots of the versions that it removed.
+/// Decodes a marker into the clear's row key and removed dots.
 fn decode_marker(key: &[u8], marker: &[u8]) -> Result<(RowKey, DotSet), DecodeError> {
     let row = row_of_cleared_key(key)?;
     let mut decoder = Decoder::new(marker);

@@ -1,12 +1,12 @@
-//! Purging: removes the rows that a clear hides, and in the end the clear itself. It goes through
-//! some 200,000 rows a second, and 25,000 while clients write.
+//! Purging removes the rows that a clear hides, and finally the clear itself. A purge handles about
+//! 200,000 rows per second, or 25,000 while clients write.
 //!
-//! The row of a clear is joined and pulled like any other. But its event alone takes effect outside
-//! of its row. An owner must therefore never get a clear by its row when that row shows nothing any
-//! more: with rows of the range on an old disk, the owner would have seen the clear and show them
-//! still. So an owner forgets a clear only after it has trimmed the events of the clear. From then
-//! on the clear reaches others by a full sync, together with what it removed. Until then the row
-//! shows the clear, even when another owner has forgotten it ([`kept_clear`]).
+//! The row of a clear is joined and pulled like any other row, but a clear is the only event that
+//! affects other rows. So an owner must never pull the event together with an already emptied row.
+//! An owner on an old disk would then have the clear in its clock, and still show the cleared rows.
+//! A clear is therefore forgotten only after its events are trimmed. From then on, other owners
+//! learn of the clear through a full sync, which also carries the removals. Until then the row
+//! keeps the clear, even if another owner has forgotten it ([`kept_clear`]).
 
 use std::sync::Arc;
 
@@ -24,30 +24,30 @@ use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, cleared};
 use crdt::{Clock, Context, Hlc, Row};
 
-/// What a step of purging did.
+/// The result of a purge step.
 #[derive(Debug, Default)]
 pub(crate) struct Purged {
-    /// Rows have changed.
+    /// Rows were purged, or a clear was forgotten.
     pub(crate) is_changed: bool,
-    /// How many of them.
+    /// The number of rows that lost versions.
     pub(crate) rows: usize,
     /// There are more rows to go through.
     pub(crate) has_more: bool,
-    /// The events that the vnode made itself: removals of aliases.
+    /// The events that the step created to remove aliases.
     pub(crate) own_changes: Vec<Change>,
 }
 
 /// The rows that a step of purging has changed.
 #[derive(Default)]
 struct PurgedRows {
-    /// The rows as they were before.
+    /// The rows before the purge.
     before: Vec<KeyedRow>,
-    /// What their contexts hold now.
+    /// The union of the rows' contexts after the purge.
     contexts: DotSet,
 }
 
 impl Vnode {
-    /// The clears in effect: a reader of this vnode's rows has to hide what they removed.
+    /// The clears in effect. Any reader of this vnode's rows must hide the cleared versions.
     #[must_use]
     pub fn clears(&self) -> &Arc<Clears> {
         &self.state.rows.clears
@@ -106,7 +106,8 @@ impl Purger<'_> {
         })
     }
 
-    /// Forgets the clears that are done. True if there were any.
+    /// Deletes the row and the marker of each finished clear. Returns true if any clear was
+    /// finished.
     fn forget_clears(
         &mut self,
         limits: &Limits,
@@ -119,7 +120,7 @@ impl Purger<'_> {
             }
         }
         for (key, row) in &mut done {
-            // The clock has the dots, so a row that does not show them says that they are gone.
+            // The clock has the dots, so their absence from the row marks the versions as deleted.
             remove_versions(row, versions_of(row).dots(), &self.state.clock);
             self.settle_later(row.context().dots(), stage);
             stage.put_row(key, row);
@@ -131,10 +132,9 @@ impl Purger<'_> {
         Ok(!done.is_empty())
     }
 
-    /// May a clear whose range is purged be forgotten? Every owner must hold it durably, the clock
-    /// must have all that it removed, so that nothing of it is on its way any more, and the
-    /// event log must hold no event of its row. A later clear has removed the earlier ones that it
-    /// includes, so their events count, too.
+    /// Returns true if a fully purged clear may be forgotten. The clock must have all `removed`
+    /// dots, so that no cleared version can still arrive. The clear must be durable on every owner,
+    /// and no event of its row may still be logged.
     fn is_clear_done(
         &self,
         key: &RowKey,
@@ -150,6 +150,8 @@ impl Purger<'_> {
         if !self.state.owners.hold_durably(&row) {
             return Ok(false);
         }
+        // `removed` has the dots of earlier clears that this clear replaced. Their events must be
+        // trimmed too.
         let mut dots = versions_of(&row).dots().clone();
         dots.join(removed);
         let logged = dots.difference(self.state.log.unlogged().dots());
@@ -161,7 +163,7 @@ impl Purger<'_> {
         Ok(!found.is_cut && found.events.iter().all(|event| event.row != *key))
     }
 
-    /// Has rows settled later that keep these dots in their contexts.
+    /// Schedules a settle pass for the rows whose contexts keep the dots of `context`.
     fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
         self.settle_pass
             .defer(self.state.id, context, self.state.clocks(), stage);
@@ -169,8 +171,9 @@ impl Purger<'_> {
 }
 
 impl State {
-    /// May it make another clear? Those that wait for lost events may never go, and do not count:
-    /// only what had seen such an event before the loss makes one.
+    /// Returns true if the vnode is below its limit of clears. A clear that waits for lost events
+    /// may stay for ever, and does not count. Only a writer that saw such an event before the loss
+    /// can create that kind of clear.
     pub(in crate::partition::vnode) fn has_room_for_clear(&self, limits: &Limits) -> bool {
         let will_go = |(_, removed): &(_, &DotSet)| {
             let missing = removed.difference(self.clock.dots());
@@ -182,7 +185,7 @@ impl State {
 }
 
 impl Rows {
-    /// Removes what the clears hide from the next `rows` of a cleared range. Returns `None` if no
+    /// Removes the cleared versions from the next `rows` of a cleared range. Returns `None` if no
     /// range is left to purge.
     fn purge(
         &mut self,
@@ -227,9 +230,9 @@ impl Rows {
     }
 }
 
-/// Returns the versions in the row of a clear here that must stay although another owner no longer
-/// shows them: that owner has forgotten the clear, and no clear of its own includes it. Rows of
-/// other kinds have no such versions.
+/// Returns the versions of a clear's local row (`here`) that must survive a join with another
+/// owner's row (`there`). The other owner may simply have forgotten a clear, so a version goes only
+/// if a clear in `there` includes it. The result is empty for other kinds of rows.
 pub(crate) fn kept_clear(key: &RowKey, here: &Row, there: &Row) -> Row {
     let mut kept = Row::default();
     if key.leaf() == Leaf::Cleared {
