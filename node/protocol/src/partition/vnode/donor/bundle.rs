@@ -1,22 +1,23 @@
-//! Putting rows into a bundle together with everything that must arrive with them.
+//! Builds a bundle: rows for another owner, plus everything that must arrive with the rows.
 //!
-//! A row says by its clock what this vnode has seen removed from it. If a removal arrived without
-//! its event, it would outlive the event, should that be lost with a disk. So with a row go:
+//! Together with the sender's clock, a row implies which versions were removed. A removal that
+//! arrived without its event would outlive the event, if the event were then lost with a disk. So a
+//! bundle includes:
 //!
-//! - every event of the row that the receiver lacks, as far as it is logged,
-//! - with an event its whole span: the other rows of the same atomic batch,
-//! - with a version that the row shows its own event; if that is trimmed, the operation's record,
-//! - with a duplicate in a bounded counter its record, and the rows in which it was taken back,
-//! - with a row in a cleared range the row of the clear.
+//! - for each row, all of the row's logged events that the receiver lacks,
+//! - for each event, the whole span: the other rows of the same atomic batch,
+//! - for each version, its event, or the operation's record if the event is trimmed,
+//! - for a duplicate in a bounded counter, the record and the rows that revert the duplicate,
+//! - for a row in a cleared range, the row of the clear.
 //!
 //! The record goes along in a full sync too, although all records follow the rows there. While a
 //! page is under way, the receiver may get a retry of the operation, and its removal.
 //!
-//! What the receiver has is left out. Rows and spans lead from one operation to nearly all others
-//! that have changed the same rows, so one missing operation would otherwise bring them all.
+//! Events that the receiver has are left out. Rows and spans link an operation to nearly all other
+//! operations on the same rows, so a single missing operation would otherwise pull in all the rest.
 //!
-//! An owner that has missed many large operations on one key may still need more than a message
-//! holds. It then gets some spans in parts, and the rest with its next pulls.
+//! An owner that has missed many large operations on a key may still need more than a message
+//! holds. Some spans are then split, and later pulls bring the remainder.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,11 +34,11 @@ use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, bounded};
 use crdt::{Clock, Dot, OpId, Row};
 
-/// What the event log holds of the events that the receiver of a bundle lacks.
+/// The result of searching the event log for the events that a bundle's receiver lacks.
 pub(super) struct Lacked {
     /// The events that a search found.
     pub(super) events: Vec<Event>,
-    /// All events that the receiver lacks, if the search ended before it had found all of them.
+    /// All dots that the receiver lacks, if the search stopped at its limit. Otherwise empty.
     pub(super) beyond: DotSet,
 }
 
@@ -51,7 +52,7 @@ pub(super) struct BundleBuilder<'a> {
     wanted: BTreeMap<RowKey, Vec<Event>>,
     /// The other events that the receiver lacks.
     others: BTreeMap<RowKey, Vec<Event>>,
-    /// The rows of both.
+    /// The row of each event found for `wanted` and `others`.
     rows_of: BTreeMap<Dot, RowKey>,
     beyond: DotSet,
     are_rights_indexed: bool,
@@ -61,19 +62,19 @@ pub(super) struct BundleBuilder<'a> {
     read: BTreeMap<RowKey, Row>,
     rows: BTreeSet<RowKey>,
     dots: BTreeSet<Dot>,
-    /// The operations whose records are in the bundle: one operation may have changed many rows.
+    /// The operations whose records are in the bundle. Many rows may share a record.
     operations: BTreeSet<OpId>,
     /// The first dots of the spans in the bundle: a span is looked up once, not for each event.
     spans: BTreeSet<Dot>,
 
     bytes: usize,
-    /// About how many more bytes the events take.
+    /// The estimated size of the events, which `bytes` does not include.
     event_bytes: usize,
     bundle: Bundle,
 }
 
 impl<'a> BundleBuilder<'a> {
-    /// Begins a bundle for a receiver with the clock `have`, which lacks these events.
+    /// Begins a bundle for a receiver with the clock `have`.
     pub(super) fn new(
         donor: &'a Donor<'a>,
         lacked: Lacked,
@@ -129,7 +130,7 @@ impl<'a> BundleBuilder<'a> {
         Ok(!self.wanted.is_empty())
     }
 
-    /// Adds rows that were read from the store, and everything that must arrive with them.
+    /// Like `add_row`, for rows that the caller has already read from the store.
     pub(super) fn add_rows(&mut self, rows: Vec<KeyedRow>) -> Result<(), SourceError> {
         let keys: Vec<RowKey> = rows.iter().map(|keyed| keyed.key.clone()).collect();
         self.read = rows
@@ -139,11 +140,12 @@ impl<'a> BundleBuilder<'a> {
         keys.into_iter().try_for_each(|key| self.add_row(key))
     }
 
-    /// Adds a row and everything that must arrive with it.
+    /// Adds a row and, transitively, all events, records and rows that must accompany the row.
     pub(super) fn add_row(&mut self, key: RowKey) -> Result<(), SourceError> {
         let mut queue = BTreeSet::from([key]);
         let mut is_first = true;
         while let Some(key) = queue.pop_first() {
+            // Near the message limit, only the requested row and clears are still added.
             let is_needed = std::mem::take(&mut is_first) || key.leaf() == Leaf::Cleared;
             if !is_needed && self.bytes + self.event_bytes > MOST_BYTES {
                 continue;
@@ -167,7 +169,8 @@ impl<'a> BundleBuilder<'a> {
         Ok(())
     }
 
-    /// Returns the finished bundle.
+    /// Completes the bundle with the dots that the rows may reflect, but whose events cannot be
+    /// sent.
     pub(super) fn finish(mut self) -> Bundle {
         let unlogged = self.donor.log.unlogged().missing_from(self.have);
         self.bundle.trimmed = unlogged.intersection(self.bundle.bases.dots());
@@ -179,8 +182,8 @@ impl<'a> BundleBuilder<'a> {
         self.bundle
     }
 
-    /// Puts a row into the bundle. Returns the logged events of the versions that it shows: the dot
-    /// of a version must not stay missing when the row that carries it has arrived.
+    /// Puts a row into the bundle. Returns the logged events of the versions that the receiver
+    /// lacks, because a version's dot must not stay missing after its row has arrived.
     fn put_row(&mut self, key: RowKey) -> Result<Vec<Event>, SourceError> {
         let row = match self.read.remove(&key) {
             Some(row) => self.donor.rows.without_cleared(&key, row, self.donor.clock),
@@ -226,9 +229,9 @@ impl<'a> BundleBuilder<'a> {
         Ok(events)
     }
 
-    /// Adds the record of an increment of a bounded counter that was applied more than once: the
-    /// receiver may have to take back a copy of which no event tells any more. Returns the rows in
-    /// which the record says that a copy was taken back: without them, readers would count it.
+    /// Adds the record of a bounded-counter increment that was applied more than once: the receiver
+    /// may have to revert a duplicate whose event is no longer logged. Returns the rows in which a
+    /// duplicate was already reverted. Without these rows, readers would count the duplicate.
     fn add_record_of_duplicate(&mut self, event: &Event) -> Result<Vec<RowKey>, SourceError> {
         let id = event.operation.map(|operation| operation.id);
         let is_duplicate = |id: &OpId| self.donor.records.duplicates.contains(*id);
@@ -243,7 +246,7 @@ impl<'a> BundleBuilder<'a> {
         Ok(taken_back.map(row_of).collect())
     }
 
-    /// Adds the record of an operation, if there is one.
+    /// Adds the stored record of an operation, unless the bundle already has the record.
     fn add_record(&mut self, id: Option<OpId>) -> Result<(), SourceError> {
         let Some(id) = id.filter(|&id| self.operations.insert(id)) else {
             return Ok(());
@@ -298,12 +301,12 @@ fn by_row(events: Vec<Event>) -> BTreeMap<RowKey, Vec<Event>> {
 
 /// About how many bytes a version takes beside its body.
 const BYTES_PER_VERSION: usize = 96;
-/// At least what an event usually takes beside the key of its row.
+/// A generous estimate of an event's size, excluding the row key.
 const BYTES_PER_EVENT: usize = 160;
 /// The size from which a bundle takes no further wanted row.
 const FULL_BYTES: usize = wire::MAX_MESSAGE / 2;
-/// The size from which it leaves spans incomplete. A larger answer could never be sent.
+/// The size above which a bundle leaves spans incomplete. A larger answer could never be sent.
 const MOST_BYTES: usize = wire::MAX_MESSAGE / 8 * 7;
-/// Events of bounded counters that go with rows although the first search did not reach them. A
+/// The most bounded-counter events that a bundle adds beyond the results of the first search. A
 /// peer that lacks more gets the rest later.
 const MAX_RIGHTS: usize = 16_384;

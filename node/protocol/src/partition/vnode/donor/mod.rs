@@ -1,5 +1,4 @@
-//! What a vnode gives to another owner: the rows behind pulled events, and the pages of a full
-//! sync. It only reads.
+//! The sending side of repair: answers pulls, and serves the pages of a full sync.
 
 mod bundle;
 mod pages;
@@ -16,7 +15,7 @@ use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::VnodeId;
 
-/// The parts of a vnode that it answers other owners from.
+/// A read-only view of a vnode, for answering other owners.
 pub(super) struct Donor<'a> {
     pub(super) id: VnodeId,
     pub(super) incarnation: u64,
@@ -39,6 +38,7 @@ impl Donor<'_> {
     ) -> Result<Pulled, SourceError> {
         let limit = limits.events_per_pull;
         let found = self.log.search(&pull.want, self.clock, limit, stage)?;
+        // A row travels with all of its missing events, so look up the unrequested events too.
         let others = self.clock.missing_from(&pull.have).difference(&pull.want);
         let mut lacked = self.lacked(others, limits, stage)?;
         if found.is_cut {
@@ -61,8 +61,8 @@ impl Donor<'_> {
         })
     }
 
-    /// Returns what the asker lacks of one key. The search is bounded, and the answer says if it
-    /// ended early. The next pull brings what it did not reach.
+    /// Returns the rows and events of a single key that the requester lacks. If the log search or
+    /// the message reaches its limit, the answer sets `more`, and the next pull brings the rest.
     pub(super) fn answer_pull_key(
         &self,
         pull: &PullKey,

@@ -12,7 +12,6 @@ use crate::partition::vnode::Limits;
 use crate::partition::vnode::donor::Donor;
 use crate::partition::vnode::donor::bundle::BundleBuilder;
 
-/// Returns the limits of one page of rows.
 fn rows_budget(limits: &Limits) -> Budget {
     Budget::batch(limits.rows_per_page).within(limits.message_bytes)
 }
@@ -25,7 +24,7 @@ struct Content {
 }
 
 impl Donor<'_> {
-    /// Returns a page of this vnode for another owner.
+    /// Returns the requested page of a full sync. All rows are sent first, and then all records.
     pub(in crate::partition::vnode) fn answer_sync(
         &self,
         sync: &Sync,
@@ -70,7 +69,7 @@ fn rows(
     let to = last.as_deref().map_or(end, successor);
     let missing = donor.clock.missing_from(&sync.have);
     let lacked = donor.lacked(missing, limits, stage)?;
-    // A row that is gone here is not among the keys, but the events that removed it are logged.
+    // The scan misses deleted rows. Find their keys in the logged events that the receiver lacks.
     let is_in_page = |key: &&RowKey| (&from[..]..&to[..]).contains(&key.as_bytes());
     let logged = lacked.events.iter().map(|event| &event.row);
     let mut gone: Vec<RowKey> = logged.filter(is_in_page).cloned().collect();
@@ -104,7 +103,7 @@ fn records(
     let from = after.map_or_else(|| start.clone(), successor).max(start);
     let end = vnode_end(donor.id);
     let mut records = Vec::new();
-    // Records are small, and a busy cluster has many more of them than rows.
+    // Records are small, and a busy cluster has many more records than rows.
     let most = 8 * limits.rows_per_page;
     let mut budget = Budget::batch(most).within(rows_budget(limits).bytes());
     let last = stage.pass(
@@ -129,8 +128,9 @@ fn records(
     })
 }
 
-/// Adds the deferred records to a page of stored ones that ends with the key `last`, or with the
-/// vnode. Returns where the page ends then: earlier, if there are more than `most`.
+/// Merges the deferred records into a page of stored records. `last` is the page's last key, or
+/// `None` for the final page. Returns the new last key, which is earlier if the deferred records
+/// reach `most` or `DEFERRED_BYTES`.
 fn add_deferred(
     donor: &Donor<'_>,
     after: Option<&[u8]>,
@@ -148,6 +148,7 @@ fn add_deferred(
         }
         bytes += record.size();
         if index + 1 == most || bytes >= DEFERRED_BYTES {
+            // End the page at this record. The stored records after this key move to the next page.
             last = Some(record.key.to_vec());
             records.retain(|stored| stored.key <= record.key);
         }
