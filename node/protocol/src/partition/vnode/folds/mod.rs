@@ -1,28 +1,30 @@
-//! Folds the shares of a counter's ended actors into one, so that it does not grow with restarts.
+//! Merges the shares of a counter's ended actors into a single share, so that restarts do not grow
+//! the counter.
 //!
-//! The first owner alone does so, with a **barrier** before each step (`node/repair/surveys.rs`):
+//! Only the first owner folds, with a **barrier** before each step (`node/repair/surveys.rs`):
 //!
 //! ```text
 //!                 X      Y      F
 //!                 +5     +2                     the shares of two ended actors
-//!   announce      +5     +2     +7, cancelled   a share of its own, which counts nothing
+//!   announce      +5     +2     +7, cancelled   a new share, which counts nothing yet
 //!   move          reset  reset  +7              one atomic batch
 //!   remove                      +7              two barriers later
 //! ```
 //!
-//! All of these are ordinary shares, so readers need no rule for them. The danger is a delete that
-//! resets X and Y, and knows nothing of F. After the announcement's barrier there is none: a delete
-//! has either arrived here, and then nothing moves, or it resets F too.
+//! X, Y and F are ordinary shares, so readers need no special rule. The danger is a delete that
+//! resets X and Y, but does not know F. The barrier after the announcement rules that out: a delete
+//! has either arrived here, and then nothing moves, or resets F too.
 //!
 //! F is named by a hash of the versions of X and Y, and of the running actors. So the vnode finds
 //! its announcement again without any state, and only if nothing has changed. An announcement that
 //! is not found again is an ended share like any other.
 //!
-//! A late increment of X still counts once after the move, because X's reset names what was moved.
-//! Only the removal needs X to be gone for good: no node runs it, and none keeps a hint.
+//! A late increment of X still counts once after the move, because X's reset names the increments
+//! that were moved. Only the removal needs X to be gone for good: no node runs X or keeps a hint
+//! from X.
 //!
-//! A share waits while a record tells of a duplicate of one of its actor's events. Its reset would
-//! otherwise be taken for a delete, which cancels the other application too.
+//! A share is not folded while a record lists a duplicate of any event of its actor. The share's
+//! reset would be mistaken for a delete, which cancels the other application too.
 
 mod steps;
 
@@ -41,34 +43,37 @@ pub(crate) use steps::Folder;
 /// The counters that a vnode is going to fold. Each is named by the key of a share of [`NOBODY`].
 #[derive(Debug, Default)]
 pub(super) struct Folds {
-    /// Those that wait for the next barrier.
+    /// Counters that wait for the next barrier.
     waiting: BTreeSet<RowKey>,
-    /// Those whose step after the last barrier is not taken yet.
+    /// Counters that have passed the last barrier and may take their next step.
     due: BTreeSet<RowKey>,
     last: Option<Barrier>,
     before_last: Option<Barrier>,
 }
 
-/// What a survey of all nodes has found. This vnode has all events that the owners had by then.
+/// The result of a survey of all nodes. This vnode has every event that the owners had when they
+/// replied.
 #[derive(Debug, Clone)]
 pub(crate) struct Barrier {
     /// The events that this vnode had before the survey, and that every owner holds durably.
     pub(crate) settled: DotSet,
-    /// The actors of the owners.
+    /// The current actors of the owners.
     pub(crate) running: BTreeSet<Actor>,
-    /// Those with an event that was applied more than once.
+    /// The actors with an event whose operation was applied more than once.
     pub(crate) duplicated: BTreeSet<Actor>,
-    /// The nodes that have answered, and those that can never be heard again.
+    /// This node, the nodes that replied, and the nodes that were removed from the ring.
     pub(crate) nodes: BTreeSet<NodeId>,
 }
 
 impl Barrier {
-    /// Had the actor of a share ended? Of other nodes nothing is known.
+    /// Returns true if `actor` is known to have ended. Actors of nodes outside `nodes` may still be
+    /// running.
     fn has_ended(&self, actor: Actor) -> bool {
         self.nodes.contains(&NodeId(actor.node)) && !self.running.contains(&actor)
     }
 
-    /// Had the actor of a share ended, and did all owners have the share as it is now?
+    /// Returns true if a share is safe to fold: its actor has ended and has no duplicates, and
+    /// every owner holds the current versions of `row` durably.
     fn is_at_rest(&self, actor: Actor, row: &Row) -> bool {
         mutant!(FoldedWithoutBarrier => return self.has_ended(actor));
         self.has_ended(actor)
@@ -78,18 +83,19 @@ impl Barrier {
 }
 
 impl State {
-    /// Is it this vnode's job to fold?
+    /// Returns true on the first owner, which alone folds shares.
     pub(super) fn folds_shares(&self) -> bool {
         self.counters.first_owner == Some(NodeId(self.actor.node))
     }
 
-    /// Remembers the counters that these shares belong to, if they may need a step. Returns how
-    /// many are new.
+    /// Queues the counters of `shares` that may need a fold step. Returns the number of newly
+    /// queued counters.
     pub(super) fn note_shares(&mut self, shares: &[KeyedRow]) -> usize {
         let mut new = 0;
         let counters = Vec::from_iter(shares.chunk_by(|a, b| a.key.head() == b.key.head()));
         for (at, shares) in counters.iter().enumerate() {
-            // The sweep reads a few rows at a time, which may have cut the first and last counter.
+            // A sweep step may have read only part of the first and the last counter, so a single
+            // ended share is enough to queue these two.
             let is_cut = at == 0 || at + 1 == counters.len();
             let needs_step = self.needs_step(shares, usize::from(!is_cut));
             let Some(first) = shares.first().filter(|_| needs_step) else {
@@ -106,7 +112,8 @@ impl State {
         new
     }
 
-    /// May one of these shares count nothing, or more than `allowed` be of ended actors?
+    /// Returns true if some share may be removable, or more than `allowed` shares may belong to
+    /// ended actors. Before the first barrier, every other actor is assumed to have ended.
     fn needs_step(&self, shares: &[KeyedRow], allowed: usize) -> bool {
         let last = self.rows.folds.last.as_ref();
         let mut ended = 0;
@@ -116,7 +123,7 @@ impl State {
             };
             let is_known = last.is_none_or(|last| last.nodes.contains(&NodeId(actor.node)));
             let has_ended = last.is_none_or(|last| last.has_ended(actor));
-            // An actor removes its share when that is reset, unless it ends first.
+            // An actor removes its own share after a reset, but may end before doing so.
             let is_spent = |share: Share| share.is_reset() || (has_ended && share.is_void());
             if is_known && Share::of(row).is_ok_and(is_spent) {
                 return true;
@@ -128,13 +135,13 @@ impl State {
 }
 
 impl Vnode {
-    /// Do counters wait for a barrier, now that all steps after the last one are taken?
+    /// Returns true if a new barrier is needed: counters are waiting, and no step is due.
     pub(crate) fn awaits_barrier(&self) -> bool {
         let folds = &self.state.rows.folds;
         self.state.folds_shares() && folds.due.is_empty() && !folds.waiting.is_empty()
     }
 
-    /// May some counter take its next step?
+    /// Returns true if some counter may take its next fold step.
     pub(crate) fn has_folds_due(&self) -> bool {
         !self.state.rows.folds.due.is_empty()
     }
@@ -146,8 +153,8 @@ impl Vnode {
         folds.due.append(&mut folds.waiting);
     }
 
-    /// Returns what the first owner has to know of this one. `None` while its rows may lack
-    /// something that its clock has.
+    /// Returns this vnode's reply to the first owner's survey. `None` while the rows may not match
+    /// the clock.
     pub(crate) fn holdings(&self) -> Option<Holdings> {
         self.may_be_compared().then(|| Holdings {
             incarnation: self.state.actor.nonce,

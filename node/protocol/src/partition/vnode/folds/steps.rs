@@ -1,4 +1,4 @@
-//! Takes the next step with the shares of a counter.
+//! The steps of a fold: announce the merged share, move the totals, and remove the old shares.
 
 use std::ops::ControlFlow;
 
@@ -32,15 +32,16 @@ struct Ended {
     actor: Actor,
     row: Row,
     share: Share,
-    /// It was at rest at the barrier before the last one too, so no message of it is on its way.
+    /// The share was also at rest at the previous barrier, so no message about the share is still
+    /// in flight.
     is_old: bool,
 }
 
-/// A share to write, and the window that its version names.
+/// A share to write, and the lifetime that its version belongs to.
 type Planned = (RowKey, Share, Option<Window>);
 
 impl Folder<'_> {
-    /// Takes the steps that are due, until `rows_left` are read. Returns the events.
+    /// Takes the due steps until the read budget `rows_left` is spent. Returns the new events.
     pub(crate) fn fold(
         &mut self,
         hlc: Hlc,
@@ -51,6 +52,7 @@ impl Folder<'_> {
         let Some(mut barrier) = self.state.rows.folds.last.clone() else {
             return Ok(made);
         };
+        // Include duplicates that were found after the survey.
         (barrier.duplicated).extend(self.state.records.duplicates.dots().actors());
         while *rows_left > 0
             && let Some(counter) = self.state.rows.folds.due.pop_first()
@@ -58,6 +60,7 @@ impl Folder<'_> {
             let mut shares = read_shares(&counter, stage)?;
             shares.retain(|keyed| !self.state.rows.clears.is_dropped(&keyed.key));
             *rows_left = rows_left.saturating_sub(shares.len().max(1));
+            // Shares of different lifetimes expire separately, and so are folded separately.
             shares.sort_by_key(|keyed| keyed.key.window_of_share());
             for shares in shares.chunk_by(|a, b| a.key.window_of_share() == b.key.window_of_share())
             {
@@ -71,7 +74,7 @@ impl Folder<'_> {
         Ok(made)
     }
 
-    /// Returns those of the shares that are at rest.
+    /// Decodes the shares that are safe to fold according to `barrier`.
     fn ended(&self, shares: &[KeyedRow], barrier: &Barrier) -> Result<Vec<Ended>, SourceError> {
         let before = self.state.rows.folds.before_last.as_ref();
         let mut ended = Vec::new();
@@ -89,7 +92,8 @@ impl Folder<'_> {
         Ok(ended)
     }
 
-    /// Takes the next step with the ended shares of one window.
+    /// Takes the next step for the ended shares of a single lifetime, and removes old shares that
+    /// are reset.
     fn take_step(
         &mut self,
         hlc: Hlc,
@@ -118,6 +122,8 @@ impl Folder<'_> {
         let (void, mut counting): (Vec<_>, Vec<_>) =
             ended.into_iter().partition(|ended| ended.share.is_void());
         counting.truncate(MAX_SHARES);
+        // The name is deterministic, so a void share of this actor is an earlier announcement of
+        // the same fold.
         let actor = self.name(&counting, barrier);
         let (announced, void): (Vec<_>, Vec<_>) =
             void.into_iter().partition(|ended| ended.actor == actor);
@@ -136,23 +142,27 @@ impl Folder<'_> {
                 return Ok([(key, folded, window)].into_iter().chain(moved).collect());
             });
             if window.is_some() != id.is_some() {
-                // The sweep removes all shares of a window that is closed.
+                // The lifetime is closed or gone. The sweep removes all shares of a closed
+                // lifetime.
             } else if is_announced {
+                // Move: the sum starts to count in the same batch that resets the old shares.
                 planned.push((key, folded, window));
                 planned.extend(counting.iter().map(Ended::reset));
                 return Ok(planned);
             } else if stage.row(&key)?.versions().is_empty() {
+                // Announce: write the sum as cancelled, which leaves the counter's value unchanged.
                 folded.cancel(1, sum);
                 return Ok(vec![(key, folded, window)]);
             }
         }
-        // The announcement of an ended first owner may have a move that is still on its way.
+        // Reset void shares only after a second barrier. Such a share may be the announcement of an
+        // ended first owner, whose move is still in flight.
         let spent = void.iter().filter(|ended| ended.is_old).take(MAX_SHARES);
         planned.extend(spent.map(Ended::reset));
         Ok(planned)
     }
 
-    /// Returns the actor of the share into which these are moved.
+    /// Derives the actor of the merged share from the versions of `shares` and the running actors.
     fn name(&self, shares: &[Ended], barrier: &Barrier) -> Actor {
         let running = barrier.running.iter();
         let running = running.fold(0, |hash: u64, actor| hash.wrapping_add(actor.nonce));
@@ -220,7 +230,8 @@ fn read_shares(counter: &RowKey, stage: &Stage<'_>) -> Result<Vec<KeyedRow>, Sou
     Ok(shares)
 }
 
-/// Returns a window of a row's key, unless it is closed or gone.
+/// Reads lifetime `id` of the client key that `key` belongs to; `None` if the lifetime is closed or
+/// gone.
 fn open_window(
     key: &RowKey,
     id: Option<WindowId>,
