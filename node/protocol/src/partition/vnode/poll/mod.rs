@@ -1,5 +1,5 @@
-//! Answers the poll of a watch: subtracts its position from the clock, finds the keys of the
-//! events that remain, and reads them as they are now.
+//! Answers the poll of a watch: subtracts the watcher's position from the clock, finds the keys of
+//! the remaining events, and reads their current state.
 
 mod page;
 
@@ -17,17 +17,18 @@ use page::PageReader;
 use ring::BucketId;
 
 impl Vnode {
-    /// Do the rows show exactly what the clock says?
+    /// Returns true if the rows reflect exactly the events in the clock, which becomes the
+    /// watcher's position.
     pub(crate) fn serves_polls(&self) -> bool {
         mutant!(PolledWhileSyncing => return true);
         self.may_be_compared()
     }
 }
 
-/// Reads what watchers ask of a vnode.
+/// A read-only view of a vnode, for answering polls.
 pub(crate) struct WatchReader<'a> {
     pub(super) state: &'a State,
-    /// The rows show exactly what the clock says.
+    /// The rows reflect exactly the events in the clock.
     pub(super) serves_polls: bool,
 }
 
@@ -84,13 +85,14 @@ impl WatchReader<'_> {
         })))
     }
 
-    /// Does it have all that the other owners had when a backup began?
+    /// Returns true if this vnode has all events that the other owners had when the backup began.
     fn has_heard(&self, poll: &Poll) -> bool {
         mutant!(OneOwnerAsked => return true);
         self.state.clock.dots().covers(&poll.covers)
     }
 
-    /// Returns where a poll begins, as seen from this vnode. `None` if that would be a step back.
+    /// Advances the poll's starting position to this vnode's clock, and marks the events in between
+    /// as unseen. Returns `None` if this vnode is behind the watcher.
     fn position_of(&self, poll: &Poll) -> Option<Position> {
         let mut here = Position::after(self.state.clock.dots());
         match &poll.start {
@@ -111,8 +113,10 @@ impl WatchReader<'_> {
         !self.state.clock.dots().covers(&position.shown)
     }
 
-    /// Returns the rows of the first of these events. The event log stands in for the journal where
-    /// that has begun too late, unless a subscription has ended in between.
+    /// Returns the changed rows for the first page of `events`. Events that the journal does not
+    /// know are looked up in the event log, unless a subscription has ended in between. If neither
+    /// source helps, the answer is `Behind` while the entries may still be copied from another
+    /// owner, and otherwise `Gap`.
     fn changed_rows(
         &self,
         bucket: BucketId,
@@ -143,7 +147,8 @@ impl WatchReader<'_> {
             .log
             .search(&unknown, &self.state.clock, limit, stage)?
             .events;
-        // Without a subscription, versions expire without events. Backups do not need those.
+        // Without a subscription, versions expire without events, so a watcher may have missed an
+        // expiry. Backups do not need expiry events.
         let is_watch =
             |event: &&Event| event.row.subscribed_bucket() == Some(bucket) && bucket != ALL_BUCKETS;
         for event in logged.iter().filter(is_watch) {

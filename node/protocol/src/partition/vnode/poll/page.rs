@@ -1,4 +1,4 @@
-//! Reads the keys for one page of a watch: small ones whole, large ones part by part.
+//! Reads the keys for a page of a watch. Small keys are sent whole, and large keys in parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -17,19 +17,19 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::RowLayout;
 
-/// A page in the making.
+/// Builds a page of updates for a watcher.
 pub(super) struct PageReader<'a> {
     poll: &'a Poll,
     state: &'a State,
     limits: &'a Limits,
     source: &'a Stage<'a>,
     updates: Vec<KeyUpdate>,
-    /// The rows and bytes that were read for them.
+    /// The rows and bytes read so far, which decide when the page is full.
     rows: usize,
     bytes: usize,
-    /// The range of the rows of each update.
+    /// Row ranges that the page already has, as a map from start to exclusive end.
     sent: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// The keys that were found to be large.
+    /// The keys that are too large to send whole.
     large: BTreeSet<KeyPrefix>,
 }
 
@@ -55,13 +55,13 @@ impl<'a> PageReader<'a> {
         }
     }
 
-    /// Returns the updates and their bytes.
+    /// Returns the updates and their size in bytes.
     pub(super) fn finish(self) -> (Vec<KeyUpdate>, usize) {
         (self.updates, self.bytes)
     }
 
-    /// Adds the keys of the first of these events. Returns those events, and the rows that have to
-    /// be scanned before the next one.
+    /// Adds the keys of the `changed` rows until the page is full. Returns the events that the page
+    /// covers, and any range that must be scanned before the next event.
     pub(super) fn add_changes(
         &mut self,
         changed: &ChangedRows,
@@ -71,7 +71,7 @@ impl<'a> PageReader<'a> {
             .iter()
             .filter(|entry| self.poll.scope.contains(&entry.row));
         for entry in watched {
-            // The end of a window hides or shows all rows of its key.
+            // A clear, or a new end of a lifetime, can hide or reveal any row of the key.
             let scan = if entry.row.leaf() == Leaf::Cleared || entry.row.window().is_some() {
                 self.add_clear(entry.row.prefix())?
             } else {
@@ -84,7 +84,8 @@ impl<'a> PageReader<'a> {
         Ok((changed.events.clone(), None))
     }
 
-    /// Adds the first keys of a range. Returns the rest of it.
+    /// Adds keys from a range until the page is full or the read budget is spent. Returns the
+    /// remaining range.
     pub(super) fn scan(&mut self, (from, to): Bounds) -> Result<Option<Bounds>, SourceError> {
         // The rows of other buckets may lie in between, so a page may find nothing.
         let mut budget = Budget::step(self.limits.rows_at_once);
@@ -118,6 +119,7 @@ impl<'a> PageReader<'a> {
         Ok(full_at.or(last).map(|last| (next(last), to)))
     }
 
+    /// Adds a row that a scan has found. A small row that forms a whole update is not read again.
     fn add_scanned(&mut self, KeyedRow { key, mut row }: KeyedRow) -> Result<(), SourceError> {
         self.state.rows.clears.hide(&key, &mut row);
         if row.versions().is_empty() || key.leaf() == Leaf::Cleared || key.window().is_some() {
@@ -141,7 +143,8 @@ impl<'a> PageReader<'a> {
         self.add(&keyed.key)
     }
 
-    /// Adds the key of a row, or only its part, unless the page has that.
+    /// Adds the whole key of `row` if possible, and otherwise only the part that contains `row`.
+    /// Does nothing if the page already has the row.
     fn add(&mut self, row: &RowKey) -> Result<(), SourceError> {
         let is_strong = self.poll.shape == Shape::Parts && row.strong().is_some();
         let shape = if is_strong {
@@ -170,8 +173,8 @@ impl<'a> PageReader<'a> {
         Ok(())
     }
 
-    /// Adds a key in which rows have changed that no event names. Returns its range if it is
-    /// still large: concurrent writes survive a clear.
+    /// Adds a key whose rows have changed without events of their own. Returns the key's range for
+    /// scanning if the key is still large: concurrent writes survive a clear.
     fn add_clear(&mut self, key: KeyPrefix) -> Result<Option<Bounds>, SourceError> {
         mutant!(ClearTakenForDelete => return Ok({
             self.updates.push(KeyUpdate::Whole(key, Rows::new()));
@@ -206,7 +209,7 @@ impl<'a> PageReader<'a> {
         Ok(None)
     }
 
-    /// Reads all rows of a key. `None` if it is too large to be sent whole.
+    /// Reads all rows of a key; `None` if the key is too large to send whole.
     fn read_small(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Rows>, SourceError> {
         let small = range(
             from,
@@ -220,7 +223,7 @@ impl<'a> PageReader<'a> {
         self.read(&small, &limits)
     }
 
-    /// Adds all of a key. False if it is to be sent in parts.
+    /// Adds a key as a single update. Returns false if the key must be sent in parts.
     fn add_whole(&mut self, key: KeyPrefix, shape: Shape) -> Result<bool, SourceError> {
         let from = key.as_bytes().to_vec();
         let to = key.end();
@@ -266,7 +269,8 @@ impl<'a> PageReader<'a> {
         rows.map(|rows| self.count(rows)).transpose()
     }
 
-    /// Counts rows of one key towards the page, and returns them as a watcher sees them.
+    /// Charges the rows of a key to the page's budget. Returns only the data rows, with the key's
+    /// lifetimes applied.
     fn count(&mut self, mut rows: Vec<KeyedRow>) -> Result<Rows, SourceError> {
         self.rows += rows.len().max(1);
         self.bytes += rows.iter().map(KeyedRow::size).sum::<usize>();
@@ -282,14 +286,14 @@ impl<'a> PageReader<'a> {
             .collect())
     }
 
-    /// Returns the end of the update that has this row, if there is one.
+    /// Returns the end of the range in `sent` that contains `row`, if any.
     fn end_of_sent(&self, row: &[u8]) -> Option<&Vec<u8>> {
         let (_, end) = self.sent.range(..=row.to_vec()).next_back()?;
         (row < &end[..]).then_some(end)
     }
 
-    /// All partitions of a bucket may answer a waiting watcher at once, so those pages are small.
     fn is_full(&self) -> bool {
+        // All partitions of a bucket may answer a waiting watcher at once, so such pages are small.
         let bytes = if self.poll.wait_until.is_some() {
             PAGE_BYTES / 16
         } else {
