@@ -1,4 +1,5 @@
-//! Reads a key or a field without the rows that show nothing (`coordinator/abridged.rs`).
+//! Reads a key or a field without its expired versions and reset shares
+//! (`coordinator/abridged.rs`).
 
 use std::ops::ControlFlow;
 
@@ -9,7 +10,7 @@ use crate::base::windows::Windows;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 
-/// A store in which one key has no hidden versions.
+/// A view of the store that filters out the hidden versions of a single key.
 pub(super) struct Abridged<'a> {
     source: &'a dyn Source,
     windows: Windows,
@@ -29,7 +30,7 @@ impl<'a> Abridged<'a> {
         })
     }
 
-    /// Returns the bytes of a row without its hidden versions; `None` if nothing is left of it.
+    /// Re-encodes a row without its hidden versions; `None` if that leaves the row empty.
     fn abridge(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
         // The caller reports a damaged row.
         let Ok(KeyedRow { key, mut row }) = decode_keyed(key, stored) else {

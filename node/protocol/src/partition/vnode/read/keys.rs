@@ -15,10 +15,11 @@ use crate::partition::vnode::write::share_of;
 use crdt::kinds::Leaf;
 use ring::BucketId;
 
-/// Reads for each key of a bucket the first row that shows a version, and further rows that expire
-/// later. The reader's clock may be ahead: then the first row has expired for it, and the key is
-/// still there. Rows of other buckets lie in between and are read, too, so a step is limited by
-/// what it reads, and may find no key. The rows of windows come along.
+/// Reads enough rows to show which keys of `bucket` exist: each key's first visible row, and
+/// further rows that expire later. The reader's wall clock may be ahead, so that the first row has
+/// expired while the key still exists. The rows of lifetimes are included.
+///
+/// Rows of other buckets lie in between and count towards the budget, so a step may find no key.
 pub(super) fn read(
     source: &dyn Source,
     bucket: BucketId,
@@ -45,7 +46,7 @@ pub(super) fn read(
         }
         if is_in_window(&row.row) {
             if !windows.as_ref().is_some_and(|(key, _)| row.key.is_of(key)) {
-                // They may lie beyond this step.
+                // The key's lifetime rows may lie beyond this step.
                 let rows = window_rows(source, &row.key.prefix())?;
                 windows = Some((row.key.prefix(), Windows::of(&rows)));
                 selected.rows.extend(rows);
@@ -70,7 +71,7 @@ pub(super) fn read(
 }
 
 /// Returns when the last version of a row expires, [`u64::MAX`] for never; `None` if the row shows
-/// nothing. The share of a counter that was reset shows nothing: a deleted counter leaves it.
+/// nothing. The reset shares that a deleted counter leaves behind show nothing.
 pub(super) fn expiry_of(KeyedRow { key, row }: &KeyedRow) -> Result<Option<u64>, SourceError> {
     if key.leaf() == Leaf::Share && share_of(key, row)?.is_void() {
         return Ok(None);

@@ -1,11 +1,10 @@
-//! Listing the names in a map: a few rows of each name, enough to show that it is there.
+//! Lists the field names of a map, by reading just enough rows to show that each name exists.
 //!
-//! The names are found either in their own order, in the rows themselves, or in the order of their
-//! hashes, in the index entries of the names that are sampled. Either way the rows of one name
-//! stand together, and the rows after the one that settles whether the name is there are skipped. A
-//! row that never expires settles it. Without one, each row is returned that expires later than
-//! those before it: the reader's clock may be ahead, so that the first has expired for it, and the
-//! name is still there.
+//! The scan goes either through the rows in name order, or through the index of sampled names in
+//! hash order. Either way the rows of a name are adjacent. A row that never expires proves that the
+//! name exists, and the name's remaining rows are skipped. Until then, each row that expires later
+//! than its predecessors is returned. The reader's wall clock may be ahead, so that the first row
+//! has expired while the name still exists.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -46,6 +45,7 @@ pub(super) fn read(
         beyond: None,
         windows: None,
     };
+    // Read the sample first. If even the sample overflows, the map is too large to count exactly.
     let mut found = scan(Order::Hashes(&range.from), samples::MARKS);
     found.run()?;
     let mut sampled = Some(found.beyond.unwrap_or(samples::MARKED_BELOW));
@@ -71,9 +71,9 @@ pub(super) fn read(
 /// The order in which names are found.
 #[derive(Clone, Copy)]
 enum Order<'a> {
-    /// Their own order, in the rows of the map.
+    /// Name order, in the rows of the map.
     Names(&'a Range),
-    /// The order of their hashes, in the index entries of the map with this key.
+    /// Hash order, in the index entries of the map with this key.
     Hashes(&'a [u8]),
 }
 
@@ -87,7 +87,7 @@ impl Order<'_> {
 
     fn bounds(self) -> Bounds {
         match self {
-            // The rows at the map's own path belong to no field of it.
+            // Skip the rows at the map's own path, which belong to no field.
             Self::Names(range) => ([&range.from[..], &[STEP]].concat(), range.to.to_vec()),
             Self::Hashes(map) => fields::marks_range(map),
         }
@@ -98,31 +98,31 @@ impl Order<'_> {
 struct NameScan<'a> {
     source: &'a dyn Source,
     clears: &'a Clears,
-    /// How many steps lead to the map.
+    /// The length of the path from the key to the map.
     depth: usize,
     order: Order<'a>,
     max_names: usize,
     /// About how many bytes of rows are returned.
     max_bytes: usize,
     rows: Vec<KeyedRow>,
-    /// The name at hand.
+    /// The name whose rows are being read.
     name: Option<Name>,
     names: usize,
     budget: Budget,
     bytes: usize,
-    /// The hash of the first name that was one too many.
+    /// The hash of the first name beyond the scan's limits.
     beyond: Option<u64>,
-    /// The windows of the key, once a version has named one.
+    /// The lifetimes of the key, loaded when a version first refers to a lifetime.
     windows: Option<Windows>,
 }
 
-/// What is known of one name.
+/// The scan's progress within a name.
 struct Name {
-    /// What the keys of its rows begin with.
+    /// The common prefix of the name's row keys.
     key: Vec<u8>,
     read: Budget,
     skipped: Budget,
-    /// When the last of its returned rows expires.
+    /// The latest expiry among the rows returned for this name.
     expiry: Option<u64>,
 }
 
@@ -209,7 +209,7 @@ impl NameScan<'_> {
             latest_ms = ends.max().unwrap_or(latest_ms);
         }
         let keyed = KeyedRow { key, row };
-        // Nothing outlives the key, so a row that expires with it settles its name.
+        // Nothing outlives the key, so a row that expires with the key counts as never expiring.
         let expiry =
             expiry_if_there(&keyed)?.map(|at_ms| if at_ms >= latest_ms { u64::MAX } else { at_ms });
         if let Some(name) = &mut self.name {
@@ -235,13 +235,15 @@ impl Name {
         }
     }
 
-    /// Can no further row change whether a reader sees the name?
+    /// Returns true if the name's remaining rows can be skipped: a row never expires, or the name's
+    /// budget is spent.
     fn is_settled(&self) -> bool {
         self.expiry == Some(u64::MAX) || self.read.is_spent()
     }
 
-    /// Skips one more row. A few small ones are skipped one by one, which costs less than a new
-    /// scan behind all rows of the name. The last `below` bytes of the entry come after the name.
+    /// Skips a row of this name. Stepping over a few small rows is cheaper than a seek, so the scan
+    /// seeks past the name only when the `skipped` budget is spent. `below` is the number of bytes
+    /// in `entry` after the name.
     fn skip(&mut self, entry: &[u8], stored: &[u8], below: usize) -> Next {
         self.skipped.spend(entry, stored);
         if !self.skipped.is_spent() {
@@ -249,7 +251,7 @@ impl Name {
         }
         let end = entry.len().saturating_sub(below);
         let mut behind = entry.get(..end).unwrap_or_default().to_vec();
-        // The last byte of a step is never 255.
+        // The last byte of a path step is never 255, so the increment cannot overflow.
         if let Some(last) = behind.last_mut() {
             *last += 1;
         }
@@ -257,16 +259,17 @@ impl Name {
     }
 }
 
-/// Returns when the last version of a row expires; `None` if a field is not there by this row.
+/// Returns when the last version of a row expires; `None` if the row does not show that its field
+/// exists.
 fn expiry_if_there(keyed: &KeyedRow) -> Result<Option<u64>, SourceError> {
-    // A removal from such a set leaves a version, too.
+    // In a remove-wins set, a removal also leaves a version.
     if keyed.key.leaf() == Leaf::RemoveWinsElement && !remove_wins::contains(&keyed.row) {
         return Ok(None);
     }
     expiry_of(keyed)
 }
 
-/// Empties bodies that may be long and of which the reader only needs to know that they are there.
+/// Empties bodies that may be long, where the reader only needs to know that the version exists.
 fn shortened(keyed: KeyedRow) -> KeyedRow {
     match keyed.key.leaf() {
         Leaf::Value | Leaf::Register | Leaf::Item => without_bodies(&keyed),
@@ -284,11 +287,11 @@ fn shortened(keyed: KeyedRow) -> KeyedRow {
     }
 }
 
-/// Rows of one name that are read. After so many the name counts for what they have shown.
+/// The most rows read per name. These rows alone decide whether the name exists.
 const MAX_ROWS_OF_NAME: usize = 256;
-/// Rows that are read in all. After so many no further name is read.
+/// The total number of rows after which no further name is read.
 const MAX_ROWS: usize = 16_384;
-/// Rows of one name that are skipped one by one before a new scan begins behind the name.
+/// The most rows of a name that the scan steps over before seeking past the name.
 const SKIPPED_SINGLY: usize = 8;
 /// About how many bytes a row takes beside its key.
 const BYTES_PER_ROW: usize = 96;

@@ -1,4 +1,4 @@
-//! Reading rows together with the clock that belongs to them.
+//! Reads rows together with the matching clock.
 
 mod abridged;
 mod excerpt;
@@ -30,10 +30,10 @@ use crdt::{Clock, Row};
 pub struct Selected {
     /// The rows, in the order of their keys.
     pub rows: Vec<KeyedRow>,
-    /// The last key up to which they are complete; `None` if they are complete.
+    /// The last key that a partial result covers; `None` if the result is complete.
     pub until: Option<ByteBuf>,
-    /// For a sample, the bound of the hashes: it has all rows whose part, or name in a map, has a
-    /// smaller hash.
+    /// For a sample, the exclusive upper bound of the hashes. The sample has all rows whose part,
+    /// or field name in a map, has a smaller hash.
     pub sampled: Option<u64>,
     /// The versions whose bodies were not read.
     pub left_out: DotSet,
@@ -43,7 +43,8 @@ impl Vnode {
     /// Reads the rows of a selection and the clock, as one atomic pair.
     ///
     /// # Errors
-    /// The outer error is the store's. The inner one refuses an answer that is over the limit.
+    /// The outer error is a store failure. The inner error refuses an oversized answer, or a read
+    /// of a dropped bucket.
     pub fn read(
         &self,
         read: &ReadRows,
@@ -73,7 +74,7 @@ fn source_of<'a>(stage: &'a Stage<'_>) -> &'a dyn Source {
 }
 
 impl Selected {
-    /// Returns the answer to a read. The clock must belong to the rows.
+    /// Builds the answer to a read. `clock` must come from the same state as the rows.
     #[must_use]
     pub fn answer(mut self, read: &ReadRows, clock: Clock, catching_up: bool) -> RowsRead {
         if let Some(most) = read.bodies_up_to {
@@ -120,7 +121,6 @@ fn is_longer(length: usize, most: u32) -> bool {
     u32::try_from(length).unwrap_or(u32::MAX) > most
 }
 
-/// Returns a row without its bodies.
 fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
     KeyedRow {
         key: keyed.key.clone(),
@@ -128,8 +128,8 @@ fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
     }
 }
 
-/// Reads what a request selects, as [`read_rows`] does, unless its bucket is dropped. A row whose
-/// bodies would all be left out of the answer is not read if the store has its outline.
+/// Reads the selection of a request like [`read_rows`], but refuses a dropped bucket. If all bodies
+/// of a row would be left out of the answer, the store's outline of the row saves the read.
 ///
 /// # Errors
 /// As for [`read_rows`].
@@ -151,7 +151,8 @@ pub fn select(
         )?,
         None => select_rows(source, read, clears, limits)?,
     };
-    // A range over several keys has the windows of all that it does not cut.
+    // A range over several keys already includes the lifetime rows of every key that lies fully
+    // inside.
     if let (Ok(Selected { rows, .. }), true) = (&mut selected, read.with_windows)
         && let Some(key) = read.selection.key()
     {
@@ -201,12 +202,12 @@ fn select_rows(
     read_rows(source, &read.selection, clears, limits)
 }
 
-/// Reads the rows of a selection without the versions that a clear has removed. The rows of the
-/// clears come along, since another owner may still show what they removed. The caller pairs the
-/// rows with the clock that belongs to them.
+/// Reads the rows of a selection without the cleared versions. The rows of the clears are included,
+/// since another owner's reply may still have these versions. The caller pairs the rows with the
+/// matching clock.
 ///
 /// # Errors
-/// The outer error is the store's. The inner one refuses an answer that is over the limit.
+/// The outer error is a store failure. The inner error refuses an oversized answer.
 pub fn read_rows(
     source: &dyn Source,
     selection: &Selection,
@@ -240,7 +241,7 @@ pub fn read_rows(
     }
 }
 
-/// Reads one row. A store finds a single key by its filters, without a search of every file.
+/// Reads a single row by point lookup, which lets the store's filters skip most files.
 fn read_row(
     source: &dyn Source,
     key: &RowKey,
@@ -257,7 +258,7 @@ fn read_row(
     with_clears(source, key, row, clears).map(Ok)
 }
 
-/// Returns a row without the versions that a clear has removed; `None` if nothing is left of it.
+/// Returns a row without its cleared versions; `None` if hiding these leaves the row empty.
 fn visible(key: &RowKey, mut row: Row, clears: &Clears) -> Option<KeyedRow> {
     let is_gone = clears.hide(key, &mut row) && row.is_empty();
     let key = key.clone();
@@ -291,9 +292,10 @@ fn read_range(
     let limit = range.limit.map_or(usize::MAX, |limit| {
         usize::try_from(limit).unwrap_or(usize::MAX)
     });
-    // One byte more than fits into a message tells that the rows are too large.
+    // The extra byte distinguishes rows that exactly fill a message from rows that are too large.
     let mut shown = Budget::whole(limit).within(limits.message_bytes.saturating_add(1));
-    // A counter has a few rows, and more while they are folded. They use what a message has left.
+    // A counter has a few shares, and more during a fold. In an unpaged read, shares may use the
+    // spare room of a message.
     let spare_bytes = range.limit.map_or(limits.message_bytes / 8 * 5, |_| 0);
     let mut spare = Budget::whole(usize::MAX).within(spare_bytes);
     let mut hidden = Budget::whole(MAX_HIDDEN_ROWS).within(limits.message_bytes);
@@ -301,8 +303,8 @@ fn read_range(
     let mut is_cut = false;
     let mut failed = None;
     let mut visit = |key: &[u8], stored: &[u8]| {
-        // Only a further row shows that a page is not the last. A read that is not paged has to
-        // pass all hidden rows, until they are purged.
+        // Check the budget only on reaching a further row, which proves that this page is not the
+        // last. An unpaged read must step over all cleared rows that are not purged yet.
         if shown.is_spent() || (range.limit.is_some() && hidden.is_spent()) {
             is_cut = true;
             return ControlFlow::Break(());
@@ -371,11 +373,11 @@ fn add_clears(
     Ok(())
 }
 
-/// Sorts rows by their keys, and keeps each once.
+/// Sorts rows by key, and removes duplicates.
 fn sort(rows: &mut Vec<KeyedRow>) {
     rows.sort_by(|a, b| a.key.cmp(&b.key));
     rows.dedup_by(|a, b| a.key == b.key);
 }
 
-/// Rows without any version left that one page passes over.
+/// The most fully cleared rows that a page steps over.
 const MAX_HIDDEN_ROWS: usize = 16_384;

@@ -10,8 +10,8 @@ use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::read::{Selected, add_clears, read_range, without_bodies};
 use crdt::kinds::rules::RowLayout;
 
-/// Reads all rows of a set or a list if there are no more than the limit, and otherwise those with
-/// the smallest hashes. Items of a list come without their bodies.
+/// Reads all rows of a set or a list up to the limit, or else a sample of the rows with the
+/// smallest hashes. Sampled list items come without their bodies.
 pub(super) fn read(
     source: &dyn Source,
     range: &Range,
@@ -32,6 +32,7 @@ pub(super) fn read(
         keys.push(key);
         ControlFlow::Continue(())
     })?;
+    // The sample did not overflow, so the collection may be small enough to count exactly.
     if bound == samples::MARKED_BELOW {
         let all = read_range(source, range, clears, limits)?;
         if all.as_ref().is_ok_and(|all| all.until.is_none()) {
