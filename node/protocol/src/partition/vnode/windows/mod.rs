@@ -1,24 +1,26 @@
-//! The windows of a vnode's keys ([`crdt::window`]), from their end to their removal.
+//! Tracks the lifetimes of a vnode's keys ([`crdt::window`]) from their end to their removal.
 //!
 //! ```text
 //!   its end has passed ──> closed ──┤──> its versions are removed ──┤──> its row is removed
 //!   it has no versions ─────────────────────────────────────────────┤──> its row is removed
-//!   a version has no window row ────────────────────────────────────┤──> the row is written
+//!   a version has no lifetime row ──────────────────────────────────┤──> the row is written
 //! ```
 //!
-//! Each `┤` is a **barrier**: every owner holds durably all that this vnode had before it, and this
-//! vnode has all that they had by then. An owner that knows a window as closed neither joins nor
-//! extends it. So after the first barrier, every extension and every version is here, also from
-//! another region. The second one keeps the row until no owner has a version that needs it.
+//! Each `┤` is a **barrier**: every owner durably holds all events that this vnode had before the
+//! barrier, and this vnode has all events that the owners had by then. An owner that knows a
+//! lifetime is closed neither writes into nor extends that lifetime. So after the first barrier,
+//! every extension and every version has arrived, even from other regions. The second barrier keeps
+//! the lifetime's row until no owner has a version that depends on the row.
 //!
-//! Every step is an event, and may be taken twice. The first owner takes them at once, and the
-//! others if it has not done so some seconds later. The vnode remembers the windows that end next,
-//! and the sweep for expired versions finds the others.
+//! Every step is an event, and is safe to repeat. The first owner acts at once, and the other
+//! owners step in after some seconds. The vnode queues the lifetimes that end next, and the sweep
+//! for expired versions finds the rest.
 //!
-//! A window that a missing owner may know waits for that owner, which may have extended it. All
-//! others would fill the disks during a long outage. So a window that is opened while an owner is
-//! silent or has a full disk notes the time. If no node has heard that owner since, or the owner
-//! confirms after a barrier that its disk has stayed full, the barrier does without it.
+//! An absent owner may have extended any lifetime that it knows, so such lifetimes wait for that
+//! owner. If all other lifetimes waited too, a long outage would fill the disks. So a lifetime
+//! records its opening time if an owner is silent or has a full disk. The barrier skips that owner
+//! if no node has had contact with the owner since, or if the owner confirms after a barrier that
+//! its disk has stayed full.
 
 mod sweep;
 
@@ -40,14 +42,14 @@ use crdt::window::End;
 use ring::NodeId;
 pub(crate) use sweep::WindowSweeper;
 
-/// The windows that a vnode is going to look at, by the keys of their rows.
+/// The lifetimes that a vnode has yet to process, identified by their row keys.
 #[derive(Debug, Default)]
 pub(super) struct WindowQueue {
-    /// A time that has passed by every wall clock.
+    /// A time that has passed on every wall clock.
     passed_ms: u64,
-    /// Those that end next, each with its time. Some were extended since.
+    /// The lifetimes to check next, by due time. An entry is stale if its lifetime was extended.
     due: BTreeSet<(u64, RowKey)>,
-    /// Those that wait for all owners, and those that wait only for the present ones.
+    /// The first lane waits for all owners, the second only for the owners that are not absent.
     lanes: [Lane; 2],
     pub(super) absence: Option<Absence>,
 }
@@ -56,64 +58,69 @@ pub(super) struct WindowQueue {
 #[derive(Debug)]
 pub(crate) struct Absence {
     pub(crate) owners: Vec<NodeId>,
-    /// They know no window that was opened after this time.
+    /// The absent owners know no lifetime that was opened after this time.
     pub(crate) since_ms: u64,
-    /// Those with a full disk have confirmed that in answers to questions from this time or later.
+    /// Each owner with a full disk has confirmed that state in reply to a request sent at or after
+    /// this time.
     pub(crate) confirmed_at: Time,
 }
 
-/// Windows that wait for barriers with the same owners.
+/// Lifetimes whose barriers need the same set of owners.
 #[derive(Debug, Default)]
 struct Lane {
-    /// Those that wait for `barrier`.
+    /// The lifetimes that wait for `barrier`.
     waiting: BTreeMap<RowKey, Step>,
+    /// This vnode's clock when the barrier was set.
     barrier: DotSet,
-    /// When the barrier was set, and when the owners that it needs had passed it.
+    /// When the barrier was set.
     began_at: Time,
+    /// When the required owners were first seen to have passed the barrier.
     passed_at: Option<Time>,
-    /// Those that need a later barrier.
+    /// The lifetimes that were queued after `barrier` was set, and so need the next barrier.
     next: BTreeMap<RowKey, Step>,
 }
 
-/// For whom a window waits.
+/// The owners that a lifetime's barrier needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Awaited {
     AllOwners,
     PresentOwners,
 }
 
-/// What is to be done with a window after a barrier.
+/// The action to take on a lifetime after a barrier.
 #[derive(Debug)]
 enum Step {
-    /// To remove its versions, from this row on.
+    /// Remove the lifetime's versions, starting at this row key.
     RemoveVersions(Vec<u8>),
-    /// To remove its row, now that its versions are gone.
+    /// Remove the lifetime's row, now that the versions are gone.
     RemoveRow,
-    /// To remove its row, if it still has no versions.
+    /// Remove the lifetime's row, if the lifetime still has no versions.
     RemoveUnused,
-    /// To write its row with the end that a version has noted.
+    /// Write the missing row of a lifetime, with the end that a version carries.
     WriteRow(End),
 }
 
 impl WindowQueue {
-    /// May a window with this end be closed? A wrong clock must not close it for all owners.
+    /// Returns true if a lifetime is open and its `end` has passed by the cluster's time. A single
+    /// wrong wall clock must not close a lifetime for all owners.
     pub(super) fn may_close(&self, end: End) -> bool {
         let has_passed = |time_ms| time_ms <= self.passed_ms.saturating_add(STAMPS_AHEAD_MS);
         !end.is_closed() && end.time_ms().is_some_and(has_passed)
     }
 
-    /// Returns when the next window is known to end.
+    /// Returns the earliest due time in the queue.
     pub(super) fn next_due_ms(&self) -> Option<u64> {
         self.due.first().map(|&(at_ms, _)| at_ms)
     }
 
-    /// Does no window wait for a barrier?
+    /// Returns true if no lifetime waits for a barrier.
     pub(super) fn is_idle(&self) -> bool {
         let is_empty = |lane: &Lane| lane.waiting.is_empty() && lane.next.is_empty();
         self.lanes.iter().all(is_empty)
     }
 
-    /// Returns for whom the window with this row has to wait.
+    /// Returns the owners that the lifetime in `row` must wait for. Absent owners are skipped only
+    /// if the lifetime was opened during their absence.
     fn awaited_by(&self, row: &Row) -> Awaited {
         let Some(absence) = &self.absence else {
             return Awaited::AllOwners;
@@ -133,8 +140,8 @@ impl WindowQueue {
         }
     }
 
-    /// Lets a window wait for the next barrier. False if it waits already, or too many others do:
-    /// then the sweep finds it again.
+    /// Queues a lifetime for the next barrier. Returns false if the lifetime is already queued or
+    /// the lane is full. The sweep finds a rejected lifetime again.
     fn enqueue(&mut self, key: &RowKey, row: &Row, step: Step) -> bool {
         let Lane { waiting, next, .. } = self.lane(self.awaited_by(row));
         let is_known = waiting.contains_key(key) || next.contains_key(key);
@@ -147,7 +154,7 @@ impl WindowQueue {
 }
 
 impl State {
-    /// Remembers when the row of a window has to be looked at.
+    /// Schedules a check of the lifetime in `row`, for when this owner's turn comes.
     pub(super) fn expect_window(&mut self, key: &RowKey, row: &Row) {
         self.rows.expiry.expect_more();
         let Some(at_ms) = extremum::end(row).and_then(|end| self.turn_ms(key, end)) else {
@@ -156,7 +163,7 @@ impl State {
         self.expect_window_at(at_ms, key);
     }
 
-    /// Has the windows looked at from which a command may have removed the last versions.
+    /// Schedules an immediate check of the lifetimes whose last versions `command` may remove.
     pub(super) fn expect_unused_windows(
         &mut self,
         command: &Command,
@@ -186,9 +193,11 @@ impl State {
         }
     }
 
-    /// Returns when it is this owner's turn to sweep a window; `None` if that does not end.
+    /// Returns when this owner should sweep a lifetime; `None` if the lifetime never ends.
     fn turn_ms(&self, key: &RowKey, end: End) -> Option<u64> {
         let is_first = self.counters.first_owner == Some(NodeId(self.actor.node));
+        // Watchers wait for the closing event, so every owner closes a watched lifetime without
+        // delay.
         let is_awaited = !end.is_closed() && self.journals.has_row(key.as_bytes());
         let delay_ms = if is_first || is_awaited {
             0
@@ -200,12 +209,12 @@ impl State {
 }
 
 impl Vnode {
-    /// Notes a time that has passed by every wall clock.
+    /// Records a time that has passed on every wall clock.
     pub(crate) fn set_passed_ms(&mut self, passed_ms: u64) {
         self.state.rows.windows.passed_ms = passed_ms;
     }
 
-    /// Returns the keys of the windows whose turn comes in this time.
+    /// Returns the keys to read ahead for the lifetimes that are due within `times_ms`.
     pub(crate) fn ending_keys(&self, times_ms: Range<u64>) -> impl Iterator<Item = ReadAhead> {
         let due = self.state.rows.windows.due.iter();
         let due = due.take_while(move |(at_ms, _)| *at_ms < times_ms.end);
@@ -213,7 +222,8 @@ impl Vnode {
         due.map(|(_, window)| ReadAhead::of_key(&window.prefix()))
     }
 
-    /// Returns the owners that hold up the sweep, and would not if they were stopped.
+    /// Returns the owners that have blocked a barrier for `REPORT_AFTER`, and that the sweep would
+    /// skip if they were stopped.
     pub(crate) fn sweep_blockers(&self, now: Time) -> impl Iterator<Item = NodeId> {
         let WindowQueue {
             lanes,
@@ -221,7 +231,8 @@ impl Vnode {
             passed_ms,
             ..
         } = &self.state.rows.windows;
-        // The absence of an owner that keeps restarting begins again and again.
+        // Exempt only a lasting absence. An owner that keeps restarting begins a new absence each
+        // time, and must be reported.
         let skipped = absence
             .as_ref()
             .filter(|absence| absence.since_ms + OTHERS_WAIT_MS < *passed_ms);
@@ -247,12 +258,13 @@ impl Vnode {
             .filter(move |owner| skipped.is_none_or(|absence| !absence.owners.contains(owner)))
     }
 
-    /// Notes which owners store nothing new.
+    /// Sets the owners that are silent or have a full disk.
     pub(crate) fn set_absence(&mut self, absence: Option<Absence>) {
         self.state.rows.windows.absence = absence;
     }
 
-    /// Returns the end of a command's first key, if its client wants it and the key exists.
+    /// Returns when the command's first key expires, if the client asked for that and the key
+    /// exists.
     pub(crate) fn reported_end(
         &self,
         command: &Command,
@@ -277,15 +289,16 @@ impl Vnode {
     }
 }
 
-/// The most windows whose end a vnode remembers, and the most that wait for barriers.
+/// The most lifetimes in a vnode's `due` queue.
 const MAX_DUE: usize = 512;
+/// The most lifetimes that wait for barriers in each lane.
 const MAX_WAITING: usize = 2_048;
 
-/// How long the other owners leave a window to the first one.
+/// How long the other owners leave a lifetime to the first owner.
 const OTHERS_WAIT_MS: u64 = 15_000;
 
 /// How far the stamp of a write may be ahead of the cluster's time.
 const STAMPS_AHEAD_MS: u64 = 1_000;
 
-/// After this time at one barrier, the operator is told which owner holds it up.
+/// How long a barrier may be blocked before the operator is told which owner is the cause.
 const REPORT_AFTER: Duration = Duration::from_secs(40);

@@ -1,4 +1,4 @@
-//! Finds the windows that have ended, closes them, and removes them.
+//! Finds, closes and removes the lifetimes that have ended.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -17,34 +17,34 @@ use crdt::kinds::extremum;
 use crdt::window::{End, Window, WindowId};
 use crdt::{Context, Hlc, Row};
 
-/// Sweeps the windows of a vnode.
+/// Sweeps the lifetimes of a vnode.
 pub(crate) struct WindowSweeper<'a> {
     pub(in crate::partition::vnode) state: &'a mut State,
-    /// The rows say what the clock says.
+    /// The rows reflect exactly the events in the clock. Otherwise the sweeper creates no events.
     pub(in crate::partition::vnode) is_complete: bool,
 }
 
-/// What one call of [`WindowSweeper::sweep`] has done.
+/// The budget and the result of a call to [`WindowSweeper::sweep`].
 #[derive(Debug)]
 pub(crate) struct Swept {
     hlc: Hlc,
-    /// How many more rows it may read.
+    /// The remaining read budget.
     rows_left: usize,
-    /// The events that it has made.
+    /// The events created so far.
     pub(crate) made: Vec<Change>,
 }
 
-/// How far the removal of a window's versions has come.
+/// The progress of removing a lifetime's versions.
 enum Removal {
     Done,
-    /// It continues at this row.
+    /// The removal continues at this row key.
     Until(Vec<u8>),
-    /// A version has to stay for now.
+    /// A version must stay for now, because of an alias in a lifetime that is not closed.
     Blocked,
 }
 
 impl Swept {
-    /// Has it stopped at its limit?
+    /// Returns true if the budget is spent, so work may remain.
     pub(crate) fn has_more(&self) -> bool {
         self.rows_left == 0
     }
@@ -55,8 +55,8 @@ impl Swept {
 }
 
 impl WindowSweeper<'_> {
-    /// Looks at the rows that the sweep for expired versions has found: those of windows, and those
-    /// with versions in windows. Returns how many have brought new work.
+    /// Queues work for the rows that the expiry sweep has found: lifetime rows, and rows with
+    /// versions in a lifetime. Returns the number of lifetimes with new work.
     pub(in crate::partition::vnode) fn inspect(
         &mut self,
         rows: &[KeyedRow],
@@ -74,6 +74,8 @@ impl WindowSweeper<'_> {
             let is_used = used.remove(key).is_some();
             work += usize::from(self.inspect_window(key, row, is_used, stage)?);
         }
+        // The remaining lifetimes have versions, but no row among `rows`. Recreate the row if the
+        // store has none either.
         for (key, end) in used {
             let row = stage.row(&key)?;
             let is_missing = row.versions().is_empty();
@@ -83,8 +85,8 @@ impl WindowSweeper<'_> {
         Ok(work)
     }
 
-    /// Returns whether the row of a window has brought new work. `is_used` if it is known to have
-    /// versions.
+    /// Schedules the next step for the lifetime in `row`, and returns true if that is new work.
+    /// `is_used` means that the lifetime is known to have versions.
     fn inspect_window(
         &mut self,
         key: &RowKey,
@@ -112,7 +114,8 @@ impl WindowSweeper<'_> {
         })
     }
 
-    /// Lets an open window without versions wait for its removal. Returns whether that is new.
+    /// Queues an open lifetime without versions for removal. Returns true if the lifetime was newly
+    /// queued.
     fn enqueue_if_unused(
         &mut self,
         key: &RowKey,
@@ -124,7 +127,8 @@ impl WindowSweeper<'_> {
         Ok(is_unused && self.queue().enqueue(key, row, Step::RemoveUnused))
     }
 
-    /// Takes the next steps that are due. `passed_ms` has passed by every wall clock.
+    /// Closes the lifetimes that are due, takes the steps whose barrier has been passed, and sets
+    /// the next barriers. `passed_ms` must have passed on every wall clock.
     pub(crate) fn sweep(
         &mut self,
         hlc: Hlc,
@@ -178,7 +182,8 @@ impl WindowSweeper<'_> {
         &mut self.state.rows.windows
     }
 
-    /// Drops waiting windows that another owner has swept, as it does if only one link is cut.
+    /// Drops waiting lifetimes that another owner has already removed. That happens when a single
+    /// broken link blocks only this vnode's barrier.
     fn forget_removed(
         &mut self,
         awaited: Awaited,
@@ -209,13 +214,15 @@ impl WindowSweeper<'_> {
         let absent = absence.map(|absence| absence.owners.clone());
         let confirmed_at = absence.map_or(Time::NEVER, |absence| absence.confirmed_at);
         let lane = rows.windows.lane(awaited);
-        // A full owner that has found space since its last answer may have fetched an open window.
-        // Once the others have passed the barrier, they only give it the closed one.
+        // An owner with a full disk may have found space since its last reply, and fetched the
+        // lifetime while still open. So its confirmation must be no older than `passed_at`: from
+        // then on, the other owners serve only the closed lifetime.
         owners.have_passed(&lane.barrier, clock, &absent.unwrap_or_default())
             && *lane.passed_at.get_or_insert(now) <= confirmed_at
     }
 
-    /// Closes a window whose turn has come, and lets it wait for a barrier.
+    /// Closes a lifetime that is due, or queues an already closed lifetime for a barrier. A
+    /// lifetime that is not due is queued only if unused.
     fn close(
         &mut self,
         key: &RowKey,
@@ -236,12 +243,13 @@ impl WindowSweeper<'_> {
                     .enqueue(key, &row, Step::RemoveVersions(Vec::new()));
                 Ok(())
             }
-            // The new version makes it due again.
+            // Writing the row makes the lifetime due again, which leads to the arm above.
             Some(end) => self.write_end(key, end.closed(), swept, stage),
             None => self.enqueue_if_unused(key, &row, stage).map(drop),
         }
     }
 
+    /// Carries out `step` after its barrier, if the lifetime's current row still permits the step.
     fn take_step(
         &mut self,
         key: RowKey,
@@ -258,8 +266,8 @@ impl WindowSweeper<'_> {
         if !row.versions().keys().all(|&dot| barrier.contains(dot))
             || (needs_absent && awaited == Awaited::PresentOwners)
         {
-            // It has changed since, or an absent owner was heard. If it is still closed, it begins
-            // again.
+            // The barrier does not count: the row has changed since, or an absent owner may know
+            // the lifetime after all. A lifetime that is still closed starts over.
             if extremum::end(&row).is_some_and(End::is_closed) {
                 self.queue()
                     .enqueue(&key, &row, Step::RemoveVersions(Vec::new()));
@@ -282,7 +290,8 @@ impl WindowSweeper<'_> {
             (Step::RemoveRow, Some(end)) if end.is_closed() => {
                 self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
             }
-            // It was used again while it waited. Without the row its versions would come back.
+            // The lifetime may have been used again while queued. Remove the versions first, or
+            // deleting the row would bring them back.
             (Step::RemoveUnused, Some(end)) if end.is_closed() => {
                 mutant!(RowRemovedBeforeVersions => {
                     return self.take_step(key, Step::RemoveRow, awaited, swept, stage)
@@ -301,7 +310,7 @@ impl WindowSweeper<'_> {
         Ok(())
     }
 
-    /// Removes the versions of a window from the next rows of its key.
+    /// Removes the versions of a lifetime from the next rows of its key.
     fn remove_versions(
         &mut self,
         window: &RowKey,
@@ -327,7 +336,7 @@ impl WindowSweeper<'_> {
         Ok(step.next.map_or(Removal::Done, Removal::Until))
     }
 
-    /// Does a row of its key show something in this window?
+    /// Returns true if any row of the key has data in this lifetime, expired or not.
     fn has_versions(&self, window: &RowKey, stage: &Stage<'_>) -> Result<bool, SourceError> {
         let mut is_found = false;
         let noted = Windows::default();
@@ -363,7 +372,8 @@ impl WindowSweeper<'_> {
         swept: &mut Swept,
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
-        // An event of a share or of a window is otherwise expected to show in its row.
+        // Events of shares and lifetimes are expected to leave a version, so the removal covers its
+        // own dot too.
         dots.insert(self.state.next_dot());
         let removal = Row::delete(Context::of(dots));
         swept
@@ -373,8 +383,8 @@ impl WindowSweeper<'_> {
     }
 }
 
-/// Returns the versions of a row that belong to a window. Resets and cancellations name none, but
-/// the key of their share does.
+/// Returns the dots of the versions in `row` that belong to lifetime `id`. Resets and cancellations
+/// carry no lifetime, so shares are matched by their row key.
 fn versions_in(id: Option<WindowId>, key: &RowKey, row: &Row) -> DotSet {
     if key.window_of_share() == id {
         return row.versions().keys().copied().collect();
@@ -386,8 +396,8 @@ fn versions_in(id: Option<WindowId>, key: &RowKey, row: &Row) -> DotSet {
     of_window.map(|(dot, _)| dot).collect()
 }
 
-/// Was one of these versions also written into a window that is not closed, by a retry at another
-/// coordinator? Its removal would take that alias along.
+/// Returns true if a retry at another coordinator wrote any version in `dots` into a lifetime that
+/// is not closed. Removing the version would remove that alias too.
 fn has_open_alias(
     dots: &DotSet,
     key: &KeyPrefix,
