@@ -1,5 +1,5 @@
-//! A write that two coordinators applied is one version with two aliases: what covers one of them
-//! covers both, in whatever order they arrive.
+//! A write that two coordinators applied is a single version with two aliases. A write that covers
+//! either alias covers both, in any order of arrival.
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, value};
 use ring::NodeId;
 
-/// A write that is applied twice, its removal, another write over it, and its row.
+/// A write to apply twice, the actions that remove and overwrite its version, and the affected row.
 struct Case {
     write: Action,
     remove: Action,
@@ -53,8 +53,8 @@ fn cases() -> [Case; 4] {
     ]
 }
 
-/// A write that the first owner applied and, as a retry, the second. Then a write over the retry at
-/// the second owner, which had not heard of the first try.
+/// The first owner applies a write, and the second owner applies the retry. The second owner then
+/// overwrites the retry without having seen the first try.
 struct History {
     owners: [Owner; 3],
     first: Vec<Change>,
@@ -237,8 +237,9 @@ fn add() -> Action {
     Action::each(Leaf::Element, vec![Bytes::from("e")], &Update::Add)
 }
 
-/// The first owner adds an element twice and tells nobody. The second applies a retry of each
-/// addition, and removes the element after it. Returns the owners and the second first try.
+/// The first owner adds an element twice, without replication. The second owner applies a retry of
+/// each add, and removes the element each time. Returns the owners and the first owner's second
+/// add.
 fn two_first_tries() -> ([Owner; 3], Vec<Change>) {
     let mut owners = NODES.map(Owner::new);
     let none = Context::default();
@@ -252,7 +253,7 @@ fn two_first_tries() -> ([Owner; 3], Vec<Change>) {
 }
 
 #[test]
-fn a_first_try_over_another_is_removed_by_its_owner_when_that_pulls_the_row() {
+fn an_owner_removes_its_chained_first_tries_when_it_pulls_their_deleted_retries() {
     let ([mut first, second, _], _) = two_first_tries();
     first.pull(&second);
     let row = first.row(&key().row(Leaf::Element, b"e"));

@@ -1,4 +1,4 @@
-//! Bounded counters: which node may spend, when, and what becomes of duplicates.
+//! Bounded counters: which node may spend and when, and how duplicates are reverted.
 
 use crate::base::messages::{Bundle, Change, KeyedRow, ReadRows, Selection};
 use crate::base::storage::Stage;
@@ -76,7 +76,7 @@ fn shown(owner: &Owner) -> i128 {
     read.unwrap().unwrap().rows.iter().map(of).sum()
 }
 
-/// Returns what the owner may spend now, as it says when it refuses to spend too much.
+/// Returns the amount that the owner may spend now, taken from the rejection of an excessive spend.
 pub(super) fn available(owner: &mut Owner) -> u64 {
     match change(owner, 99, -1_000) {
         Err(Rejected::Insufficient { available, .. }) => available,
@@ -85,7 +85,7 @@ pub(super) fn available(owner: &mut Owner) -> u64 {
 }
 
 #[test]
-fn a_counter_is_changed_only_after_every_owner_has_told_its_clock() {
+fn a_counter_is_changed_only_after_every_owner_has_reported_its_clock() {
     let mut owners = NODES.map(Owner::new);
     let waits_for = NODES[1];
     for amount in [5, -5] {
@@ -120,7 +120,7 @@ fn a_node_that_lost_its_disk_does_not_spend_rights_twice() {
 }
 
 #[test]
-fn what_was_added_may_be_spent_when_every_owner_holds_it() {
+fn an_add_becomes_spendable_when_every_owner_holds_it() {
     let mut owners = synced();
     let added = change(&mut owners[0], 1, 9).unwrap();
     assert_eq!(available(&mut owners[0]), 0);
@@ -130,7 +130,7 @@ fn what_was_added_may_be_spent_when_every_owner_holds_it() {
     assert_eq!(available(&mut owners[0]), 0);
     owners[2].receive(&added);
     exchange_clocks(&mut owners);
-    // It is still reserved after a restart, and released when its entry is trimmed.
+    // The add is still reserved after a restart, and is released when its entry is trimmed.
     owners[0].restart(8);
     tell_clocks(&mut owners);
     assert_eq!(available(&mut owners[0]), 0);
@@ -194,7 +194,7 @@ fn a_duplicate_spend_is_taken_back_once_by_the_node_that_made_it() {
     assert!(owners[0].cancel_duplicates().is_empty() && owners[2].cancel_duplicates().is_empty());
     assert_eq!(owners[1].cancel_duplicates().len(), 1);
     assert!(owners[1].cancel_duplicates().is_empty());
-    // The node does not do it again after a restart, nor with a new disk.
+    // The node does not refund the spend again after a restart, nor with a new disk.
     pull_all(&mut owners);
     owners[1].restart(8);
     settle(&mut owners);
@@ -206,7 +206,7 @@ fn a_duplicate_spend_is_taken_back_once_by_the_node_that_made_it() {
     assert_eq!(available(&mut owners[1]), 9);
 }
 
-/// Returns owners that have 18, and a spend of 4 that two of them have applied.
+/// Returns owners of a counter at 18, after two owners have applied the same spend of 4.
 fn with_a_duplicate_spend() -> [Owner; 3] {
     let mut owners = synced();
     for (op, owner) in owners[..2].iter_mut().enumerate() {
@@ -281,7 +281,7 @@ fn rights_are_granted_by_a_row_and_spent_where_it_has_arrived() {
     });
     assert_eq!(available(&mut owners[1]), 0);
     owners[1].receive(&[granted]);
-    // It grants half of what it had, since that is more than was asked for.
+    // The first owner grants half of its rights, since that is more than was requested.
     assert_eq!([0, 1].map(|at: usize| available(&mut owners[at])), [5, 4]);
     change(&mut owners[1], 2, -3).unwrap();
     assert_eq!(balance(&owners[1]), 6);
@@ -309,8 +309,8 @@ fn rights_are_evened_out_among_the_reachable_owners() {
     });
     assert_eq!(held(&mut owners), [5, 4, 0]);
     assert!(even_out(&mut owners[0], &NODES[1..2]).is_empty());
-    // The third owner is reachable again. Each of the others grants its part of what it lacks, by
-    // one event.
+    // The third owner is reachable again. Each other owner covers part of the shortfall with a
+    // single event.
     let grants = [0, 1].map(|at: usize| even_out(&mut owners[at], &NODES));
     assert_eq!([1, 1], [0, 1].map(|at: usize| grants[at].len()));
     for grants in &grants {
@@ -322,7 +322,7 @@ fn rights_are_evened_out_among_the_reachable_owners() {
     assert!((0..3).all(|at| even_out(&mut owners[at], &NODES).is_empty()));
 }
 
-/// Lets one owner ask another one for its clock.
+/// Lets `asking` compare its clock with the clock of `answering`.
 fn compare(asking: &mut Owner, answering: &mut Owner, peer: NodeId) {
     let fingerprint = asking.vnode.fingerprint(peer).unwrap();
     let vnode = &mut asking.vnode;
@@ -377,7 +377,7 @@ fn the_first_owner_inherits_the_rights_that_a_node_had_not_spent_when_it_left() 
 }
 
 #[test]
-fn what_was_added_is_released_as_soon_as_every_owner_has_told_that_it_holds_it() {
+fn an_add_is_released_as_soon_as_every_owner_has_confirmed_it() {
     let mut owners = synced();
     let added = change(&mut owners[0], 1, 9).unwrap();
     let release = |owner: &mut Owner| {
@@ -404,7 +404,7 @@ fn what_was_added_is_released_as_soon_as_every_owner_has_told_that_it_holds_it()
 }
 
 #[test]
-fn a_running_total_is_not_entered_without_the_events_that_it_sums_up() {
+fn a_running_total_is_not_applied_without_its_earlier_increments() {
     let mut owners = synced();
     let first = change(&mut owners[0], 1, 5).unwrap();
     let second = change(&mut owners[0], 2, 4).unwrap();
@@ -436,10 +436,10 @@ fn changes_of_an_earlier_incarnation_are_outdated_once_the_next_one_compares_clo
     owners[1].vnode.observe(NODES[0], &fingerprint);
     assert!(owners[1].vnode.are_outdated(&late));
     assert!(owners[1].vnode.is_bundle_outdated(NODES[0], &late_bundle));
-    // A late comparison of the earlier incarnation does not bring it back.
+    // A late fingerprint does not make the earlier incarnation current again.
     owners[1].vnode.observe(NODES[0], &earlier);
     assert!(owners[1].vnode.are_outdated(&late));
-    // The next incarnation may send what the earlier one did, and so may other owners.
+    // The new incarnation and the other owners may still send the same rows.
     assert!(
         !owners[1]
             .vnode

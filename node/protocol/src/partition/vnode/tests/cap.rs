@@ -11,12 +11,12 @@ use crdt::kinds::Leaf;
 use crdt::{Actor, Context, Dot};
 use ring::NodeId;
 
-/// Cuts all that the third owner lacks.
+/// Cuts the events that the third owner lacks.
 fn cut(owner: &mut Owner) {
     cut_for(owner, &NODES[2..]);
 }
 
-/// Cuts all that these owners lack.
+/// Cuts the events that the `lagging` owners lack.
 pub(super) fn cut_for(owner: &mut Owner, lagging: &[NodeId]) {
     owner
         .vnode
@@ -27,7 +27,7 @@ pub(super) fn cut_for(owner: &mut Owner, lagging: &[NodeId]) {
     {}
 }
 
-/// Gives the second owner the writes of the first, and cuts its log.
+/// Replicates the first owner's writes to the second owner, and cuts the first owner's log.
 fn replicate_and_cut(owners: &mut [Owner; 3]) {
     let [first, second, _] = owners;
     second.pull(first);
@@ -50,7 +50,7 @@ fn an_owner_that_lacks_a_removal_is_not_trusted_during_a_full_sync() {
         owners[0].trim();
         lose_the_disk(&mut owners[1]);
         exchange_clocks(&mut owners);
-        // The page without the removed value passes.
+        // The refilling owner applies a page that no longer has the removed value.
         let [source, refilling, stale] = &mut owners;
         refilling.vnode.begin_sync(NODES[0]);
         let (_, sync) = refilling.vnode.next_page().unwrap();

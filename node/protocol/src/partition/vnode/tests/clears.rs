@@ -166,7 +166,8 @@ fn restored() -> ([Owner; 3], Dot) {
     (owners, clear)
 }
 
-/// Has the clear arrived? If so, it must have taken effect.
+/// Returns true if the clear has arrived, and asserts that the elements are gone exactly in that
+/// case.
 fn has_clear(owner: &Owner, clear: Dot) -> bool {
     let is_here = owner.vnode.clock().contains(clear);
     assert_eq!(is_here, elements(owner).is_empty());
@@ -385,7 +386,7 @@ fn with_too_many_clears_in_effect_rows_are_removed_one_by_one_and_in_steps() {
 fn an_alias_of_a_cleared_element_is_removed_too() {
     let [mut one, mut two, _] = owners();
     let first = write(&mut one, 1, add(&["a", "b", "c"]));
-    // A retry of the operation at an owner that did not know of it.
+    // The retry reaches an owner that has not seen the first try.
     let again = write(&mut two, 1, add(&["a", "b", "c"]));
     clear(&mut one, 2);
     two.receive(&first);
@@ -394,7 +395,7 @@ fn an_alias_of_a_cleared_element_is_removed_too() {
 }
 
 #[test]
-fn a_clear_takes_the_alias_of_what_it_covers_before_any_purge() {
+fn a_clear_removes_aliases_of_cleared_versions_before_any_purge() {
     let [mut first, mut second, _] = owners();
     write(&mut first, 1, add(&["a", "b", "c"]));
     let retried = write(&mut second, 1, add(&["a", "b", "c"]));

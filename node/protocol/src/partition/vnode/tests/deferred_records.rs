@@ -1,5 +1,5 @@
-//! A record that only the event log holds does what a stored one does, until its operation is
-//! finished and every owner holds the events durably.
+//! A deferred record, which only the event log holds, works like a stored record until its
+//! operation is finished and every owner holds the events durably.
 
 use super::{
     Action, Change, Command, ID, NODES, Owner, Stage, Table, Time, changes, command, edit,
@@ -16,7 +16,7 @@ fn increment(op: u64) -> Command {
     command(op, edits.to_vec())
 }
 
-/// Applies the first attempt of a client that reports, and returns its deltas.
+/// Applies a first attempt from a client that reports finished operations. Returns the deltas.
 fn first_attempt(owner: &mut Owner, op: u64) -> Vec<Change> {
     let command = Command {
         finished: Some(Finished { start: 1, end: 1 }),
@@ -30,7 +30,7 @@ fn replicate(owner: &mut Owner, changes: &[Change]) {
     owner.commit(|vnode, stage, _| vnode.receive_write(at, changes, true, stage).unwrap());
 }
 
-/// Three owners that all have these operations.
+/// Three owners that have all applied the operations `1..=operations`.
 fn owners_with(operations: u64) -> [Owner; 3] {
     let mut owners = NODES.map(Owner::new);
     for op in 1..=operations {
@@ -41,7 +41,8 @@ fn owners_with(operations: u64) -> [Owner; 3] {
     owners
 }
 
-/// Tells an owner that the operations before `end` are finished. Returns how many it has freed.
+/// Tells an owner that the operations before `end` are finished. Returns the number of records
+/// freed.
 fn report(owner: &mut Owner, end: u64) -> usize {
     let mut reports = FinishedReports::default();
     reports.handle_report(op_id(end), Finished { start: 1, end }, Time::default());

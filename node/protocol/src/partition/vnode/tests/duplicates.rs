@@ -38,8 +38,8 @@ fn counts(owner: &Owner) -> (i128, i128) {
 #[test]
 fn each_increment_of_a_duplicate_operation_is_cancelled_once() {
     let mut owners = NODES.map(Owner::new);
-    // The second owner has counted before, so the places in the spans tell which dots belong
-    // together, and not the counters of the dots.
+    // An earlier write offsets the second owner's dots. So duplicates must be matched by position
+    // in the span, not by dot counter.
     owners[1].run(&of_a_map(9)).unwrap();
     for owner in &mut owners[..2] {
         assert_eq!(changes(&owner.run(&of_a_map(1)).unwrap()).len(), 3);
@@ -123,7 +123,7 @@ fn a_duplicate_is_cancelled_after_a_restart_too() {
 }
 
 #[test]
-fn a_repeated_write_returns_no_state_that_lacks_what_was_heard() {
+fn a_repeated_write_reads_back_only_after_pulling_the_events_of_its_clock_query() {
     let [mut first, second, _] = applied_twice();
     let mut repeated = command(1, vec![edit(&[], Action::Increment(5))]);
     repeated.read_back = Some(Box::new(Selection::Key(key())));

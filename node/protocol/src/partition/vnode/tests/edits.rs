@@ -131,7 +131,7 @@ fn of_several_raises_in_one_command_the_greatest_counts() {
             let [change] = changes(&written) else {
                 panic!("{written:?}")
             };
-            // The event itself holds what is acknowledged.
+            // The delta itself carries the acknowledged value.
             assert_eq!(extremum::max(&change.delta), Ok(Some(9)));
             let row = owner.row(&key().row(Leaf::Max, b""));
             assert_eq!(extremum::max(&row), Ok(before.max(Some(9))));
@@ -204,7 +204,7 @@ fn an_offer_that_changes_nothing_is_written_to_survive_a_concurrent_delete() {
 }
 
 #[test]
-fn a_restore_lowers_a_maximum_at_an_owner_that_has_not_heard_of_its_delete() {
+fn a_restore_lowers_a_maximum_at_an_owner_that_has_not_seen_its_delete() {
     let mut owners = NODES.map(Owner::new);
     let offer = |to| Action::one(Leaf::Max, Update::Offer(to));
     let mut read = owners[0].write(1, &Context::default(), offer(9)).unwrap();
@@ -273,7 +273,8 @@ fn clearing_a_map_resets_its_counters_and_leaves_concurrent_changes() {
     let mut owners = NODES.map(Owner::new);
     owners[0].run(&map(1)).unwrap();
     pull_all(&mut owners);
-    // The first two owners count on, and the second adds, while the third clears what it has seen.
+    // The first two owners increment again and the second adds an element, while the third clears
+    // the map concurrently.
     let likes = command(2, vec![edit(&["likes"], Action::Increment(2))]);
     owners[0].run(&likes).unwrap();
     let views = edit(&["more", "views"], Action::Increment(3));

@@ -1,4 +1,4 @@
-//! Expired versions: their disk space is freed, and nothing that they had overwritten comes back.
+//! Expired versions free their disk space, and overwritten versions never come back.
 
 use bytes::Bytes;
 
@@ -94,7 +94,6 @@ fn a_retry_at_another_coordinator_expires_when_the_first_try_does() {
     assert_eq!(ends, [Some(EXPIRY_MS); 2]);
 }
 
-/// Expiry | a value that expires over an older one | none of them after the expiry |
 #[test]
 fn a_version_that_an_expired_one_had_overwritten_does_not_come_back() {
     let mut a = Owner::new(NodeId(1));
@@ -102,7 +101,7 @@ fn a_version_that_an_expired_one_had_overwritten_does_not_come_back() {
     let old = a.write(2, &Context::default(), put("old")).unwrap();
     let new = over(&old.contexts[0], with_ttl(1, 1_000, put("new")));
     let new = a.run(&new).unwrap();
-    // The newer version arrives first, expires and is removed before the older one arrives.
+    // The newer version arrives, expires and is removed before the older version arrives.
     b.receive(changes(&new));
     assert_eq!(sweep(&mut b, EXPIRY_MS + GRACE_MS), 1);
     let kept = value_row(&b);
@@ -120,7 +119,7 @@ fn the_dot_of_an_expired_version_stays_in_the_context_until_the_clock_explains_i
     let beside = a.write(2, &Context::default(), add("e")).unwrap();
     let ending = a.run(&with_ttl(1, 1_000, put("a"))).unwrap();
     let dot = changes(&ending)[0].event.dot;
-    // The dot is beyond a gap in the clock, so the clock does not explain that the version is gone.
+    // The dot is above a gap in the clock, so only the row's context can record the removal.
     b.receive(changes(&ending));
     assert_eq!(sweep(&mut b, EXPIRY_MS + GRACE_MS), 1);
     let row = value_row(&b);
@@ -166,7 +165,7 @@ fn an_owner_that_still_has_an_expired_version_does_not_bring_it_back() {
     assert_eq!(owners[2].values(), ["b"]);
 }
 
-/// Expiry | an element that expires, then the same element without expiry | it stays |
+/// An expiring element stays if added again without a time to live.
 #[test]
 fn elements_expire_one_by_one() {
     let mut owner = Owner::new(NodeId(1));
@@ -259,7 +258,6 @@ fn every_kind_with_a_time_to_live_expires() {
     }
 }
 
-/// Expiry | a value that expires beside a sibling | the sibling stays |
 #[test]
 fn of_two_siblings_only_the_expired_one_is_removed() {
     let mut owners = NODES.map(Owner::new);
@@ -306,7 +304,7 @@ fn a_sweep_takes_more_steps_for_large_rows() {
 }
 
 #[test]
-fn a_row_with_a_lasting_sibling_loses_that_context_too() {
+fn a_sweep_strips_the_context_of_a_row_with_a_surviving_sibling() {
     let [mut a, mut b] = [NodeId(1), NodeId(2)].map(Owner::new);
     let add = Action::each(Leaf::Element, vec![Bytes::new()], &Update::Add);
     let in_gap = a.write(2, &Context::default(), add).unwrap();

@@ -31,7 +31,7 @@ pub(crate) fn trimmed() -> [Owner; 3] {
     owners
 }
 
-/// Replaces an owner by one with an empty disk.
+/// Restarts an owner on an empty disk.
 pub(crate) fn lose_the_disk(owner: &mut Owner) {
     let node = NodeId(owner.vnode.actor().node);
     let limits = owner.limits.clone();
@@ -82,7 +82,7 @@ fn a_full_sync_brings_records_so_that_retries_are_recognised() {
     let none = Context::default();
     let again = owner.write(1, &none, Action::Increment(5)).unwrap();
     assert!(again.repeated);
-    // The log entry is trimmed, and no owner has told this one yet that it holds the event.
+    // The log entry is trimmed, and no peer has reported holding the event yet.
     assert_eq!(again.sending, Sending::Held(Vec::new()));
     let reused = owner.write(1, &none, Action::Increment(6));
     assert_eq!(reused, Err(Rejected::OperationReused));
@@ -92,7 +92,7 @@ fn a_full_sync_brings_records_so_that_retries_are_recognised() {
 }
 
 #[test]
-fn a_full_sync_by_pages_of_one_row_or_record_brings_the_same() {
+fn a_full_sync_with_minimal_pages_copies_all_rows_and_records() {
     let mut owners = trimmed();
     lose_the_disk(&mut owners[1]);
     let (from, owner) = owners.split_at_mut(1);
@@ -157,7 +157,7 @@ fn a_version_whose_event_is_trimmed_brings_its_record() {
 }
 
 #[test]
-fn what_the_source_has_twice_counts_once_after_a_sync() {
+fn a_duplicate_increment_at_the_source_counts_once_after_a_sync() {
     let mut owners = NODES.map(Owner::new);
     for owner in &mut owners[..2] {
         let increment = Action::Increment(5);
@@ -175,7 +175,7 @@ fn what_the_source_has_twice_counts_once_after_a_sync() {
 }
 
 #[test]
-fn a_first_try_goes_in_a_sync_whose_source_has_deleted_its_retry() {
+fn a_first_try_is_removed_by_a_sync_whose_source_has_deleted_its_retry() {
     let [mut source, _, mut owner] = NODES.map(Owner::new);
     let none = Context::default();
     owner.write(1, &none, put("login")).unwrap();

@@ -29,7 +29,7 @@ fn share_of(owner: &Owner) -> RowKey {
     key().share(&path(&[]), owner.vnode.actor())
 }
 
-/// All owners pull, compare clocks and trim, as often as it takes. Returns how many shares they
+/// Runs three rounds of pulling, comparing clocks and trimming. Returns the number of shares
 /// removed.
 fn rest(owners: &mut [Owner]) -> usize {
     let mut removed = 0;
@@ -44,8 +44,8 @@ fn rest(owners: &mut [Owner]) -> usize {
     removed
 }
 
-/// The first owner has counted 31, the second has reset it, and all have both. Returns the removal
-/// of the share, which only the first owner has.
+/// The first owner counts to 31, the second resets the counter, and all owners pull both changes.
+/// Returns the removal of the share, which only the first owner has.
 fn removed(owners: &mut [Owner]) -> Vec<Change> {
     count(&mut owners[0], 1, 25).unwrap();
     count(&mut owners[0], 2, 6).unwrap();
@@ -159,7 +159,7 @@ fn an_increment_after_the_removal_of_its_share_counts_in_whatever_order_they_arr
     let share = share_of(&owners[0]);
     let [one, two, three] = owners.each_ref().map(|owner| owner.row(&share));
     assert!(one.versions() == two.versions() && two.versions() == three.versions());
-    // The same without the removal, which is lost with the disk of the first owner.
+    // Repeat without delivering the removal, as if the first owner's disk were lost.
     let mut owners = NODES.map(Owner::new);
     removed(&mut owners);
     let next = count(&mut owners[0], 4, 5).unwrap();
@@ -170,7 +170,7 @@ fn an_increment_after_the_removal_of_its_share_counts_in_whatever_order_they_arr
 }
 
 #[test]
-fn an_owner_that_missed_all_of_it_agrees() {
+fn a_refilled_owner_agrees_on_a_share_that_was_removed_and_incremented_again() {
     let mut owners = NODES.map(Owner::new);
     removed(&mut owners);
     count(&mut owners[0], 4, 5).unwrap();
@@ -184,8 +184,7 @@ fn an_owner_that_missed_all_of_it_agrees() {
     assert_eq!(values(&owners), [5, 5, 5]);
 }
 
-/// The third owner gets back a disk from before the reset, and then a retry that it has to
-/// cancel.
+/// The third owner is restored from before the reset, and then receives a duplicate to cancel.
 #[test]
 fn events_from_an_old_disk_show_nothing_in_a_removed_share() {
     let mut owners = NODES.map(Owner::new);
@@ -218,7 +217,7 @@ fn events_from_an_old_disk_show_nothing_in_a_removed_share() {
         owner.receive(changes(&reset));
         assert_eq!(owner.counter(), 0);
     }
-    // The first owner counts on.
+    // The first owner increments again.
     let next = count(&mut owners[0], 5, 5).unwrap();
     owners[1].receive(changes(&next));
     assert_eq!(values(&owners[..2]), [5, 5]);

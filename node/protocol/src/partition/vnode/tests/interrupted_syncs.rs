@@ -1,4 +1,4 @@
-//! Full syncs that are interrupted: they continue, begin again, or are given up.
+//! An interrupted full sync resumes, restarts, or is abandoned.
 
 use crate::base::messages::{Bundle, Cursor, KeyedRow};
 use crate::base::storage::{Stage, Table};
@@ -13,7 +13,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
-/// Brings the next page of a full sync from the owner that is asked for it.
+/// Fetches and applies the next page of a full sync. Returns the cursor at which the page began.
 fn next_page(owners: &mut [Owner; 3], owner: usize) -> Option<Cursor> {
     let (source, sync) = owners[owner].vnode.next_page()?;
     let from = owners
@@ -26,8 +26,8 @@ fn next_page(owners: &mut [Owner; 3], owner: usize) -> Option<Cursor> {
     Some(page.from)
 }
 
-/// Owners whose pages hold one row or record. The second one has lost its disk, and has received
-/// one page from the first one.
+/// Owners whose pages hold a single row or record. The second owner has lost its disk, and has
+/// received the first page from the first owner.
 fn first_page() -> ([Owner; 3], Cursor) {
     let mut owners = trimmed();
     lose_the_disk(&mut owners[1]);
@@ -57,7 +57,7 @@ fn assert_is_complete(owners: &[Owner; 3]) {
 }
 
 #[test]
-fn a_full_sync_goes_on_after_the_end_of_either_process() {
+fn a_full_sync_resumes_after_either_side_restarts() {
     let (mut owners, _) = first_page();
     let undisturbed = remaining_pages(&mut owners);
     assert_is_complete(&owners);
@@ -70,7 +70,7 @@ fn a_full_sync_goes_on_after_the_end_of_either_process() {
     );
     exchange_clocks(&mut owners);
     assert_eq!(next_page(&mut owners, 1), Some(reached));
-    // What this incarnation sends may come from another disk.
+    // The restarted source may run on another disk, so its page interrupts the sync.
     owners[0].restart(8);
     next_page(&mut owners, 1);
     assert!(owners[1].vnode.next_page().is_none());
@@ -80,7 +80,7 @@ fn a_full_sync_goes_on_after_the_end_of_either_process() {
 }
 
 #[test]
-fn another_owner_goes_on_with_a_full_sync_whose_source_is_gone() {
+fn another_owner_continues_a_full_sync_whose_source_is_gone() {
     let (mut owners, reached) = first_page();
     owners[1].vnode.interrupt_sync();
     lose_the_disk(&mut owners[0]);
@@ -93,7 +93,7 @@ fn another_owner_goes_on_with_a_full_sync_whose_source_is_gone() {
 }
 
 #[test]
-fn a_full_sync_that_no_owner_can_go_on_with_begins_again() {
+fn a_full_sync_that_no_owner_can_continue_restarts() {
     let (mut owners, _) = first_page();
     owners[1].vnode.interrupt_sync();
     lose_the_disk(&mut owners[0]);
@@ -174,8 +174,8 @@ fn the_clock_gets_the_events_of_a_full_sync_at_its_end_and_no_row_is_written_twi
     assert!(owners[1].row(&row).context().is_empty());
 }
 
-/// Three owners of a value that was overwritten and whose events were trimmed. The second one has
-/// lost its disk then, and the third one has been restored from before the second value.
+/// Three owners of an overwritten value whose events were trimmed. The second owner has since lost
+/// its disk, and the third was restored from before the overwrite.
 fn restored() -> [Owner; 3] {
     let mut owners = NODES.map(Owner::new);
     let old = owners[0].write(1, &Context::default(), put("old")).unwrap();
@@ -195,7 +195,7 @@ fn restored() -> [Owner; 3] {
 }
 
 #[test]
-fn what_a_row_had_overwritten_does_not_return_after_a_full_sync_is_given_up() {
+fn an_overwritten_version_does_not_return_after_a_full_sync_is_abandoned() {
     let [mut source, mut owner, mut other] = restored();
     sync_first_page(&mut owner, &source);
     assert_eq!(owner.values(), ["new"]);
@@ -208,7 +208,7 @@ fn what_a_row_had_overwritten_does_not_return_after_a_full_sync_is_given_up() {
 }
 
 #[test]
-fn a_row_that_is_sent_on_during_a_full_sync_says_what_it_has_overwritten() {
+fn a_row_forwarded_during_a_full_sync_carries_its_context() {
     let mut owners = restored();
     owners[1].vnode.begin_sync(NODES[0]);
     assert_eq!(next_page(&mut owners, 1), Some(Cursor::Rows));
@@ -219,7 +219,7 @@ fn a_row_that_is_sent_on_during_a_full_sync_says_what_it_has_overwritten() {
 }
 
 #[test]
-fn an_owner_sends_too_early_after_a_restart_until_it_has_told_its_clock() {
+fn a_restarted_owner_is_not_trusted_during_a_sync_until_it_reports_its_clock() {
     let (mut owners, _) = first_page();
     exchange_clocks(&mut owners);
     let deleted = Dot::new(owners[0].vnode.actor(), 2);

@@ -1,4 +1,4 @@
-//! Operations on many large values do not hold all of them in memory.
+//! Operations on many large values do not hold all the values in memory.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crdt::kinds::Leaf;
 const FIELDS: [&str; 5] = ["a", "b", "c", "d", "e"];
 const VALUE: usize = 100_000;
 
-/// Returns an owner with a map of large values, and the context of all of them.
+/// Returns an owner with a map of large values, and a context that covers the whole map.
 fn with_large_map() -> (Owner, Context) {
     let mut owner = Owner::new(NODES[0]);
     let value = Bytes::from(vec![7; VALUE]);

@@ -11,7 +11,7 @@ use common::time::Time;
 use crdt::Hlc;
 use crdt::dots::DotSet;
 
-/// Lets one owner compare its clock with that of another.
+/// Lets the owner at index `asking` compare clocks with the owner at index `answering`.
 fn compare(owners: &mut [Owner; 3], (asking, answering): (usize, usize)) {
     let peer = NODES[answering];
     let fingerprint = owners[asking].vnode.fingerprint(peer).unwrap();
@@ -30,7 +30,7 @@ fn pull(owners: &mut [Owner; 3], (asking, from): (usize, usize)) {
     owners[asking] = pulling;
 }
 
-/// Pulls one event, and what must come with it.
+/// Pulls a single event with its dependencies.
 fn pull_one(owners: &mut [Owner; 3], (asking, from): (usize, usize), change: &Change) {
     let mut want = DotSet::default();
     want.insert(change.event.dot);
@@ -49,7 +49,7 @@ fn pull_one(owners: &mut [Owner; 3], (asking, from): (usize, usize), change: &Ch
     owners[asking].commit(|vnode, stage, _| vnode.absorb(Hlc::at(2_000), &bundle, stage).unwrap());
 }
 
-/// Long after the retry window: cancels what counts twice, and then removes all expired records.
+/// Cancels duplicates, and then sweeps the records as if the retry window were long over.
 fn sweep(owner: &mut Owner) {
     owner.cancel_duplicates();
     owner.sweep_records_after(60);
@@ -59,10 +59,11 @@ fn all_available(owners: &mut [Owner; 3]) -> u64 {
     owners.iter_mut().map(available).sum()
 }
 
-/// The first owner has a new disk with the second owner's add, and not yet its own duplicate of it.
-/// Only the third owner has that, and it reported its clock before.
+/// The first owner's new disk has the second owner's add, but not yet the first owner's own
+/// duplicate. Only the third owner has the duplicate, which arrived after that owner reported its
+/// clock.
 #[test]
-fn what_was_added_waits_for_owners_that_have_lost_a_duplicate_of_it() {
+fn an_add_stays_reserved_while_an_owner_may_have_lost_a_duplicate() {
     let mut owners = synced();
     let copy = change(&mut owners[0], 1, 9).unwrap();
     let added = change(&mut owners[1], 1, 9).unwrap();
@@ -82,8 +83,8 @@ fn what_was_added_waits_for_owners_that_have_lost_a_duplicate_of_it() {
     assert_eq!(all_available(&mut owners), 9);
 }
 
-/// Other owners know that the second owner's add is a duplicate, perhaps only one of them, and its
-/// entry is trimmed. The second owner loses its disk when records of that age have expired.
+/// At least one other owner knows that the second owner's add is a duplicate, and has trimmed the
+/// add's entry. The second owner loses its disk when records of that age have expired.
 #[test]
 fn an_owner_with_a_new_disk_learns_of_its_duplicates_however_late() {
     for (has_heard, third_has_heard) in [(false, true), (true, true), (false, false)] {

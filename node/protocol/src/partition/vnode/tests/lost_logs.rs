@@ -1,4 +1,4 @@
-//! A store that has lost batches, because one of the logs of its engine is gone.
+//! A store that has lost batches, because a write-ahead log is missing.
 
 use crate::partition::vnode::tests::{
     NODES, Owner, changes, exchange_clocks, pull_all, put, tell_clocks,
@@ -16,7 +16,7 @@ fn write(owners: &mut [Owner; 3], op: u64, value: &'static str) -> Dot {
 }
 
 #[test]
-fn what_a_lost_log_held_is_pulled_from_other_owners() {
+fn events_of_a_lost_write_ahead_log_are_pulled_from_other_owners() {
     let mut owners = NODES.map(Owner::new);
     write(&mut owners, 1, "earlier");
     exchange_clocks(&mut owners);

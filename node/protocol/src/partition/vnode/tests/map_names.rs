@@ -31,7 +31,7 @@ fn shown(owner: &Owner, map: &[String]) -> Selected {
     })
 }
 
-/// Returns how many names are there by these rows.
+/// Counts the distinct names in the selected rows.
 fn count(selected: &Selected, depth: usize) -> u64 {
     let rows = selected.rows.iter();
     let names: BTreeSet<_> = rows

@@ -46,13 +46,14 @@ pub(crate) fn sync_first_page(owner: &mut Owner, from: &Owner) {
     for unreachable in NODES {
         owner.vnode.handle_unreachable(unreachable);
     }
-    // The sync would wait for those owners, until a pull shows that it keeps events out.
+    // The sync would wait for the unreachable owners, until a pull shows that waiting blocks other
+    // events.
     owner.vnode.begin_sync(node_of(from));
     owner.add_contexts();
 }
 
-/// Lets the owners compare clocks, pull and sync until they are equal. Returns how many
-/// no-ops they made.
+/// Lets the owners compare clocks, pull and sync until their clocks are equal. Returns the number
+/// of no-ops created.
 fn converge(owners: &mut [Owner; 3]) -> usize {
     let mut no_ops = 0;
     for _ in 0..4 {

@@ -140,7 +140,8 @@ impl Owner {
         self.run(&command)
     }
 
-    /// Applies a command. Its stamp is 1 s and as many milliseconds as its operation id says.
+    /// Applies a command at 1 s plus a millisecond for each unit of the operation's sequence
+    /// number.
     fn run(&mut self, command: &Command) -> Result<Written, Rejected> {
         let hlc = Hlc::at(1_000 + command.operation.sequence);
         let conditions = self.conditions.clone();
@@ -187,13 +188,13 @@ impl Owner {
         }
     }
 
-    /// Cancels what still counts twice.
+    /// Cancels the increments that still count twice.
     fn cancel_duplicates(&mut self) -> Vec<Change> {
         let at = Hlc::at(3_000);
         self.commit(|vnode, stage, _| vnode.cancel_duplicates(at, stage).unwrap())
     }
 
-    /// Looks for expired records when all are so old. Returns how many it has removed.
+    /// Sweeps the records as if all were `minutes` old. Returns the number of records removed.
     fn sweep_records_after(&mut self, minutes: u64) -> usize {
         let now = Time::at(std::time::Duration::from_secs(60 * minutes));
         self.commit(|vnode, stage, limits| {
@@ -320,7 +321,7 @@ fn edit(names: &[&'static str], action: Action) -> FieldEdit {
     }
 }
 
-/// A command that changes one key, with the digest of what it asks.
+/// A command that changes a single key.
 fn command(op: u64, edits: Vec<FieldEdit>) -> Command {
     batch(op, vec![(key(), edits)])
 }

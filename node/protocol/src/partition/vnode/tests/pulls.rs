@@ -54,7 +54,7 @@ fn a_pull_of_one_old_operation_does_not_bring_the_later_ones_that_the_asker_has(
 }
 
 #[test]
-fn operations_that_lead_from_one_to_the_next_are_pulled_in_messages_that_can_be_sent() {
+fn a_chain_of_overlapping_operations_is_pulled_within_the_message_limit() {
     let [mut donor, mut lagging, _] = NODES.map(Owner::new);
     let value = Bytes::from(vec![7; 100_000]);
     let put = |at: u8| (key_of(&[at]), vec![edit(&[], Action::Put(value.clone()))]);

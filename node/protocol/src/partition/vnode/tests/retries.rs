@@ -29,7 +29,7 @@ fn a_retried_put_is_one_version_and_the_other_owners_confirm_it_again() {
 }
 
 #[test]
-fn what_a_peer_held_before_it_restarted_does_not_count() {
+fn the_durable_clock_of_a_peer_does_not_count_after_its_restart() {
     let mut owners = NODES.map(Owner::new);
     let none = Context::default();
     owners[0].write(1, &none, put("a")).unwrap();
@@ -53,7 +53,7 @@ fn what_a_peer_held_before_it_restarted_does_not_count() {
     // The answer that the earlier incarnation sent arrives only now.
     one.vnode.handle_difference(Time::default(), NODES[1], late);
     assert_eq!(holders(one), Sending::Held(vec![NODES[2]]));
-    // What the new incarnation tells counts.
+    // The clock that the new incarnation reports does count.
     sync(two, one);
     exchange_clocks(&mut owners);
     assert_eq!(holders(&mut owners[0]), Sending::Held(NODES[1..].to_vec()));
@@ -129,7 +129,7 @@ fn an_operation_is_refused_after_the_retry_window() {
     assert_eq!(refused, Err(Rejected::TooLate { window_ms: 900_000 }));
 }
 
-/// A change of every sort. Some come with another change that must go before them.
+/// Returns every kind of action, each paired with any action that must run first.
 fn changes_of_all_sorts() -> Vec<(Option<Action>, Action)> {
     let e = || vec![Bytes::from("e"), Bytes::from("f")];
     let add = |leaf| Action::each(leaf, e(), &Update::Add);
@@ -187,7 +187,7 @@ fn other(action: &Action) -> Action {
 fn every_coordinator_notices_an_operation_id_that_is_reused_for_another_change() {
     for (before, first) in changes_of_all_sorts() {
         let mut owners = NODES.map(Owner::new);
-        // Bounded counters accept changes only when every owner was heard.
+        // Bounded counters accept changes only after every owner has reported its clock.
         tell_clocks(&mut owners);
         let [mut a, mut b, mut c] = owners;
         let none = Context::default();
@@ -230,7 +230,7 @@ fn a_write_that_changes_nothing_leaves_no_record() {
 }
 
 #[test]
-fn a_share_is_entered_if_its_earlier_increments_are_here_whatever_else_is_missing() {
+fn a_share_is_applied_if_its_earlier_increments_are_here_whatever_else_is_missing() {
     let mut one = Owner::new(NODES[0]);
     let mut two = Owner::new(NODES[1]);
     let both = |op| {
@@ -258,7 +258,7 @@ fn an_operation_is_recognised_after_hours_if_an_owner_was_away_with_a_copy() {
         let add = Action::Increment(5);
         owner.write(1, &Context::default(), add).unwrap();
     }
-    // The second coordinator fails before anybody hears of its copy.
+    // The second coordinator fails before replicating its copy.
     let (first, others) = owners.split_at_mut(1);
     others[1].pull(&first[0]);
     for owner in &mut owners {

@@ -1,5 +1,6 @@
-//! An add or an assignment overwrites what its coordinator has. So a duplicate of a write may stand
-//! for what others wrote, which must not go when another duplicate is removed.
+//! An add or an assignment overwrites the versions at its coordinator. So a duplicate of a write
+//! may have replaced other clients' writes, which must not be lost when another duplicate is
+//! removed.
 
 use bytes::Bytes;
 
@@ -41,7 +42,7 @@ fn count(owner: &Owner, row: &RowKey) -> usize {
     owner.row(row).versions().len()
 }
 
-/// Lets the owners pull until nothing is left, removals of aliases too. Then each shows this many
+/// Replicates everything, including removals of aliases, and asserts that each owner has `versions`
 /// versions.
 fn end_with(mut owners: [Owner; 3], row: &RowKey, versions: usize) {
     (0..2).for_each(|_| pull_all(&mut owners));
@@ -50,9 +51,8 @@ fn end_with(mut owners: [Owner; 3], row: &RowKey, versions: usize) {
     }
 }
 
-/// Two writers write the same. The first writer's retry reaches an owner that has heard of the
-/// second writer alone. So each duplicate overwrites the other operation, and nobody has removed
-/// anything.
+/// Two clients write the same value. The first client's retry reaches an owner that has seen only
+/// the second write. So each operation overwrites the other, although nobody has removed anything.
 #[test]
 fn a_version_that_only_other_writes_have_overwritten_stays() {
     for age_ms in [0, 1_000] {
@@ -70,7 +70,7 @@ fn a_version_that_only_other_writes_have_overwritten_stays() {
 /// The first duplicate overwrote a version of the third writer. The second duplicate did not, and
 /// is removed.
 #[test]
-fn what_one_duplicate_alone_overwrote_does_not_go_with_the_other() {
+fn a_duplicate_that_alone_overwrote_a_version_survives_the_removal_of_the_other() {
     for (put, remove, row) in cases() {
         let mut owners = NODES.map(Owner::new);
         write(&mut owners[0], 3, 0, put.clone());
@@ -82,9 +82,10 @@ fn what_one_duplicate_alone_overwrote_does_not_go_with_the_other() {
     }
 }
 
-/// The same, but the removal of the second duplicate has also removed what the first one overwrote.
+/// Only the first duplicate overwrote the third writer's version, but the removal of the second
+/// duplicate covers that version too.
 #[test]
-fn a_duplicate_goes_with_the_other_if_what_it_overwrote_is_gone_anyway() {
+fn both_duplicates_are_removed_if_the_removal_covers_the_overwritten_version() {
     for (put, remove, row) in cases() {
         let mut owners = NODES.map(Owner::new);
         let third = write(&mut owners[0], 3, 0, put.clone());
@@ -97,9 +98,8 @@ fn a_duplicate_goes_with_the_other_if_what_it_overwrote_is_gone_anyway() {
     }
 }
 
-/// Both duplicates overwrote the same version: then each goes with the other.
 #[test]
-fn duplicates_that_overwrote_the_same_go_together() {
+fn duplicates_that_overwrote_the_same_version_are_removed_together() {
     for (put, remove, row) in cases() {
         let mut owners = NODES.map(Owner::new);
         let third = write(&mut owners[0], 3, 0, put.clone());
@@ -115,8 +115,8 @@ fn duplicates_that_overwrote_the_same_go_together() {
     }
 }
 
-/// A retry stands beside what was assigned since its first try, and goes when the first try
-/// arrives.
+/// A retry becomes a sibling of values assigned since its first try, and is removed when the first
+/// try arrives.
 #[test]
 fn a_retry_does_not_win_over_an_assignment_that_has_overwritten_its_first_try() {
     let mut owners = NODES.map(Owner::new);
@@ -133,7 +133,7 @@ fn a_retry_does_not_win_over_an_assignment_that_has_overwritten_its_first_try() 
     }
 }
 
-/// The next write that is no retry overwrites all of them.
+/// The next write that is not a retry overwrites all siblings.
 #[test]
 fn retries_leave_a_bounded_number_of_siblings() {
     let mut owner = Owner::new(NODES[0]);
@@ -146,8 +146,8 @@ fn retries_leave_a_bounded_number_of_siblings() {
     assert_eq!(count(&owner, &row), 1);
 }
 
-/// A client that continues from the answer to a retry overwrites what the retry left standing, as
-/// after a first try.
+/// The context in the answer to a retry covers the siblings that the retry kept. The client's next
+/// write then has the same effect as after a first try.
 #[test]
 fn a_removal_after_a_retry_also_removes_its_siblings() {
     for (put, remove, row) in cases() {
@@ -166,7 +166,7 @@ fn a_removal_after_a_retry_also_removes_its_siblings() {
 
 /// The older version could have the timestamp of a fast clock, and would then win.
 #[test]
-fn a_retry_overwrites_what_its_client_has_seen() {
+fn a_retry_overwrites_the_versions_that_its_client_has_seen() {
     for (put, _, row) in cases() {
         let mut owner = Owner::new(NODES[0]);
         let seen = write(&mut owner, 1, 0, put.clone());
@@ -178,7 +178,7 @@ fn a_retry_overwrites_what_its_client_has_seen() {
     }
 }
 
-/// An offer includes what it overwrites: a retry has nothing to leave standing.
+/// An offer subsumes the overwritten values, so a retry need not keep siblings.
 #[test]
 fn a_retried_offer_leaves_no_siblings() {
     let mut owner = Owner::new(NODES[0]);
@@ -190,9 +190,9 @@ fn a_retried_offer_leaves_no_siblings() {
     }
 }
 
-/// What an expiring version overwrote does not reappear when it expires.
+/// An older sibling would otherwise reappear when the retry expires.
 #[test]
-fn a_retry_that_expires_overwrites_what_is_older() {
+fn an_expiring_retry_overwrites_older_versions() {
     let mut owner = Owner::new(NODES[0]);
     let row = key().row(Leaf::Register, b"");
     write(&mut owner, 1, 0, assign("older"));

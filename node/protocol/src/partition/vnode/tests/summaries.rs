@@ -1,4 +1,4 @@
-//! A start with a summary reads little, and finds what a start without one finds.
+//! Recovery with a summary reads few entries, and yields the same state as a full scan.
 
 use std::cell::Cell;
 
@@ -60,7 +60,7 @@ fn a_start_reads_only_the_entries_after_the_summary() {
 }
 
 #[test]
-fn retries_are_recognised_after_it_and_the_first_pass_counts_the_records() {
+fn retries_are_recognised_after_a_summary_and_the_first_pass_counts_the_records() {
     let mut owner = Owner::new(NODES[0]);
     increment(&mut owner, 1..1_001);
     summarise(&mut owner);
@@ -83,7 +83,8 @@ fn a_summary_names_only_durable_events() {
     owner.vnode.handle_synced();
     let durable = (owner.disk.0.clone(), owner.vnode.clock().clone());
     increment(&mut owner, 6..9);
-    // The batches of these three are lost, and the later one with the summary is not.
+    // The batches of these three increments are lost, but the later batch with the summary
+    // survives.
     owner.disk.0 = durable.0;
     owner.commit(|vnode, stage, _| {
         vnode
@@ -95,7 +96,7 @@ fn a_summary_names_only_durable_events() {
 }
 
 #[test]
-fn an_add_stays_reserved() {
+fn an_add_stays_reserved_after_recovery_from_a_summary() {
     assert_catches(Mutant::SummaryForgetsReserved, || {
         let mut owners = NODES.map(Owner::new);
         exchange_clocks(&mut owners);
