@@ -1,4 +1,4 @@
-//! Absorbing whole rows of another owner, which come with their events in a [`Bundle`].
+//! Merges whole rows from another owner, which arrive with their events in a [`Bundle`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,13 @@ use crdt::kinds::Leaf;
 use crdt::{Context, Hlc, Row};
 
 impl Vnode {
-    /// Joins the rows of a bundle and then adds their events to the clock: the end of every pull.
-    /// Returns the events that this vnode makes itself in consequence, because of duplicates.
+    /// Completes a pull: joins the rows of a bundle, and then adds their events to the clock.
+    /// Returns the follow-up events that this vnode creates to remove aliases and cancel duplicate
+    /// increments.
     ///
-    /// A row that brings nothing new is skipped. All its events that this vnode may lack come with
-    /// it, so it has nothing else to say. Joined all the same, it would leave a context behind that
-    /// no entry of the event log settles.
+    /// A row with neither a new event nor a new version is skipped. Rows travel with all of their
+    /// events that this vnode may lack, so such a row has no new information. A join would only
+    /// leave a context behind that no log entry settles.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -36,7 +37,7 @@ impl Vnode {
     }
 }
 
-/// Takes whole rows into a vnode: those of pulls here, and those of full syncs in `full_sync.rs`.
+/// Merges whole rows into a vnode. This file handles pulls, and `full_sync.rs` handles full syncs.
 pub(super) struct Absorber<'a> {
     pub(super) state: &'a mut State,
     pub(super) full_sync: &'a mut FullSync,
@@ -72,8 +73,9 @@ impl Absorber<'_> {
             .filter(|sync| !sync.lacks_contexts())
             && !bundle.rows.is_empty()
         {
-            // The sender may still log events of the sync. A restart must not take their arrival
-            // for the work of an earlier version, which would give the sync up.
+            // The pull may have brought events of the sync that the sender still logs. Store the
+            // progress with the new clock. Otherwise a restart would attribute these events to an
+            // older release, and abandon the sync.
             sync.store(self.state.id, &self.state.clock, stage);
         }
         Ok(own_changes)
@@ -81,8 +83,9 @@ impl Absorber<'_> {
 
     /// Returns the context for the rows of a bundle whose sender has `trimmed` some events.
     ///
-    /// Each joined row stores this context until it is settled, so it must have few ranges. The
-    /// gaps between the missing events are closed with events that both owners have seen.
+    /// Each joined row stores this context until the row is settled, so the context must have few
+    /// ranges. The gaps between the missing events are closed with events that both owners have
+    /// seen.
     pub(super) fn context_for(&self, trimmed: &DotSet, bundle: &Bundle) -> Context {
         let seen = self.state.clock.dots();
         let mut dots = trimmed.difference(seen).intersection(bundle.bases.dots());
@@ -94,8 +97,8 @@ impl Absorber<'_> {
         Context::of(dots)
     }
 
-    /// Joins the selected rows of a bundle with those of this vnode. `trimmed` are the events that
-    /// the rows reflect and that cannot come with them. Nothing is staged yet.
+    /// Joins the selected rows of a bundle with the local rows, without staging anything. `trimmed`
+    /// holds the events that the rows reflect, but that the sender no longer logs.
     pub(super) fn join_rows(
         &self,
         bundle: &Bundle,
@@ -112,8 +115,8 @@ impl Absorber<'_> {
             rows.insert(key.clone(), self.joined(key, row, bundle, trimmed, stage)?);
         }
         for event in &bundle.events {
-            // A version that came and is not in the joined row was removed. The context of the row
-            // must say so (I2) until the clock explains it.
+            // If the event's version is absent from the joined row, the version was removed. The
+            // row's context must keep the dot until the clock's bases cover it (I2).
             if let Some(row) = rows.get_mut(&event.row)
                 && event.has_version()
                 && !row.versions().contains_key(&event.dot)
@@ -127,7 +130,7 @@ impl Absorber<'_> {
     }
 
     /// Stages joined rows, and adds their events to the clock, the event log and the records.
-    /// Returns the events that this vnode makes itself in consequence.
+    /// Returns the follow-up events that remove aliases and cancel duplicate increments.
     pub(super) fn put_joined(
         &mut self,
         hlc: Hlc,
@@ -143,11 +146,12 @@ impl Absorber<'_> {
         let new: Vec<&Event> = bundle.events.iter().filter(is_new).collect();
         new.iter()
             .for_each(|event| self.state.clock.insert(event.dot));
-        // A version whose event did not come along was trimmed by its sender, so every owner held
-        // it durably once. From now on the row here reflects it.
+        // If a version came without its event, the sender has trimmed the event, which was once
+        // durable on every owner. The local row now reflects the event, so the clock gets the dot.
         let mut trimmed = DotSet::default();
         for (key, row) in &rows {
-            // The source repeats a clear with each page of its range until the clock has it.
+            // A clear does not wait for the end of a full sync: the source resends the clear with
+            // each page of its range until this clock has the dot.
             let waits = |dot| key.leaf() != Leaf::Cleared && self.full_sync.adds_at_end(dot);
             let unseen = row.versions().keys().copied();
             let unseen = unseen.filter(|&dot| !self.state.clock.contains(dot) && !waits(dot));
@@ -207,14 +211,12 @@ impl Absorber<'_> {
         Ok(own_changes)
     }
 
-    /// Joins a row of this vnode with the same row of a bundle, each filled with the clock that
-    /// belongs to it.
+    /// Joins the local row with `theirs`, after filling each row's context with its owner's clock.
     ///
-    /// The contexts of filled rows cover all that either owner has seen. Of that the joined row
-    /// keeps only what concerns itself: the contexts that were stored, and the versions that the
-    /// join drops. The rest is about other rows, and about events that may yet be lost; the events
-    /// that matter come with the bundle. Those that the sender has trimmed cannot come, so they are
-    /// kept in the context, too.
+    /// The filled contexts cover everything that either owner has seen, including events of other
+    /// rows and events that may yet be lost. So the result keeps only the two stored contexts and
+    /// the dots of the versions that the join drops. The other relevant events come with the
+    /// bundle. The `trimmed` events cannot, and so also go into the context.
     pub(super) fn joined(
         &self,
         key: &RowKey,
@@ -235,6 +237,7 @@ impl Absorber<'_> {
         let both = mine.versions().keys().chain(theirs.versions().keys());
         let dropped = both.filter(|dot| !joined.versions().contains_key(dot));
         dropped.for_each(|&dot| context.insert(dot));
+        // The sender may have forgotten a clear that this vnode must still show. Undo that removal.
         if !kept.is_empty() {
             let removed = context.dots().difference(versions_of(&kept).dots());
             context = Context::of(removed);

@@ -1,5 +1,5 @@
-//! When a vnode writes an archive of old actors, and when it begins to use one
-//! ([`crate::archives`]).
+//! Decides when a vnode writes an archive of old actors, and when the clocks start to use that
+//! archive ([`crate::archives`]).
 
 use std::sync::Arc;
 
@@ -13,24 +13,24 @@ use crdt::dots::Archive;
 use crdt::{Actor, Context, Hlc, Row, Version};
 
 impl Vnode {
-    /// Its archives.
+    /// The clock archives that this vnode stores.
     #[must_use]
     pub fn archives(&self) -> &Arc<Archives> {
         &self.state.rows.archives
     }
 
-    /// Have they changed since [`Vnode::take_archives`] returned them?
+    /// Returns true if the archives have changed since the last [`Vnode::take_archives`].
     pub(crate) fn has_new_archives(&self) -> bool {
         self.state.rows.are_archives_new
     }
 
-    /// Returns them once after each change.
+    /// Returns the archives if they have changed since the last call.
     pub(crate) fn take_archives(&mut self) -> Option<Arc<Archives>> {
         std::mem::take(&mut self.state.rows.are_archives_new).then(|| Arc::clone(self.archives()))
     }
 
-    /// Uses the largest archive that every owner has, and writes the next one when it is due.
-    /// Returns the event that wrote it.
+    /// Switches to the largest archive that every owner has, and writes a new archive when due.
+    /// Returns the event of that write.
     pub(crate) fn update_archives(
         &mut self,
         hlc: Hlc,
@@ -58,8 +58,9 @@ impl Vnode {
         self.state.own_change(hlc, &key, delta, stage).map(Some)
     }
 
-    /// Lets all clocks share the archive in use, or its successor. The checkpoint and the clocks of
-    /// other owners may lack some of its events at first, so each call tries again.
+    /// Switches to `successor`, if any, and lets all clocks share the archive in use. The
+    /// checkpoint and the peers' clocks may not cover the archive at first, so each call tries
+    /// again.
     pub(super) fn use_archive(&mut self, successor: Option<Arc<Archive>>) {
         if let Some(archive) = successor {
             Arc::make_mut(&mut self.state.rows.archives).set_used(archive);
@@ -75,7 +76,8 @@ impl Vnode {
         }
     }
 
-    /// Has the clock enough actors that are in no archive, and is none on its way to the owners?
+    /// Returns true if the clock has enough unarchived actors, and no newer archive is still
+    /// spreading to the other owners.
     fn is_archive_due(&self, limits: &Limits, conditions: &Conditions) -> bool {
         let used = self.archives().used();
         let is_new = |actor: &Actor| used.is_none_or(|used| !used.has_actor(*actor));

@@ -25,8 +25,8 @@ impl Vnode {
         self.state.counters.changes()
     }
 
-    /// May the stored rows of a bounded counter count a duplicate? Only [`Vnode::read`] corrects
-    /// that.
+    /// Returns true if the stored rows of some bounded counter may include a duplicate. Such rows
+    /// must be read through [`Vnode::read`], which corrects the totals.
     #[must_use]
     pub fn has_duplicate_rights(&self) -> bool {
         self.state.counters.may_count_twice()
@@ -49,8 +49,8 @@ impl Vnode {
         self.state.counters.uneven.insert(counter.clone());
     }
 
-    /// Do these deltas change a bounded counter, and come from an earlier incarnation of an owner
-    /// than the one that compares clocks now? It does not matter which node sent them.
+    /// Returns true if a delta changes a bounded counter, and its author is known to have restarted
+    /// since. The node that delivered the delta does not matter.
     #[must_use]
     pub fn are_outdated(&self, changes: &[Change]) -> bool {
         let rights = changes.iter().filter(|change| is_right(&change.event.row));
@@ -62,7 +62,8 @@ impl Vnode {
         })
     }
 
-    /// The same for rows, by the incarnation of their sender.
+    /// Returns true if `bundle` has a row of a bounded counter, and the sender is known to have
+    /// restarted since.
     #[must_use]
     pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
         let mut rows = bundle.rows.iter();
@@ -70,15 +71,15 @@ impl Vnode {
             && self.state.owners.has_restarted(from, bundle.sender)
     }
 
-    /// Returns the owner for which this vnode waits before it may change a bounded counter; `None`
-    /// if it is fully synced.
+    /// Returns an owner that this vnode must sync with before changing a bounded counter; `None`
+    /// once the vnode is fully synced.
     #[must_use]
     pub fn awaited(&self) -> Option<NodeId> {
         self.state.awaited()
     }
 }
 
-/// An application of a change that counts beside another one, and its amount.
+/// The dot and the amount of a duplicate application that a counter's rows still include.
 type Duplicate = (Dot, i64);
 
 /// Changes the rights of this node in the bounded counters of a vnode.
@@ -87,7 +88,8 @@ pub(crate) struct RightsWriter<'a> {
 }
 
 impl RightsWriter<'_> {
-    /// Grants rights to another owner that lacks some. Returns the event, if there is one.
+    /// Grants rights to the owner `to`, which is short by `lacking`. Returns the grant's event, or
+    /// `None` if nothing was granted.
     pub(crate) fn grant(
         &mut self,
         hlc: Hlc,
@@ -105,8 +107,9 @@ impl RightsWriter<'_> {
         granted.transpose()
     }
 
-    /// Grants to the other `reachable` owners what they lack of their parts, in the counters whose
-    /// rights have changed. Returns the events.
+    /// Tops up the `reachable` owners towards an equal part of the rights, in each counter marked
+    /// as uneven. The first owner also inherits the rights of former owners here. Returns the new
+    /// events.
     pub(crate) fn even_out_rights(
         &mut self,
         hlc: Hlc,
@@ -132,9 +135,9 @@ impl RightsWriter<'_> {
         Ok(grants)
     }
 
-    /// Takes back this node's duplicates of one operation, as far as every owner holds both them
-    /// and the increment that counts. Returns whether no duplicate is left to take back, here or
-    /// elsewhere.
+    /// Reverts this node's duplicate applications of operation `id`, once every owner holds both
+    /// the duplicate and the application that counts. Appends the events to `changes`. Returns true
+    /// if no node has a duplicate left to revert.
     pub(super) fn take_back_duplicates(
         &mut self,
         id: OpId,
@@ -179,7 +182,7 @@ impl RightsWriter<'_> {
         self.write_rights_of(hlc, &row, rights, operation, stage)
     }
 
-    /// Writes the rights of one node.
+    /// Overwrites `row` with `rights`. The row may belong to a former owner.
     fn write_rights_of(
         &mut self,
         hlc: Hlc,
@@ -202,9 +205,10 @@ impl State {
         self.counters.first_clocks.awaited(owners, &self.clock)
     }
 
-    /// Notes that rows are coming whose events were trimmed. If this node made one of these and
-    /// lacks it, its disk is an old one, and that event may have taken back a spend which the old
-    /// records still list. It is better to count a spend twice than to give it back twice.
+    /// Prepares for incoming rows whose events were `trimmed`. If this node created such an event
+    /// and now lacks it, the disk is an old copy. The event may have refunded a duplicate spend
+    /// that the old records still list as open, so these spends are marked as refunded. Counting a
+    /// spend twice is safer than refunding it twice.
     pub(super) fn expect_trimmed(
         &mut self,
         trimmed: &DotSet,
@@ -231,7 +235,7 @@ impl State {
         Ok(())
     }
 
-    /// Returns the duplicates that count in the rows of a counter.
+    /// Returns the duplicate applications that the rows of `counter` still include.
     pub(super) fn duplicate_rights(
         &self,
         counter: &KeyPrefix,
@@ -246,13 +250,14 @@ impl State {
                 let applications = record.applied.at_offset(increment.place);
                 let here = applications.filter(|&dot| self.clock.contains(dot));
                 let counting = here.filter(|dot| !record.taken_back.contains(dot));
+                // The first remaining application is the legitimate increment.
                 duplicates.extend(counting.skip(1).map(|dot| (dot, increment.amount)));
             }
         }
         Ok(duplicates)
     }
 
-    /// Changes rows that were read to what they will be when their duplicates are taken back.
+    /// Corrects the result of a read, as if all duplicates had already been reverted.
     pub(super) fn hide_duplicate_rights(
         &self,
         rows: &mut [KeyedRow],
@@ -267,6 +272,7 @@ impl State {
             for (_, amount) in own {
                 let mut rights = Rights::of(row)
                     .map_err(|error| SourceError::senseless(key.as_bytes(), error))?;
+                // Both totals only grow, so a duplicate is offset in the opposite total.
                 let total = match amount > 0 {
                     true => &mut rights.used,
                     false => &mut rights.added,
@@ -278,7 +284,7 @@ impl State {
         Ok(())
     }
 
-    /// Are there counters whose rights are to be evened out?
+    /// Returns true if some counter's rights need evening out, and this vnode is fully synced.
     pub(crate) fn has_uneven_rights(&self) -> bool {
         !self.counters.uneven.is_empty() && self.awaited().is_none()
     }

@@ -1,10 +1,10 @@
-//! Cuts the event log when it has reached its cap: trims events although an owner lacks them. That
-//! owner finds them trimmed when it returns, and begins a full sync.
+//! Cuts an event log that has reached its cap, by trimming events that some owner still lacks. When
+//! that owner returns, a pull reports the events as trimmed, and a full sync begins.
 //!
-//! The owner may have applied operations that are also here, under other dots. And everything else
-//! that waits until *all* owners hold an event still does. So a cut keeps some things:
+//! The lagging owner may have applied the same operations under other dots. Also, every other rule
+//! that waits for *all* owners to hold an event still applies. So a cut keeps some data:
 //!
-//! | what stays | otherwise |
+//! | kept | otherwise |
 //! |---|---|
 //! | entries of adds to bounded counters | an add and its retry would both make rights |
 //! | one entry of each unsettled row | its context would stay for ever |
@@ -31,24 +31,24 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use ring::NodeId;
 
-/// What a vnode is cutting from its log, and has cut.
+/// The progress of cutting a vnode's log.
 #[derive(Debug, Default)]
 pub(super) struct Cuts {
-    /// The entries that are still to be read, and deleted unless they must stay.
+    /// The entries that the cut has yet to read and, if possible, delete.
     due: DotSet,
     /// The entries that must stay.
     kept: DotSet,
-    /// The unsettled rows among them.
+    /// For each unsettled row, the entry in `kept` that will settle the row.
     unsettled: BTreeMap<RowKey, Dot>,
     /// The events that were cut since the vnode started, and that some owner may lack.
     pub(super) cut: DotSet,
     /// The events of retries that were cut or repeated. Their records stay until every owner has
-    /// them.
+    /// the events.
     pub(super) retries: DotSet,
 }
 
 impl Cuts {
-    /// Returns the state of a vnode that has cut these retries before it started.
+    /// Restores the state at startup, from the `retries` in the summary.
     pub(super) fn with_retries(retries: DotSet) -> Self {
         Self {
             retries,
@@ -56,7 +56,7 @@ impl Cuts {
         }
     }
 
-    /// Is there nothing to cut, and does no owner lack what was cut?
+    /// Returns true if nothing is left to cut, and every owner has all cut events and retries.
     pub(super) fn are_over(&self) -> bool {
         self.due.is_empty() && self.cut.is_empty() && self.retries.is_empty()
     }
@@ -71,25 +71,25 @@ impl Cuts {
         }
     }
 
-    /// Each entry that stays leaves a gap in the checkpoint. A full sync may store these gaps in
-    /// every row that it changes, so the log is cut no further when there are many.
+    /// Returns true if cutting must stop. Each kept entry leaves a gap in the checkpoint, and a
+    /// full sync may store all these gaps in every changed row.
     fn has_too_many_gaps(&self) -> bool {
         self.kept.ranges().count().max(self.unsettled.len()) >= MOST_GAPS
     }
 }
 
 impl Vnode {
-    /// About how many bytes the event log takes, with the records that it holds back.
+    /// Estimates the size of the event log, including the records of the logged operations.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.state.log.size().bytes
     }
 
-    /// The part of them that is being cut.
+    /// Estimates how much of `log_bytes` the current cut has yet to process.
     pub(crate) fn bytes_to_cut(&self) -> u64 {
         self.state.log.size().of(self.cuts.due.len()).bytes
     }
 
-    /// Was the log cut, so that some owner needs a full sync?
+    /// Returns true if some owner may still lack a cut event, and so need a full sync.
     pub(crate) fn was_cut(&self) -> bool {
         !self.cuts.cut.is_empty()
     }
@@ -104,8 +104,8 @@ pub(crate) struct LogCutter<'a> {
 }
 
 impl LogCutter<'_> {
-    /// Stops waiting for the owners that lack most of the log, if they are silent or do not keep
-    /// up. [`LogCutter::cut_log`] then deletes the entries.
+    /// Selects the entries to cut, ignoring owners that lack most of the log and are silent or too
+    /// slow. [`LogCutter::cut_log`] then deletes the entries.
     pub(crate) fn begin_cut(&mut self, now: Time, is_silent: impl Fn(NodeId) -> bool) {
         let logged = self.state.clock.missing_from(self.state.log.unlogged());
         self.cuts.kept = self.cuts.kept.intersection(&logged);
@@ -120,7 +120,7 @@ impl LogCutter<'_> {
         }
     }
 
-    /// Cuts the next entries. Returns how many it has read.
+    /// Cuts the next batch of entries. Returns the number of entries read.
     pub(crate) fn cut_log(
         &mut self,
         limits: &Limits,
@@ -161,6 +161,7 @@ impl LogCutter<'_> {
                 .log
                 .remove_all(&gone, limits.events_per_range, stage);
             self.cuts.cut.join(&gone);
+            // The summary persists `retries`, so their records are still kept after a restart.
             self.summarised.write(self.state, &self.cuts.retries, stage);
         }
         Ok(entries.len())
@@ -171,6 +172,7 @@ impl LogCutter<'_> {
         if makes_rights(&entry.event) {
             return Ok(true);
         }
+        // A single kept entry per row is enough to settle the row later.
         if self.cuts.unsettled.contains_key(row)
             || settle(self.state, self.full_sync, entry, stage)?
         {
@@ -184,8 +186,8 @@ impl LogCutter<'_> {
     fn keep_record(&mut self, entry: &LogEntry) {
         mutant!(CapDropsRetryRecord => return);
         let Event { dot, operation, .. } = entry.event;
-        // The first writes after a cut of the network fail, and are retried on the other side.
-        // Later ones have asked for w = 1, and must leave room for retries.
+        // The first writes after a network partition fail, and are retried on the other side. Later
+        // writes have asked for w = 1, and must leave room for retries.
         let may_have_failed = || {
             operation.is_some()
                 && dot.actor.node == self.state.actor.node
@@ -197,18 +199,19 @@ impl LogCutter<'_> {
         }
     }
 
-    /// Forgets the cut events that every owner holds by now. What an owner had applied before is
-    /// here once this vnode has all that the owner has reported.
+    /// Stops tracking the cut events that every owner now holds durably.
     fn forget_cuts(&mut self) {
         let everywhere = self.state.owners.durable_everywhere();
         self.cuts.cut = self.cuts.cut.difference(&everywhere);
+        // An owner may have applied another attempt of a retry. That attempt is known to be here
+        // only when the clock covers all clocks that the owners have reported.
         if self.state.owners.are_covered_by(&self.state.clock) {
             self.cuts.retries = self.cuts.retries.difference(&everywhere);
         }
     }
 }
 
-/// Does an event add to a bounded counter, or take back a duplicate in one?
+/// Returns true if `event` adds to a bounded counter, or reverts a duplicate there.
 fn makes_rights(event: &Event) -> bool {
     mutant!(CapReleasesRights => return false);
     let effect = event.operation.map(|operation| operation.effect);
@@ -216,7 +219,7 @@ fn makes_rights(event: &Event) -> bool {
         && matches!(effect, Some(Effect::Increment(1..) | Effect::TakenBack(_)))
 }
 
-/// Runs of entries that stay in the log of one vnode.
+/// The most runs of kept entries in a vnode's log.
 const MOST_GAPS: usize = 256;
-/// Retries whose records one vnode keeps after a cut, before it refuses further ones.
+/// The most retry records that a vnode keeps after a cut. Further retries are refused.
 const MOST_RETRIES: u64 = 65_536;

@@ -1,5 +1,5 @@
-//! Compares the clock of a vnode with those of the other owners. The result says what to pull, and
-//! whether the vnode has caught up or is filled.
+//! Compares the clock of a vnode with the clocks of the other owners. The result shows which events
+//! to pull, and whether the vnode has caught up or is filled.
 //!
 //! ```text
 //!   this vnode                             another owner
@@ -22,14 +22,14 @@ use crdt::{Clock, Dot};
 use ring::{NodeId, VnodeId};
 
 impl Vnode {
-    /// Sets the other owners of the partition. What is known of nodes that no longer are owners is
-    /// forgotten.
+    /// Sets the other owners of the partition, and forgets the state of former owners.
     pub fn set_owners(&mut self, others: impl IntoIterator<Item = NodeId>) {
         let others: BTreeSet<NodeId> = others.into_iter().collect();
         let is_synced = self.state.owners.are_known() && self.awaited().is_none();
         let new = others
             .iter()
             .filter(|node| self.state.owners.peer(**node).is_none());
+        // A fully synced vnode stays fully synced when an owner is added.
         for &node in new.filter(|_| is_synced) {
             self.state.counters.first_clocks.cover(node);
         }
@@ -37,18 +37,19 @@ impl Vnode {
         self.full_sync.give_up_if_stuck(&self.state.owners);
     }
 
-    /// Sets which nodes are in other regions, after the owners.
+    /// Sets which owners are in other regions. Call after `set_owners`.
     pub(crate) fn set_regions(&mut self, distant: &BTreeSet<NodeId>, regions: OwnersByRegion) {
         self.state.owners.set_distant(distant);
         self.state.owners.catch_up_mut().set_regions(regions);
     }
 
-    /// The other owners and what is known of them.
+    /// The other owners, each with its last known state.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerView)> {
         self.state.owners.peers()
     }
 
-    /// Returns what to tell a peer to compare clocks; `None` if it is not an owner.
+    /// Starts a clock comparison, and returns the fingerprint to send; `None` if `peer` is not an
+    /// owner.
     #[must_use]
     pub fn fingerprint(&mut self, peer: NodeId) -> Option<Fingerprint> {
         let known_durable = hash(self.state.owners.begin_comparison(peer)?);
@@ -86,7 +87,8 @@ impl Vnode {
         difference.map(|difference| difference.shortened(fingerprint.archive))
     }
 
-    /// The part of the clock that the other owners may trim by: it survives power loss.
+    /// The part of the clock that survives power loss. The other owners trim their logs by this
+    /// clock.
     fn durable_clock(&self) -> &Clock {
         mutant!(TrimmedBeforeDurable => return &self.state.clock);
         self.state.owners.durable()
@@ -117,8 +119,8 @@ impl Vnode {
         }
     }
 
-    /// Handles the answer that a peer does not have this vnode now. It may have lost what it held
-    /// durably.
+    /// Handles the answer that a peer does not have this vnode. The peer may have lost data, so its
+    /// durable clock is forgotten.
     pub fn handle_unknown(&mut self, peer: NodeId) {
         if let Some(view) = self.state.owners.peer_mut(peer) {
             view.forget_durable();
@@ -126,22 +128,23 @@ impl Vnode {
         }
     }
 
-    /// Returns the owners that may have events from before this vnode started that it still lacks.
+    /// Returns the owners that may have events which predate this vnode's start and are still
+    /// missing here.
     pub(crate) fn owners_ahead(&self) -> impl Iterator<Item = NodeId> {
         let first_clocks = &self.state.counters.first_clocks;
         let in_use = self.peers().filter(|(_, view)| !view.lacks_vnode);
         in_use.filter_map(|(peer, _)| first_clocks.awaited([peer].into_iter(), &self.state.clock))
     }
 
-    /// Handles a peer that has been unreachable for so long that this vnode no longer waits for it
-    /// to catch up.
+    /// Stops waiting for a peer that has been unreachable for too long, so that catching up can end
+    /// without that peer.
     pub fn handle_unreachable(&mut self, peer: NodeId) {
         self.state.owners.skip(peer);
         self.full_sync.resume_without(peer, &self.state.owners);
     }
 
-    /// Records the clock as it is now, so that later it is known which events are overdue at other
-    /// owners. To be called about once a second.
+    /// Takes a snapshot of the clock, to tell later which events are overdue at other owners. Call
+    /// about once a second.
     pub fn record_clock(&mut self, now: Time) {
         self.state.owners.record_clock(now, &self.state.clock);
     }
@@ -151,16 +154,15 @@ impl Vnode {
         self.state.clock.contains(dot) && !self.state.log.unlogged().contains(dot)
     }
 
-    /// Returns for each other owner how many logged events it is not known to hold durably.
+    /// Returns, for each other owner, the number of logged events not known to be durable there.
     pub fn lacking(&self) -> impl Iterator<Item = (NodeId, u64)> {
         let logged = self.state.clock.missing_from(self.state.log.unlogged());
         self.state.owners.lacking(logged)
     }
 
-    /// Records the fingerprint of a peer that compares clocks. If the peer has restarted, what its
-    /// earlier incarnation held durably does not count any more until the new one reports its
-    /// clock. Returns whether that or a new clock is news, so that the peer should be asked at
-    /// once.
+    /// Records the fingerprint that a peer has sent. If the peer has restarted, its old durable
+    /// clock stops counting until the new incarnation reports a clock. Returns true if the peer has
+    /// restarted or no longer agrees, so that the caller should compare clocks at once.
     pub fn observe(&mut self, peer: NodeId, fingerprint: &Fingerprint) -> bool {
         let agreed = self.agrees_with(peer);
         mutant!(QuietVnodeNeverWoken => if agreed { return false });
@@ -174,7 +176,8 @@ impl Vnode {
         has_restarted || (agreed && !self.agrees_with(peer))
     }
 
-    /// Would a comparison with a node tell nothing new, as far as is known here?
+    /// Returns true if, by local knowledge, another clock comparison with `peer` would reveal
+    /// nothing new.
     pub(crate) fn agrees_with(&self, peer: NodeId) -> bool {
         let Some(view) = self.state.owners.peer(peer) else {
             return true;
@@ -193,7 +196,9 @@ impl Vnode {
             && self.filling.as_ref().is_none_or(has_heard)
     }
 
-    /// Another owner has reported its clock; `None` if it equals the clock of this vnode.
+    /// Passes an owner's reported clock to each tracker that waits for the owners: since startup,
+    /// since the first owner changed, and since filling began. `clock` is `None` if equal to the
+    /// local clock.
     fn hear(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
         let first_clocks = &mut self.state.counters.first_clocks;
         first_clocks.hear(owner, incarnation, clock, &self.state.clock);
@@ -204,13 +209,14 @@ impl Vnode {
         }
     }
 
-    /// May it lack what another owner has, as far as is known here?
+    /// Returns true if a full sync is under way, or a peer has reported events that are missing
+    /// here.
     pub(crate) fn may_pull(&self) -> bool {
         self.full_sync.is_under_way() || self.state.owners.have_missing_events()
     }
 
-    /// Returns the pull that is due from a peer: for the events that it has and that have been
-    /// missing here for `delay`. A vnode that is catching up does not wait.
+    /// Returns a pull for the events of `peer` that have been missing here for `delay`. A vnode
+    /// that is catching up skips the delay.
     pub fn due_pull(&mut self, now: Time, peer: NodeId, delay: Duration) -> Option<Pull> {
         let want = self
             .state
@@ -225,35 +231,35 @@ impl Vnode {
         })
     }
 
-    /// Returns since when events are missing here that a peer has.
+    /// Returns the time since which this vnode has lacked events that `peer` has.
     pub(crate) fn missing_since(&mut self, peer: NodeId) -> Option<Time> {
         self.state.owners.missing_since(peer, &self.state.clock)
     }
 
-    /// Handles the end of a pull from a peer, answered or not. `more` says that the peer has more
-    /// of what was wanted. What it did not bring otherwise waits for the next comparison.
+    /// Handles the end of a pull, answered or not. `more` means that the peer has more of the
+    /// wanted events. Otherwise, events that are still missing wait for the next comparison.
     pub fn handle_pulled(&mut self, peer: NodeId, more: bool) {
         self.state
             .owners
             .handle_pulled(peer, more, &self.state.clock);
     }
 
-    /// Is the vnode catching up, so that it does not count towards `r`?
+    /// Returns true while the vnode may lack acknowledged writes, and so does not count towards
+    /// `r`.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.state.owners.catch_up().is_under_way()
     }
 
-    /// Is the vnode catching up after the loss of its data?
+    /// Returns true while the vnode is catching up after losing its data.
     pub(crate) fn has_lost_data(&self) -> bool {
         self.state.owners.catch_up().has_lost_data()
     }
 
     /// Writes or deletes the marker that this vnode is catching up. True if the marker was written.
     ///
-    /// Without the marker, a process that ended before its vnode had caught up would be followed by
-    /// one that knows of no loss. The marker is deleted in a later batch than the one with the last
-    /// missing rows.
+    /// Without the marker, a restart in the middle of catching up would forget that writes are
+    /// missing. The marker is deleted in a batch after the last missing rows.
     pub(crate) fn update_catch_up_marker(&mut self, stage: &mut Stage<'_>) -> bool {
         self.state
             .owners
@@ -266,28 +272,29 @@ impl Vnode {
         self.state.owners.catch_up_mut().end_as_unused();
     }
 
-    /// Lets a filled vnode count for reads at once. Returns whether it was catching up.
+    /// Lets a filled vnode count for reads at once. Returns true if the vnode was catching up.
     pub(crate) fn end_catch_up(&mut self) -> bool {
         self.state.owners.catch_up_mut().end()
     }
 
-    /// Begins or ends the filling of this vnode.
+    /// Begins or ends the phase of a ring change in which this vnode copies the other owners' data.
     pub(crate) fn set_filling(&mut self, is_filling: bool) {
         self.filling = is_filling.then(Filling::default);
     }
 
-    /// Does this vnode still lack what it is filled with?
+    /// Returns true while filling still waits for some owner's clock or events.
     pub(crate) fn is_being_filled(&self) -> bool {
         self.fills_from().is_some()
     }
 
-    /// Was this vnode filled in the present phase? From then on it pulls like any other.
+    /// Returns true if filling has completed in the current phase. The vnode then pulls like any
+    /// other replica.
     pub(crate) fn is_filled(&self) -> bool {
         self.filling.is_some() && !self.is_being_filled()
     }
 
-    /// Returns the first owner for which a vnode that is being filled waits; `None` if it is
-    /// filled.
+    /// Returns the first owner that filling still waits for; `None` if filling is complete or not
+    /// under way.
     #[must_use]
     pub fn fills_from(&self) -> Option<NodeId> {
         mutant!(OldCopyCounts => return None);
@@ -302,19 +309,20 @@ impl Vnode {
         filling.awaited(owners, &self.state.clock)
     }
 
-    /// Returns what the vnode has heard since its filling began.
+    /// Returns the clocks that the owners have reported since filling began.
     pub(crate) fn filling(&self) -> Option<&Filling> {
         self.filling.as_ref()
     }
 
-    /// Do the rows say what the clock says, so that they can be compared with another owner's?
+    /// Returns true if the rows reflect exactly the events in the clock, and so can be compared
+    /// with another owner's rows.
     pub(crate) fn may_be_compared(&self) -> bool {
         !self.is_catching_up() && !self.full_sync.is_under_way() && self.missing_causes().is_empty()
     }
 }
 
-/// Returns the fingerprint of a vnode that has seen nothing: the answer is the whole clock of the
-/// owner. A vnode in quarantine asks this way.
+/// Returns the fingerprint of an empty clock, which makes the other owner reply with its whole
+/// clock. Used by vnodes in quarantine.
 pub(crate) fn fingerprint_of_nothing(vnode: VnodeId, incarnation: u64) -> Fingerprint {
     let nothing = hash(&Clock::default());
     Fingerprint {

@@ -1,4 +1,5 @@
-//! What changes around the vnodes while a node runs. Their [`Limits`](super::Limits) do not.
+//! The inputs of a vnode that change while the node runs, unlike the fixed
+//! [`Limits`](super::Limits).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,8 +13,7 @@ use ring::BucketId;
 /// The state of the node and of the cluster that the work of a vnode depends on.
 #[derive(Debug, Clone)]
 pub struct Conditions {
-    /// How much free disk space there is: it decides which writes are accepted. Default
-    /// [`Room::Ample`].
+    /// The free disk space, which decides which writes are accepted. Default [`Room::Ample`].
     pub room: Room,
     /// Reads may fetch rows into the reserve, and still leave room for deletes. Default true.
     pub has_room_for_reads: bool,
@@ -21,12 +21,12 @@ pub struct Conditions {
     pub certainty: Certainty,
     /// The formats that all nodes understand. Default [`Gate::NEWEST`].
     pub gate: Gate,
-    /// What else the cluster has agreed on.
+    /// Other settings that the cluster has agreed on.
     pub policies: Arc<Policies>,
     /// The shard is below its limit of deferred records. Default true.
     pub may_defer_records: bool,
-    /// A vnode with fewer records keeps the expired ones too: a node that is away may hold other
-    /// attempts of their operations. Default 0.
+    /// A vnode with fewer records than this also keeps expired records, because an absent node may
+    /// hold other attempts of their operations. Default 0.
     pub spare_records: u64,
 }
 
@@ -42,8 +42,8 @@ pub struct Policies {
 }
 
 impl Conditions {
-    /// Returns the conditions of a starting node, which must not use any newer format before it
-    /// has read the agreed state.
+    /// Returns the conditions of a starting node, which must not use any newer format before
+    /// reading the agreed state.
     #[must_use]
     pub fn at_start() -> Self {
         Self {

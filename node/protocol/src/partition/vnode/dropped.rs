@@ -1,14 +1,15 @@
-//! What a vnode does about buckets that were dropped or emptied.
+//! Handling of buckets that were dropped or emptied.
 //!
-//! | what | what happens | otherwise |
+//! | item | treatment | otherwise |
 //! |---|---|---|
 //! | an event | its dot enters the clock, its row is discarded | the clock would keep a gap |
-//! | a write or a read | it is refused | a coordinator that has not heard would lose writes |
-//! | a stored row | it is hidden, and deleted by the index or the sweep | |
-//! | a duplicate increment | it is left alone | its event would wait for a row that is gone |
-//! | a scrub | it waits until all owners have heard | it would restore the rows |
+//! | a write or a read | refused | a coordinator unaware of the drop would lose writes |
+//! | a stored row | hidden, and deleted by the index or the sweep | |
+//! | a duplicate increment | left alone | its event would wait for a row that is gone |
+//! | a scrub | waits until all owners know of the drop | the scrub would restore the rows |
 //!
-//! No event records a drop. Each owner learns it from the agreed state, at another time.
+//! No event records a drop. Each owner learns of the drop from the agreed state, at a different
+//! time.
 
 use std::sync::Arc;
 
@@ -27,12 +28,11 @@ impl Vnode {
         }
     }
 
-    /// Has the sweep look at every row again, for those of a dropped bucket that has no index.
+    /// Requests another full sweep, to find the rows of a dropped bucket that has no index.
     pub(crate) fn sweep_again(&mut self) {
         self.state.rows.expiry.repeat();
     }
 
-    /// Returns the buckets whose rows it deletes.
     pub(crate) fn dropped(&self) -> &DroppedBuckets {
         &self.state.rows.clears.dropped
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   clock      all events that the rows reflect
-//!   logged     those with an entry here: it names the row that another owner has to pull
+//!   logged     events with an entry here, which names the row that another owner has to pull
 //!   unlogged   the rest:
 //!                trimmed events, which every owner holds durably
 //!                events that were cut at the cap (`cap`)
@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The unlogged dots are stored as the vnode's *checkpoint*, in the batch that removes the entries.
-//! So the clock is always the checkpoint and the dots of the log.
+//! So the clock is always the union of the checkpoint and the dots in the log.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,16 +34,19 @@ use ring::{Token, VnodeId};
 #[derive(Debug)]
 pub(crate) struct EventLog {
     vnode: VnodeId,
+    /// The checkpoint: the dots of the vnode's clock that have no entry.
     unlogged: Clock,
-    /// How often housekeeping has left entries that may be trimmed, because they are few.
+    /// How many housekeeping rounds in a row have skipped trimming, because too few entries
+    /// qualified.
     postponed: u8,
-    /// The entries that must be read before they are trimmed, and all earlier ones of their actors.
+    /// Entries that trimming must read instead of deleting by range, plus all earlier dots of the
+    /// same actors. Includes every entry that was found at startup.
     to_read: DotSet,
-    /// Entries that stay until all owners are fully synced. Trimming skips them until then.
+    /// Entries that trimming skips until all owners are fully synced.
     pub(super) awaiting_owners: DotSet,
-    /// Built by the first pull that needs it, and a pull only borrows the vnode.
+    /// Built lazily while answering a pull, which has only a shared reference to the vnode.
     rights: RefCell<RightsIndex>,
-    /// The latest events with the tokens of their keys.
+    /// The latest events with the tokens of their keys, newest first.
     recent: VecDeque<(Dot, Option<Token>)>,
     size: LogSize,
 }
@@ -56,22 +59,22 @@ struct RightsIndex {
     by_row: BTreeMap<RowKey, DotSet>,
 }
 
-/// How large a log is. Most entries are deleted unread, so each counts as one of average size then.
+/// The estimated size of a log. Most entries are deleted unread, so a deletion subtracts the
+/// average entry size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct LogSize {
     pub(super) entries: u64,
-    /// With the records that the entries hold back.
+    /// Includes the operation records, which cannot expire while their events are logged.
     pub(super) bytes: u64,
 }
 
 impl LogSize {
-    /// Adds an entry with this key and value.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         self.entries += 1;
         self.bytes += (key.len() + value.len()) as u64 + RECORD_BYTES;
     }
 
-    /// Returns the size of so many average entries.
+    /// Estimates the size of `entries` entries from the current average.
     pub(super) fn of(self, entries: u64) -> Self {
         let bytes = u128::from(self.bytes) * u128::from(entries) / u128::from(self.entries.max(1));
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -83,11 +86,11 @@ impl LogSize {
     }
 }
 
-/// What the log holds of some dots.
+/// The result of [`EventLog::search`].
 #[derive(Debug, Default)]
 pub(crate) struct LogSearch {
     pub(crate) events: Vec<Event>,
-    /// The dots among them that the vnode has seen and no longer logs.
+    /// The wanted dots that the vnode has seen, but that have no log entry.
     pub(crate) unlogged: DotSet,
     /// The search ended at its limit, before the last dot.
     pub(crate) is_cut: bool,
@@ -119,7 +122,7 @@ impl EventLog {
         decoded.map_err(|error| SourceError::corrupt(&key, error))
     }
 
-    /// Writes the checkpoint. For a new vnode it says that the vnode exists.
+    /// Stages the checkpoint. A stored checkpoint, even if empty, also shows that the vnode exists.
     pub(crate) fn checkpoint(&self, stage: &mut Stage<'_>) {
         let key = checkpoint_key(self.vnode);
         stage.put(Table::Meta, key, self.unlogged.encode());
@@ -130,7 +133,8 @@ impl EventLog {
         &self.unlogged
     }
 
-    /// Returns those of the events that may concern a partition key, without reading the store.
+    /// Returns the `events` that may affect the partition key of `key`. The store is not read, so
+    /// only recent events with a different token are ruled out.
     pub(super) fn possibly_of(&self, events: &DotSet, key: &KeyPrefix) -> DotSet {
         let token = token_of(key.as_bytes());
         let known = self.recent.iter().filter(|(dot, _)| events.contains(*dot));
@@ -143,7 +147,8 @@ impl EventLog {
         )
     }
 
-    /// Lets the checkpoint share an archive, if it has all of its events.
+    /// Saves memory by letting the checkpoint refer to `archive`, if the checkpoint covers the
+    /// archive.
     pub(super) fn share(&mut self, archive: &Arc<Archive>) {
         self.unlogged.share(archive);
     }
@@ -158,9 +163,10 @@ impl EventLog {
         self.checkpoint(stage);
     }
 
-    /// Writes the entry of an event.
+    /// Stages the log entry of an event.
     pub(super) fn append(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
         if flags.is_unsettled || has_work_at_trim(event) {
+            // Marking all earlier dots too keeps the set at a single range per actor.
             self.to_read
                 .insert_range(event.dot.actor, 1, event.dot.counter);
         }
@@ -180,7 +186,8 @@ impl EventLog {
         self.size.remove(1);
     }
 
-    /// Deletes the entries of these events, as ranges where at least `shortest` follow each other.
+    /// Deletes the entries of `dots` and stages the checkpoint. Runs of at least `shortest`
+    /// consecutive dots use a range delete.
     pub(super) fn remove_all(&mut self, dots: &DotSet, shortest: u64, stage: &mut Stage<'_>) {
         for (actor, first, last) in dots.ranges() {
             if last - first + 1 >= shortest {
@@ -201,8 +208,8 @@ impl EventLog {
         self.size.remove(removed.len());
     }
 
-    /// Deletes the entries of these dots that need not be read, if at least `shortest` follow each
-    /// other. Returns how many ranges it deleted.
+    /// Range-deletes the entries of `dots` that need no inspection and form runs of at least
+    /// `shortest`. Returns the number of ranges deleted.
     pub(super) fn remove_ranges(
         &mut self,
         dots: &DotSet,
@@ -229,8 +236,8 @@ impl EventLog {
         }
     }
 
-    /// Is it time to trim, if so many entries may go? To find them costs more than to delete them,
-    /// so a few wait for more.
+    /// Decides whether to trim in this round, given the number of `trimmable` entries. Finding
+    /// entries costs more than deleting them, so small batches are postponed for a few rounds.
     pub(super) fn is_trim_due(&mut self, trimmable: u64) -> bool {
         let is_due = trimmable >= ENOUGH || (trimmable > 0 && self.postponed >= MOST_POSTPONED);
         self.postponed = if is_due || trimmable == 0 {
@@ -252,8 +259,8 @@ impl EventLog {
         Ok(entry.transpose()?.map(|entry| entry.event))
     }
 
-    /// Reads the entries of some dots: about `limit`, and at least one for each range of dots that
-    /// has any.
+    /// Reads the entries of `dots`. `limit` is soft: after reaching the limit, each remaining range
+    /// of dots still yields its first entry.
     pub(crate) fn entries(
         &self,
         dots: &DotSet,
@@ -275,7 +282,7 @@ impl EventLog {
         Ok(entries)
     }
 
-    /// Indexes the events of bounded counters among these, for [`EventLog::indexed_rights`]. Each
+    /// Indexes the bounded-counter events in `dots` by row, for [`EventLog::indexed_rights`]. Each
     /// entry is read once, however many pulls a backlog takes.
     pub(super) fn index_rights(&self, dots: &DotSet, stage: &Stage<'_>) -> Result<(), SourceError> {
         let mut index = self.rights.borrow_mut();
@@ -302,7 +309,8 @@ impl EventLog {
         index.by_row.get(row).cloned().unwrap_or_default()
     }
 
-    /// Looks up to `limit` of the wanted dots up. `clock` is that of the vnode.
+    /// Looks up the `wanted` dots in order, and stops after `limit` events. `clock` is the vnode's
+    /// clock.
     pub(crate) fn search(
         &self,
         wanted: &DotSet,
@@ -312,8 +320,8 @@ impl EventLog {
     ) -> Result<LogSearch, SourceError> {
         let unseen = wanted.difference(clock.dots());
         let seen = wanted.difference(&unseen);
-        // Only the dots with an entry are looked up. A receiver that is filled lacks very many
-        // others, each of them between two that it has.
+        // Look up only the dots that have an entry. A replica that is being refilled lacks very
+        // many scattered dots, and each would cost a separate range read.
         let logged = seen.difference(self.unlogged.dots());
         let mut found = LogSearch {
             unlogged: seen.difference(&logged),
@@ -347,9 +355,9 @@ impl EventLog {
 
 /// About how many bytes the record of an operation takes.
 const RECORD_BYTES: u64 = 96;
-/// This many entries are trimmed at once.
+/// This many trimmable entries are trimmed without further delay.
 const ENOUGH: u64 = 64;
-/// Fewer are trimmed after this many rounds of housekeeping, which takes about five seconds.
+/// Fewer than `ENOUGH` entries wait for this many rounds of housekeeping, about five seconds.
 const MOST_POSTPONED: u8 = 9;
 
 /// About as many events as are on their way to the other owners of a busy partition.
@@ -409,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_tells_logged_events_from_trimmed_and_unknown_ones() {
+    fn a_search_distinguishes_logged_trimmed_and_unknown_events() {
         let mut stage = Stage::new(&EmptyStore);
         let mut log = empty_log();
         (1..=4).for_each(|counter| log.append(&event(counter), EntryFlags::default(), &mut stage));
@@ -424,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_entries_wait_for_more_but_not_for_ever() {
+    fn trimming_a_few_entries_is_postponed_for_a_limited_number_of_rounds() {
         let mut log = empty_log();
         assert!(log.is_trim_due(ENOUGH));
         let rounds = (0..20).filter(|_| log.is_trim_due(1));

@@ -1,22 +1,22 @@
 //! Removing expired versions, and the rows of dropped buckets.
 //!
-//! The expiry is part of a version, so readers hide it from that moment on, on every owner alike.
-//! What is left to do is to free the disk space: a sweep goes through the rows and removes the
-//! versions that expired a while ago. That takes no event. The dot stays in the clock, and a row
-//! that does not show it says "gone" to every owner that still has the version. The context of the
-//! row stays until the clock explains it, so nothing that the version had overwritten comes back.
+//! The expiry time is part of a version, so readers on every owner hide the version from the same
+//! moment. The sweep only frees the disk space, by removing versions that expired a while ago. That
+//! needs no event: the dot stays in the clock, so other owners treat the missing version as
+//! deleted. The row keeps its context until the clock's bases cover the context, so overwritten
+//! versions cannot come back.
 //!
-//! A node sweeps one vnode after the other, a bounded number of rows and bytes at a time. So
-//! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
-//! with 20 GB of large ones. While it finds some, it continues without a pause. A vnode in which a
-//! whole sweep found nothing that expires is left alone until such a version is written.
+//! A node sweeps its vnodes in turn, a bounded number of rows and bytes at a time. So expired data
+//! may stay on the disk for a while: about twenty minutes with ten million rows, or with 20 GB of
+//! large rows. The sweep does not pause while it finds expired data. If a whole pass finds nothing
+//! with an expiry time, the vnode is skipped until such a version is written.
 //!
-//! Watchers learn only of events. So in a bucket with a journal, an event removes what has expired.
-//! The vnode remembers the rows that expire next, and the sweep finds the others. While it may
-//! find any, it goes through as many vnodes at a time as its bound allows.
+//! Watchers learn only of events. So in a bucket with a journal, expired versions are removed by an
+//! event. The vnode queues the rows that expire next, and the sweep finds the others. While such
+//! rows may be undiscovered, the sweep visits as many vnodes at a time as its budget allows.
 //!
-//! Keys that expire as a whole are removed by events too. The sweep only finds them (`windows`).
-//! At the first owner it also finds the counters to fold (`folds`).
+//! Keys that expire as a whole are also removed by events, and the sweep only finds these keys
+//! (`windows`). At the first owner, the sweep also finds the counters to fold (`folds`).
 
 use std::collections::BTreeSet;
 
@@ -39,19 +39,21 @@ use crdt::{Clock, Context, Hlc, Row};
 pub(super) struct ExpirySweep {
     /// Where the next step begins; empty for the first row.
     next: Vec<u8>,
-    /// This sweep, or a write since it began, has found a version that expires.
+    /// Another pass must follow, for example because this pass or a concurrent write saw an
+    /// expiring version.
     has_found: bool,
     is_needed: bool,
-    /// The rows of watched buckets that expire next, each with its time. Some were renewed since.
+    /// The rows of watched buckets that expire next, by expiry time. An entry is stale if its row
+    /// was renewed.
     watched: BTreeSet<(u64, RowKey)>,
-    /// So many more sweeps have to end before `watched` is known to have all such rows.
+    /// How many more passes must end before `watched` is known to be complete.
     sweeps_wanted: u8,
     /// How many rows the last step has read.
     rows_read: usize,
 }
 
 impl Default for ExpirySweep {
-    /// A vnode that has just started does not know whether anything in it expires.
+    /// Starts with a pass due, because a recovered vnode may hold expiring versions.
     fn default() -> Self {
         Self {
             next: Vec::new(),
@@ -72,13 +74,13 @@ impl ExpirySweep {
         }
     }
 
-    /// Notes that something in the vnode expires.
+    /// Keeps the sweep running for another pass after the current pass.
     pub(super) fn expect_more(&mut self) {
         self.has_found = true;
         self.is_needed = true;
     }
 
-    /// Remembers when a row of a watched bucket expires. Returns that time.
+    /// Queues a row of a watched bucket under its earliest expiry time, and returns that time.
     pub(super) fn expect(&mut self, key: &RowKey, row: &Row) -> Option<u64> {
         let at_ms = row
             .versions()
@@ -93,20 +95,21 @@ impl ExpirySweep {
         Some(at_ms)
     }
 
-    /// Notes that rows of watched buckets may expire which are not remembered. The sweep that is
-    /// under way may have passed them.
+    /// Notes that `watched` may be incomplete. Two passes must end, because the current pass may
+    /// already be beyond the missing rows.
     pub(super) fn search_watched(&mut self) {
         self.sweeps_wanted = 2;
     }
 
-    /// Has every row looked at again, also those that this sweep has passed.
+    /// Makes the sweep visit every row again, including the rows behind its cursor.
     pub(super) fn repeat(&mut self) {
         self.has_found |= !self.next.is_empty();
         self.is_needed = true;
     }
 
-    /// Sweeps the next `rows` of a range. Returns how many rows lost a version, and the rows that
-    /// have to do with windows or have concurrent values that expire. Shares go into `shares`.
+    /// Sweeps the next `rows` rows of the range. Returns how many rows lost a version or are about
+    /// to, and the rows that involve a lifetime or have expiring siblings. Counter shares are
+    /// collected in `shares`.
     fn step(
         &mut self,
         (start, end): Bounds,
@@ -154,12 +157,13 @@ impl ExpirySweep {
             if journals.has_row(key)
                 && let Some(at_ms) = self.expect(&row_key()?, &row)
             {
+                // Watchers need an event, so leave the removal to `remove_expired_watched`.
                 changed += usize::from(at_ms <= now_ms);
                 continue;
             }
             let removals = row.context().dots().len();
             let has_expired = remove_expired(&mut row, clock, before_ms);
-            // A row that waits for the clock to explain its context is looked at again.
+            // A later pass must strip any context that the clock's bases do not cover yet.
             self.has_found |= !row.context().is_empty();
             if has_expired || row.context().dots().len() < removals {
                 stage.put_row(&row_key()?, &row);
@@ -182,13 +186,13 @@ impl ExpirySweep {
 }
 
 impl Vnode {
-    /// May there be versions that expire?
+    /// Returns true if the vnode may hold expiring versions, and so needs sweeping.
     #[must_use]
     pub fn may_expire(&self) -> bool {
         self.state.rows.expiry.is_needed
     }
 
-    /// May a watcher wait for an expiry that only the sweep can find?
+    /// Returns true if a watcher may be waiting for an expiry that only the sweep can find.
     pub(crate) fn may_expire_unnoticed(&self) -> bool {
         let is_watched = self
             .state
@@ -226,9 +230,8 @@ impl Vnode {
         sweep.search_watched();
     }
 
-    /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every
-    /// clock. The next call continues where this one ended. Returns how many rows lost a version,
-    /// or are about to.
+    /// Runs the next step of the expiry sweep. `now_ms` must have passed on every wall clock.
+    /// Returns how many rows lost a version, or are about to.
     ///
     /// # Errors
     /// When the store cannot be read. Nothing has changed, and the next call reads there again.
@@ -257,8 +260,8 @@ impl Vnode {
 }
 
 impl JournalWriter<'_> {
-    /// Removes the versions of watched buckets that had expired at `now_ms`, and returns the
-    /// events. Each owner does so, and usually finds that another one came first.
+    /// Removes the versions in watched buckets that had expired at `now_ms`, and returns the
+    /// removal events. Every owner runs this job, and usually finds that another owner was faster.
     pub(crate) fn remove_expired_watched(
         &mut self,
         hlc: Hlc,
@@ -301,8 +304,8 @@ impl JournalWriter<'_> {
     }
 }
 
-/// Removes the versions of a row that expired before a time. True if there were any. The row also
-/// loses the part of its context that the clock explains by now.
+/// Removes the versions that expired by `before_ms`, and strips the row's context against `clock`.
+/// Returns true if any version was removed.
 fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
     mutant!(ExpiryDropsContext => return super::wrong::drop_with_context(row, before_ms));
     let has_expired = row.remove_expired(before_ms);
@@ -312,8 +315,8 @@ fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
     has_expired
 }
 
-/// How long a version is kept after its expiry: longer than any two clocks that agree may differ,
-/// so that no reader with a slower clock would still have shown it.
+/// How long a version is kept after its expiry. Exceeds the skew between any two wall clocks that
+/// count as agreeing, so no reader with a slower clock would still show the version.
 const GRACE_MS: u64 = 60_000;
 /// The most rows of watched buckets whose expiry a vnode remembers.
 const MAX_WATCHED: usize = 512;

@@ -1,4 +1,4 @@
-//! How a vnode takes in the pages of a full sync ([`crate::partition::transfer`]).
+//! The receiving side of a full sync ([`crate::partition::transfer`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,20 +17,19 @@ use crdt::{Context, Dot, Hlc, Row};
 use ring::NodeId;
 
 impl Vnode {
-    /// Returns how far the full sync is.
     pub(crate) fn full_sync(&self) -> &FullSync {
         &self.full_sync
     }
 
-    /// Is a full sync needed for events that a pull from `peer` did not bring, because the peer has
-    /// trimmed them?
+    /// Returns true if a full sync is needed to get the events that `peer` reported as `trimmed` in
+    /// a pull.
     #[must_use]
     pub fn needs_sync(&self, peer: NodeId, trimmed: &DotSet) -> bool {
         self.full_sync
             .is_needed(self.state.owners.peer(peer), trimmed, &self.state.clock)
     }
 
-    /// Begins a full sync from `source`, unless one is under way.
+    /// Begins a full sync from `source`, unless a sync is already under way.
     pub fn begin_sync(&mut self, source: NodeId) {
         self.full_sync.begin(source, &self.state.owners);
     }
@@ -45,8 +44,8 @@ impl Vnode {
         self.full_sync.give_up_if_stuck(&self.state.owners);
     }
 
-    /// Will the full sync under way bring an event that is not here? Then the event must not come
-    /// by another way.
+    /// Returns true if `dot` is missing and the current full sync will bring the event. The event
+    /// must then not be accepted by any other route.
     #[must_use]
     pub fn sync_will_bring(&self, dot: Dot) -> bool {
         self.full_sync.will_bring(dot, &self.state.clock)
@@ -65,7 +64,7 @@ impl Vnode {
         Some((progress.source(), sync))
     }
 
-    /// Has a full sync begun whose first page has not arrived?
+    /// Returns true if a full sync has begun, but no page has arrived yet.
     pub(crate) fn awaits_first_page(&self) -> bool {
         (self.full_sync.progress()).is_some_and(|sync| !sync.has_first_page())
     }
@@ -76,7 +75,8 @@ impl Vnode {
         (self.full_sync.progress()).map_or(0, |sync| sync.parts_left(tokens))
     }
 
-    /// Settles the next rows that no entry of the event log marks. Returns how many it has read.
+    /// Runs a step of the settle pass, which strips the contexts of rows that no log entry marks as
+    /// unsettled. Returns the number of rows read.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -91,17 +91,18 @@ impl Vnode {
         pass.step(state.id, state.rows.range(), state.clocks(), rows, stage)
     }
 
-    /// Returns the events that are not here and whose effects rows here may show.
+    /// Returns the events that the clock lacks although local rows may show their effects.
     #[must_use]
     pub fn missing_causes(&self) -> DotSet {
         self.missing_causes.missing(&self.state.clock)
     }
 
-    /// Deletes missing causes that have arrived, and puts a no-op into the clock for those
-    /// that are lost. True if it put one.
+    /// Forgets the missing causes that have arrived, and adds a no-op event to the clock in place
+    /// of lost causes. Returns true if a no-op was added.
     pub fn resolve_missing_causes(&mut self, stage: &mut Stage<'_>) -> bool {
         if self.full_sync.lacks_contexts() {
-            // The rows that have come may still show some of them.
+            // The copied rows may hold versions of some missing causes, whose dots `add_contexts`
+            // has yet to add to the clock.
             return false;
         }
         let next = self.state.next_dot();
@@ -122,14 +123,15 @@ impl Vnode {
         is_needed
     }
 
-    /// Does another owner send an event too early that the full sync will bring?
+    /// Returns true if `bundle` has an event that the full sync has yet to bring, and `owner` is
+    /// not known to have seen all removals of that sync.
     pub(crate) fn sends_too_early(&self, owner: NodeId, bundle: &Bundle) -> bool {
         self.full_sync
             .sends_too_early(owner, &self.state.owners, bundle, &self.state.clock)
     }
 
-    /// Joins a page. A page that was not asked for is ignored. Returns the events that this vnode
-    /// makes itself in consequence.
+    /// Merges a page of a full sync, or ignores the page if it was not requested. Returns the
+    /// follow-up events that this vnode creates to remove aliases and cancel duplicate increments.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -142,14 +144,15 @@ impl Vnode {
         self.absorber().absorb_page(hlc, page, stage)
     }
 
-    /// Gives the next rows of a full sync their contexts, if they need any. After the last one the
-    /// sync ends. Returns how many rows there were.
+    /// Adds contexts to the next rows that a full sync has copied, if needed, and ends the sync
+    /// after the last row. Returns the number of rows read.
     ///
-    /// A row comes without a context: the sync brings everything that was overwritten in it, and
-    /// keeps that out until its end. Then the clock usually has all of it. It does not if no owner
-    /// can continue the sync, or if an event is missing below those that came. In these cases each
-    /// row that has come gets a context, and the clock gets the events of its versions. A row that
-    /// is sent to another owner before that gets its context on the way.
+    /// Copied rows are stored without a context. That is safe during the sync, which keeps the
+    /// overwritten versions out, and afterwards the clock's bases usually cover these versions. The
+    /// bases fall short if no owner can continue the sync, or if an event is missing below the
+    /// copied events. Then each copied row gets a context, and the clock gets the dots of the row's
+    /// versions. A row that is sent to another owner in the meantime gets its context in the
+    /// bundle.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -190,10 +193,12 @@ impl Absorber<'_> {
                     .add(&page.bundle.missing_causes, &self.state.clock, stage);
                 let trimmed = self.context_for(page.unlogged.dots(), &page.bundle);
                 next = self.join_absent_rows(page, &trimmed, stage)?.or(next);
-                // Before the rows, because the records reveal the shares that count twice.
+                // Join the records before the rows, because the records reveal which shares count
+                // twice.
                 self.state.join_records(&page.bundle.records, stage)?;
                 let taken = self.take_rows(page, next.as_ref(), stage)?;
-                // All others are joined, also those without events: they show what is removed.
+                // Join all remaining rows. Even a row without events shows which versions were
+                // removed.
                 let is_left = |keyed: &KeyedRow| !taken.contains(&keyed.key);
                 let rows = self.join_rows(&page.bundle, &trimmed, is_left, stage)?;
                 self.put_joined(hlc, &page.bundle, rows, stage)?
@@ -211,7 +216,8 @@ impl Absorber<'_> {
             progress.continue_at(next, self.state.id, &self.state.clock, stage);
         } else {
             self.end_sync(stage);
-            // Only now does the vnode have the records, and the clock the removed aliases.
+            // Aliases can be decided only now that all records have arrived and the clock has the
+            // removed dots.
             for (key, other) in &self.full_sync.take_undecided() {
                 let change = RowChange {
                     key,
@@ -248,7 +254,8 @@ impl Absorber<'_> {
         } = unexplained;
         let (start, end) = self.state.rows.range();
         let from = from.max(start);
-        // Pulled rows beyond the last page have their contexts, but their events wait too.
+        // Scan to the end of the vnode. Rows beyond the last page came by pulls and have their
+        // contexts, but their dots are also still missing from the clock.
         let step = stage.step(Table::Data, &from, &end, limits.rows_at_once / 4)?;
         let mut shown = DotSet::default();
         let mut rows = Vec::with_capacity(step.entries.len());
@@ -279,10 +286,12 @@ impl Absorber<'_> {
         Ok(step.entries.len())
     }
 
-    /// Takes over the rows of a page that need not be joined. Returns their keys.
+    /// Handles the rows of a page that need no join, and returns their keys. `next` is where the
+    /// next page begins.
     ///
-    /// Such a row is new here, and the sync will bring all its events, so it is stored once and
-    /// without a context. Or it has come before with a write. `next` is where the next page begins.
+    /// A row that is new here is stored directly, without a context, if the sync will bring all of
+    /// its events. A row with the same versions as the local row, for example after a replicated
+    /// write, is skipped.
     fn take_rows<'a>(
         &mut self,
         page: &'a Page,
@@ -330,16 +339,16 @@ impl Absorber<'_> {
         Ok(taken)
     }
 
-    /// Adds the events to the clock that a full sync brought and that need not be held back any
-    /// longer.
+    /// Adds a full sync's held-back events to the clock, once the earlier events of their actors
+    /// have arrived.
     pub(super) fn add_held_back(&mut self, stage: &mut Stage<'_>) {
         let released = self.full_sync.release(&self.state.clock);
         self.state.add_unlogged(&released, stage);
     }
 
-    /// Joins the rows that a page lacks although they belong to its range: at the source they are
-    /// empty. A page may lack very many rows. Then this function goes through some of them and
-    /// returns where the next page has to begin.
+    /// Applies the source's deletes: each local row in the page's range that the page omits is
+    /// joined with an empty row. If the range has too many local rows for a single step, returns
+    /// the cursor at which the next page must begin.
     fn join_absent_rows(
         &mut self,
         page: &Page,
@@ -358,7 +367,7 @@ impl Absorber<'_> {
         let sent = page.bundle.rows.iter();
         let sent: BTreeMap<&RowKey, &Row> = sent.map(|keyed| (&keyed.key, &keyed.row)).collect();
         let absent = Row::default();
-        // That also saves a read for each row of the page.
+        // Reading ahead also saves a point read for each row of the page.
         let step = stage.read_ahead(Table::Data, from..to, ROWS_PER_STEP)?;
         for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row: here } = decode_keyed(key, stored)?;
@@ -367,7 +376,8 @@ impl Absorber<'_> {
                 .keys()
                 .all(|&dot| page.bundle.bases.contains(dot))
             {
-                // The source may have removed an alias of a version that it lacks.
+                // The source may have removed an alias of a local version that the source has never
+                // seen.
                 let theirs = sent.get(&key).copied().unwrap_or(&absent);
                 self.full_sync
                     .note_undecided(&key, theirs, &page.bundle.bases);
@@ -387,7 +397,8 @@ impl Absorber<'_> {
         Ok(last.map(|(key, _)| Cursor::RowsAfter(ByteBuf::from(key.clone()))))
     }
 
-    /// Ends a full sync after its last page, or lets its rows get contexts before that.
+    /// Ends a full sync after its last page, unless `add_contexts` has to process the copied rows
+    /// first.
     fn end_sync(&mut self, stage: &mut Stage<'_>) {
         match self.full_sync.progress_mut() {
             Some(progress) if !progress.explains_rows(&self.state.clock) => {
@@ -406,5 +417,5 @@ impl Absorber<'_> {
     }
 }
 
-/// Rows here that one page is compared with at most.
+/// The most local rows that are compared with a single page.
 const ROWS_PER_STEP: usize = 2_048;

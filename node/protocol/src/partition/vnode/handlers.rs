@@ -1,4 +1,5 @@
-//! Lends each feature of a vnode the parts that it works with. It cannot touch the others.
+//! Constructors for the handlers of a vnode's features. Each handler borrows only the fields that
+//! it needs.
 
 use crate::partition::vnode::Vnode;
 use crate::partition::vnode::absorb::Absorber;

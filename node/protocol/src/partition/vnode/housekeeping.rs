@@ -1,5 +1,5 @@
-//! The jobs of housekeeping in one vnode. Each says what it has done in the same shape, and whether
-//! it lets the vnode sleep.
+//! The background jobs of a vnode. Each job reports its work as a `Cleaned`, and has an idle check
+//! that decides whether the vnode may sleep.
 
 use std::collections::BTreeSet;
 
@@ -12,35 +12,35 @@ use crdt::Hlc;
 use crdt::kinds::Leaf;
 use ring::NodeId;
 
-/// What the jobs need to know in one round.
+/// The inputs for a round of housekeeping.
 pub(crate) struct Round<'a> {
-    /// The stamp of new events.
+    /// The timestamp for new events.
     pub(crate) hlc: Hlc,
     pub(crate) now: Time,
-    /// A time that has passed by every wall clock.
+    /// A time that has passed on every wall clock.
     pub(crate) passed_ms: u64,
     pub(crate) reports: &'a FinishedReports,
     pub(crate) limits: &'a Limits,
     pub(crate) conditions: &'a Conditions,
-    /// The owners to which rights may be granted. `None` if the vnode has to keep its own.
+    /// The owners to which rights may be granted. `None` if the vnode must keep its rights.
     pub(crate) grantees: Option<&'a BTreeSet<NodeId>>,
 }
 
-/// What one job has done, or all of them.
+/// The result of a job, or the sum over all jobs of a round.
 #[derive(Default)]
 pub(crate) struct Cleaned {
-    /// How many entries were looked at, or could have been, beside the events that were made.
+    /// An estimate of the entries processed, not counting the new events.
     pub(crate) entries: usize,
-    /// Something has changed, beside these events.
+    /// The vnode has changed other than by new events.
     is_changed: bool,
     /// The next round should come soon.
     pub(crate) has_more: bool,
     /// The vnode has marked itself as catching up.
     pub(crate) is_marked: bool,
     pub(crate) freed_records: usize,
-    /// The events that the vnode has made.
+    /// The new events, except for `cancellations`.
     pub(crate) made: Vec<Change>,
-    /// Those that cancel duplicate increments, which are not among them.
+    /// The new events that cancel duplicate increments.
     pub(crate) cancellations: Vec<Change>,
 }
 
@@ -48,11 +48,11 @@ type JobResult = Result<Cleaned, SourceError>;
 
 struct Job {
     run: fn(&mut Vnode, &Round<'_>, &mut Stage<'_>) -> JobResult,
-    /// Whether it has nothing to do until the vnode changes or its alarm wakes it.
+    /// Returns true if the job has no work until the vnode changes or its alarm fires.
     is_idle: fn(&Vnode) -> bool,
 }
 
-/// The jobs, in the order in which they run. Expired versions have a sweep of their own.
+/// The jobs, in running order. The sweep for expired versions is scheduled separately.
 const JOBS: &[Job] = &[
     Job {
         run: cancel_duplicates,
@@ -123,7 +123,8 @@ impl Vnode {
         Ok(all)
     }
 
-    /// Does it agree with all other owners, and has no job anything to do?
+    /// Returns true if the vnode may sleep: all events are durable, all other owners agree, and
+    /// every job is idle.
     pub(crate) fn is_quiet(&self) -> bool {
         *self.state.owners.durable() == self.state.clock
             && self.peers().all(|(peer, _)| self.agrees_with(peer))

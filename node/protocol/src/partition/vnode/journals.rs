@@ -1,4 +1,5 @@
-//! How a vnode keeps its journals ([`crate::journal`]): it subscribes, copies, and deletes.
+//! Maintains a vnode's journals ([`crate::journal`]): subscriptions, copying entries between
+//! owners, and expiry.
 
 use crate::base::keys::subscription_key;
 use crate::base::messages::{Change, ChangedRows, CopyJournal};
@@ -13,7 +14,7 @@ impl Vnode {
         &self.state.journals
     }
 
-    /// Returns once what has changed in the buckets with a journal.
+    /// Returns the changes in buckets with a journal since the last call.
     pub(crate) fn take_news(&mut self) -> News {
         self.state.journals.take_news()
     }
@@ -26,8 +27,8 @@ impl Vnode {
             .any(|journal| !journal.wanted().is_empty())
     }
 
-    /// Returns the next request for such entries, and whom to ask. The events of a full sync become
-    /// known at its end, so none is made before that.
+    /// Returns the next request for missing journal entries, and the owner to ask. Returns `None`
+    /// during a full sync, whose events become known only at the end.
     pub(crate) fn next_copy(
         &self,
         is_reachable: impl Fn(NodeId) -> bool,
@@ -54,7 +55,7 @@ impl Vnode {
             .find_map(ask)
     }
 
-    /// Returns the first of the entries that another owner wants.
+    /// Returns the first page of the journal entries that another owner requests.
     pub(crate) fn answer_copy(
         &self,
         copy: &CopyJournal,
@@ -78,7 +79,8 @@ pub(crate) struct JournalWriter<'a> {
 }
 
 impl JournalWriter<'_> {
-    /// Writes a subscription in place of those that it includes or that have ended.
+    /// Writes the subscription `new`, replacing the subscriptions that have ended or that `new`
+    /// includes.
     pub(crate) fn subscribe(
         &mut self,
         hlc: Hlc,
@@ -101,8 +103,8 @@ impl JournalWriter<'_> {
         self.state.own_change(hlc, &key, delta, stage)
     }
 
-    /// Deletes what the journals have kept long enough, and the journals that have ended. Returns
-    /// the events that remove their subscriptions.
+    /// Deletes journal entries past their retention, and whole journals that have ended or whose
+    /// bucket is dropped. Returns the events that remove the subscriptions of these journals.
     pub(crate) fn expire_journals(
         &mut self,
         hlc: Hlc,
@@ -125,7 +127,8 @@ impl JournalWriter<'_> {
             let key = subscription_key(self.state.id, self.state.rows.bits(), bucket);
             let mut removed = versions_of(&stage.row(&key)?);
             if !removed.is_empty() {
-                // An event of this row is otherwise expected to show in it.
+                // Events of this row are expected to leave a version, so the removal covers its own
+                // dot too.
                 removed.insert(self.state.next_dot());
                 removals.push(
                     self.state
@@ -137,7 +140,8 @@ impl JournalWriter<'_> {
         Ok(removals)
     }
 
-    /// Deletes the oldest entries of a journal before their time. Returns how many bytes they took.
+    /// Deletes the oldest entries of a journal before their retention ends. Returns the bytes
+    /// freed.
     pub(crate) fn cut_journal(
         &mut self,
         now_ms: u64,
@@ -151,7 +155,7 @@ impl JournalWriter<'_> {
         })
     }
 
-    /// Takes in the answer of an owner to such a request.
+    /// Stores the entries that `owner` sent in reply to a request from `next_copy`.
     pub(crate) fn handle_copy(
         &mut self,
         owner: NodeId,

@@ -1,8 +1,8 @@
-//! Upper bounds for the sizes of large keys, so that a write which requires a size need not count
-//! all rows of its key.
+//! Caches upper bounds for the sizes of large keys, so that a write with a size requirement need
+//! not count all rows of its key.
 //!
-//! Every row that is stored raises the bound, as if it were new. A key is counted again only when
-//! its bound is too high for a write.
+//! Every stored row raises the bound, even an overwrite. A key is recounted only when its bound
+//! exceeds the limit of a write.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -26,7 +26,7 @@ struct Size {
 }
 
 impl KeySizes {
-    /// Counts a row that is stored.
+    /// Raises the cached bound of the row's key, if the key has a bound.
     pub(super) fn observe(&mut self, key: &RowKey, row: &Row) {
         if !self.0.is_empty()
             && let Some(size) = self.0.get_mut(&key.prefix())
@@ -37,7 +37,7 @@ impl KeySizes {
 }
 
 impl Rows {
-    /// Is the key of a target as small as the target requires?
+    /// Returns true if the key of `target` meets all of the target's size requirements.
     pub(super) fn has_required_size(
         &mut self,
         target: &Target,
@@ -94,6 +94,7 @@ impl Rows {
             },
         )?;
         let fits = shown.is_within(most) && read.is_within(MOST_COUNTED);
+        // Cache only the keys that are expensive to count.
         if fits && !read.is_within(QUICKLY_COUNTED) {
             if self.sizes.0.len() >= MOST_KEYS {
                 self.sizes.0.pop_first();
@@ -123,13 +124,13 @@ impl Size {
     }
 }
 
-/// About what a stored version takes beside its body.
+/// The approximate size of a stored version, excluding the body.
 const VERSION_BYTES: usize = 80;
 const QUICKLY_COUNTED: Size = Size {
     rows: 64,
     bytes: 64 << 10,
 };
-/// All writes wait for a count, so a larger key meets no requirement.
+/// Counting blocks all writes, so a key above this size fails every size requirement.
 const MOST_COUNTED: Size = Size {
     rows: 65_536,
     bytes: wire::MAX_MESSAGE,

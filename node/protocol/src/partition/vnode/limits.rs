@@ -1,30 +1,30 @@
-//! How much a vnode keeps, and how much one operation, message or pass may take.
+//! The fixed limits of a vnode.
 
 use crate::partition::retries::RetryWindow;
 
-/// How much a vnode keeps, and how much one operation, message or pass may take.
+/// Limits on a vnode's stored state, and on the size of an operation, message or pass.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// Concurrent versions of one row. A write that would make more is refused. Default 64.
     pub siblings: usize,
     /// Rows that one operation may change. A larger operation is refused. Default 10,000.
     pub rows_per_operation: usize,
-    /// Bytes of stored values that one operation may write again, because it changes their rows and
-    /// leaves them standing. A larger operation is refused. Default 64 MiB.
+    /// Bytes of stored values that an operation may rewrite, because the values survive in the
+    /// changed rows. A larger operation is refused. Default 64 MiB.
     pub rewritten_bytes: usize,
-    /// Rows that the removal of a whole key or field removes one by one, and twice as many KiB. If
-    /// there are more, one clear removes them all. Default 128.
+    /// Deleting a key or field removes up to this many rows individually, with up to twice as many
+    /// KiB. A larger delete uses a single clear. Default 128.
     pub rows_cleared_singly: usize,
     /// A bucket with fewer rows in a vnode stays in the index of small buckets. Default 64.
     pub rows_of_large_bucket: usize,
-    /// Clears that a vnode keeps while an owner is down. Beyond this limit rows are removed one by
-    /// one, up to `rows_per_operation`. Default 1,024.
+    /// Clears that a vnode keeps while an owner is down. Beyond this limit rows are removed
+    /// individually, up to `rows_per_operation`. Default 1,024.
     pub clears: usize,
     /// Bytes of rows in one message. A pull or a full sync continues in the next message; a read
     /// that needs more is refused. Default 4 MiB.
     pub message_bytes: usize,
-    /// Rows of one page of a full sync, and twice as many KiB. While a node reads or enters a page,
-    /// its clients wait: a few milliseconds for 512 rows. Default 256.
+    /// Rows per page of a full sync, with up to twice as many KiB. While a node reads or applies a
+    /// page, its clients wait: a few milliseconds for 512 rows. Default 256.
     pub rows_per_page: usize,
     /// Rows that housekeeping reads at a time, while all writes wait. Default 4,096.
     pub rows_at_once: usize,
@@ -32,8 +32,8 @@ pub struct Limits {
     pub events_per_pull: usize,
     /// Events trimmed from the event log in one batch. Default 4,096.
     pub events_per_trim: usize,
-    /// This many consecutive events are trimmed as one range. Each removed range slows reads of the
-    /// log down until it is compacted. Default 16.
+    /// The shortest run of events that is trimmed with a range delete. Each range delete slows
+    /// reads of the log until compaction. Default 16.
     pub events_per_range: u64,
     /// How long after its first try an operation may be retried. A later retry is refused. Default
     /// 15 minutes.
@@ -45,12 +45,13 @@ pub struct Limits {
     /// Deferred records of one shard. Each takes about 120 bytes of memory. Beyond this limit
     /// records are stored at once. Default 262,144.
     pub deferred_records: usize,
-    /// Bytes that the event logs of a node may take, with the records that they hold back. Beyond
-    /// that they are cut. Default 1 GiB.
+    /// Bytes that the event logs of a node may take, including the records of the logged
+    /// operations. Beyond this limit the logs are cut. Default 1 GiB.
     pub event_log_bytes: u64,
-    /// Actors that are in no archive, from which on a vnode writes one. Default 8.
+    /// The number of unarchived actors at which a vnode writes a new archive. Default 8.
     pub actors_per_archive: usize,
-    /// Events between two summaries of a vnode. A start reads about so many. Default 256.
+    /// Events between two summaries of a vnode, and so roughly the log entries read at startup.
+    /// Default 256.
     pub events_per_summary: u64,
 }
 

@@ -2,22 +2,22 @@
 //!
 //! ```text
 //!   clock   the events that the rows reflect
-//!   rows    what readers see
-//!   log     the events among them that another owner may still have to pull
+//!   rows    the data that readers see
+//!   log     the events of the clock that another owner may still have to pull
 //! ```
 //!
-//! A vnode handles its inputs one after the other. It reads and writes through a [`Stage`], and it
-//! returns what must be sent. It has no other effects, so the committer, the simulator and the
-//! tests drive it alike. If a batch cannot be written, the vnode is dropped and recovered from the
+//! A vnode handles inputs sequentially, reads and writes through a [`Stage`], and returns the
+//! changes to send. There are no other effects, so the committer, the simulator and the tests all
+//! drive the same code. If a batch cannot be written, the vnode is dropped and recovered from the
 //! store under a new actor.
 //!
 //! Invariants: I1 and I2 of [`crdt`]; an actor's own dots have no gaps; one dot names one row;
 //! rows, event log, records and checkpoint change in one batch.
 //!
-//! Only this folder sees the fields of a vnode. Every event changes its `State`. A feature with
-//! more to do has a type of its own, which borrows that and what else it needs (`handlers.rs`).
-//! Its background work is one table (`housekeeping.rs`). When a vnode talks to whom is decided in
-//! `repair`.
+//! Only this folder sees the fields of a vnode. Every event changes the `State`. Each larger
+//! feature has a handler type, which borrows the `State` and any other fields that the feature
+//! needs (`handlers.rs`). Background jobs are listed in `housekeeping.rs`. `repair` decides when a
+//! vnode contacts which peer.
 
 mod absorb;
 mod archives;
@@ -89,58 +89,60 @@ pub struct Vnode {
     cuts: Cuts,
     summarised: Summarised,
     full_sync: FullSync,
-    /// What it has heard since this node was given the partition. `None` before and afterwards.
+    /// The clocks that other owners have reported since a ring change assigned the partition to
+    /// this node. `None` outside that phase of the change.
     filling: Option<Filling>,
     /// Events that are not here although the rows may show their effects.
     missing_causes: MissingCauses,
-    /// Whether it votes on strong keys, as far as that was looked up.
+    /// Whether this vnode may vote on strong keys. `Unknown` until loaded from the store.
     voting: Voting,
-    /// It has heard all other owners, and too few of them remember their votes.
+    /// All other owners have replied, and too few still remember their votes.
     lacks_voters: bool,
 }
 
 impl Vnode {
-    /// The partition, and how many replicas it has.
+    /// The partition and its replica count.
     #[must_use]
     pub fn id(&self) -> VnodeId {
         self.state.id
     }
 
-    /// The actor under which it makes events.
+    /// The actor in the dots of this vnode's new events.
     #[must_use]
     pub fn actor(&self) -> Actor {
         self.state.actor
     }
 
-    /// The events that it has seen.
+    /// The events that this vnode has seen.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.state.clock
     }
 
-    /// What is known of the clocks of the other owners.
+    /// The last known clocks of the other owners.
     #[must_use]
     pub fn owners(&self) -> &Owners {
         &self.state.owners
     }
 
-    /// Handles the beginning of a sync that covers all batches so far.
+    /// Remembers the current clock when a disk sync starts that covers all batches so far.
     pub(crate) fn begin_disk_sync(&mut self) {
         self.state.owners.begin_sync(&self.state.clock);
     }
 
-    /// Handles the end of this sync: those batches survive power loss.
+    /// Marks the clock from the start of the disk sync as durable.
     pub(crate) fn end_disk_sync(&mut self) {
         self.state.owners.end_sync();
     }
 
-    /// Handles a sync of the disk: all batches so far survive power loss.
+    /// Marks the whole clock as durable, after a disk sync of all batches so far.
     pub fn handle_synced(&mut self) {
         self.state.owners.set_durable(&self.state.clock);
     }
 
-    /// Handles a restart of the vnode within one process. What `before` had not synced to the disk
-    /// is not synced now either.
+    /// Carries the durable clock over from `before`, when a vnode restarts within a running
+    /// process. Recovery treats the whole store as durable, but events that `before` had not synced
+    /// are still unsynced.
     pub(crate) fn handle_restart(&mut self, before: &Self) {
         let durable = before.state.owners.durable();
         let lost = durable.missing_from(&self.state.clock);
@@ -149,8 +151,8 @@ impl Vnode {
         self.state.owners.keep_incarnations_of(&before.state.owners);
     }
 
-    /// Writes the dots that have no entry in the event log. For a new vnode this says that it
-    /// exists.
+    /// Stages the checkpoint: the dots that have no entry in the event log. A stored checkpoint
+    /// also shows that the vnode exists.
     pub fn checkpoint(&self, stage: &mut Stage<'_>) {
         self.state.log.checkpoint(stage);
     }
@@ -163,7 +165,6 @@ impl Vnode {
         &mut self.state
     }
 
-    /// Its rows.
     pub(crate) fn rows(&self) -> &Rows {
         &self.state.rows
     }
@@ -181,8 +182,8 @@ impl Vnode {
         self.donor().answer_pull(pull, limits, stage)
     }
 
-    /// Returns what the asker lacks of one key. The search is bounded, and the answer says if it
-    /// ended early. The next pull brings what it did not reach.
+    /// Returns the rows and events of a single key that the requester lacks. If the log search or
+    /// the message reaches its limit, the answer sets `more`, and the next pull brings the rest.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -195,7 +196,7 @@ impl Vnode {
         self.donor().answer_pull_key(pull, limits, stage)
     }
 
-    /// Returns a page of this vnode for another owner.
+    /// Returns the requested page of a full sync.
     ///
     /// # Errors
     /// When the store cannot be read.

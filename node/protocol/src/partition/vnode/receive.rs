@@ -14,8 +14,8 @@ use crdt::dots::DotSet;
 use crdt::{Dot, Hlc, OpId};
 
 impl Vnode {
-    /// Applies the deltas that are new here and ignores the others. Returns the events that this
-    /// vnode makes itself in consequence, because of duplicates.
+    /// Applies the deltas whose events are new, and ignores the rest. Returns the follow-up events
+    /// that this vnode creates to remove aliases and cancel duplicate increments.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -38,8 +38,9 @@ impl Vnode {
     ) -> Result<Vec<Change>, SourceError> {
         let events = changes.iter().map(|change| &change.event);
         let new: Vec<&Event> = events.filter(|event| self.is_new(event)).collect();
-        // Records come before rows, because applying a row asks whether its operation is a
-        // duplicate.
+        // Update the records before the rows, because applying a row checks whether its operation
+        // is a duplicate. A record is deferred only if the message holds the whole operation and no
+        // record exists yet.
         let origin = match whole_operation(&new).filter(|_| may_defer) {
             Some(id) if self.state.records.get(id, stage)?.is_none() => {
                 self.state.defer_record(id, &new);
@@ -80,7 +81,8 @@ impl Vnode {
                 own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             }
         }
-        // This comes last, since one message may reset all applications of an increment.
+        // Look for duplicate increments last, since a single message may reset all applications of
+        // an increment.
         let mut duplicates = BTreeSet::new();
         for (event, before) in shares {
             let change = RowChange {
@@ -101,13 +103,13 @@ impl Vnode {
         !self.state.clock.contains(event.dot) && self.state.rows.owns(&event.row)
     }
 
-    /// Returns the first counter of which these deltas hold a running total without all of its
-    /// increments.
+    /// Returns the first counter for which `changes` carry a running total although an earlier
+    /// increment is missing here.
     ///
-    /// The row of a counter is a running total. Stored without the events of all its increments, it
-    /// would count increments that have no record here. If those events were lost with a disk,
-    /// their retries would count once more. The same holds for a proposal of a strong key, which
-    /// stands for all writes that it builds on.
+    /// The row of a counter is a running total. A total stored without all of its events would
+    /// include increments that have no record here. If the events were then lost with a disk,
+    /// retries of the increments would count again. A proposal of a strong key has the same
+    /// problem, because a proposal includes all writes that it builds on.
     #[must_use]
     pub fn lacks_increments(&self, changes: &[Change]) -> Option<KeyPrefix> {
         self.lacks_increments_beside(DotSet::default(), changes)
@@ -132,8 +134,8 @@ impl Vnode {
         lacking.map(|change| change.event.row.prefix())
     }
 
-    /// Returns the first key to pull instead of applying these deltas. A delta is unsafe if earlier
-    /// increments are missing, or if it may be an alias that arrives before the versions it
+    /// Returns the first key to pull instead of applying `changes`. A delta is unsafe if earlier
+    /// increments are missing, or if the delta may be an alias that has overtaken the versions it
     /// overwrote.
     pub(crate) fn must_pull(
         &self,
@@ -145,7 +147,8 @@ impl Vnode {
         };
         let mut copied = DotSet::default();
         for Change { event, .. } in changes {
-            // The clock gets the totals that a full sync has copied only at its end.
+            // Totals copied by a full sync count as present, although their dots enter the clock
+            // only when the sync ends.
             if self.full_sync.is_under_way() && event.row.leaf().is_total() {
                 copied.join(versions_of(&stage.row(&event.row)?).dots());
             }
@@ -157,7 +160,7 @@ impl Vnode {
     }
 }
 
-/// Returns the operation of these events, if they are one whole application of it and nothing else.
+/// Returns the operation id if `events` are exactly the span of a single application, in order.
 fn whole_operation(events: &[&Event]) -> Option<OpId> {
     let first = events.first()?;
     let span = (first.first..=first.last).map(|counter| Dot::new(first.dot.actor, counter));

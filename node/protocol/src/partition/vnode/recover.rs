@@ -25,12 +25,12 @@ use crate::partition::vnode::summary::{Summarised, Summary};
 use crdt::{Actor, Clock, Dot};
 use ring::{NodeId, QBits, VnodeId};
 
-/// What a node tells a vnode that starts.
+/// The parameters for starting a vnode.
 #[derive(Debug, Clone, Copy)]
 pub struct VnodeSetup {
-    /// The node.
+    /// The local node.
     pub node: NodeId,
-    /// Into how many partitions the ring is cut.
+    /// Determines the number of partitions in the ring.
     pub bits: QBits,
     /// A random number, drawn for this start and used for nothing else.
     pub nonce: u64,
@@ -42,7 +42,8 @@ pub struct VnodeSetup {
 impl Vnode {
     /// Recovers a vnode from the store, or creates an empty one.
     ///
-    /// The store must have been synced to the disk before: what is in it is taken for durable.
+    /// The caller must sync the store to disk first, because all recovered events are treated as
+    /// durable.
     ///
     /// # Errors
     /// When the store cannot be read or the checkpoint is damaged: the vnode must not serve.
@@ -118,19 +119,18 @@ fn nonce(id: VnodeId, setup: VnodeSetup) -> u64 {
     setup.nonce
 }
 
-/// What can still be read of a damaged vnode.
+/// The clocks that can still be read from a damaged vnode.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Remains {
-    /// The events without an entry in the event log: every owner that kept up held them durably, or
-    /// they came by a full sync from an owner for which that is true. No-ops are left out, since no
-    /// other owner may ever have had them. `None` if the checkpoint is damaged or missing.
+    /// The events without a log entry. Each was durable on every owner that kept up, or came by a
+    /// full sync from an owner for which that is true. No-ops are left out, since another owner may
+    /// never have received them. `None` if the checkpoint is damaged or missing.
     pub(crate) settled: Option<Clock>,
     /// All events that the vnode had seen; `None` if that can no longer be read.
     pub(crate) seen: Option<Clock>,
 }
 
 impl Remains {
-    /// Reads what is left of a vnode.
     pub(crate) fn of(id: VnodeId, node: NodeId, source: &dyn Source) -> Self {
         let Ok(Some(unlogged)) = EventLog::read_checkpoint(id, source) else {
             return Self::default();
@@ -139,7 +139,7 @@ impl Remains {
         let causes = MissingCauses::recover(id, source);
         let settled = match causes {
             Ok(causes) => unlogged.dots().difference(causes.no_ops()),
-            // Some of them may be no-ops: waiting for too many events loses nothing.
+            // The result may then include no-ops, but waiting for too many events loses no data.
             Err(_damaged) => unlogged.dots().clone(),
         };
         Self {
@@ -149,25 +149,25 @@ impl Remains {
     }
 }
 
-/// What the event log says when a vnode starts.
+/// The state that is rebuilt from the event log at startup.
 struct Logged {
-    /// The unlogged dots and those of the log.
+    /// The union of the checkpoint and the logged dots.
     clock: Clock,
-    /// The bounded counters, after the node's own events.
+    /// The state of bounded counters, after replaying this node's own events.
     counters: BoundedCounters,
-    /// The operations whose records were deferred when they were logged. Their number is limited,
-    /// unlike that of their events.
+    /// The operations that were logged with a deferred record. The number of such operations is
+    /// bounded; the number of their events is not.
     deferred: Deferred,
     size: LogSize,
 }
 
 impl Logged {
-    /// Reads the entries that the summary does not stand for.
+    /// Rebuilds the state from the summary and the log entries that the summary does not cover.
     ///
-    /// The clock must not contain an event whose rows are lost: it would count as removed. That
-    /// holds even if a log of the engine is missing, which RocksDB does not notice for the log that
-    /// it closed last. Rows and events are in the same batches, so they are lost together, and
-    /// events are trimmed only after a sync, which covers all logs before it.
+    /// The clock must not contain an event whose rows are lost, or the rows would look deleted.
+    /// That holds even if a write-ahead log is missing, which RocksDB does not notice for the most
+    /// recently closed file. Rows and events share a batch and are lost together. Events are
+    /// trimmed only after a disk sync, which covers all earlier write-ahead logs.
     fn read(
         id: VnodeId,
         node: NodeId,
@@ -175,6 +175,7 @@ impl Logged {
         summary: &Summary,
         source: &dyn Source,
     ) -> Result<Self, SourceError> {
+        // Reserved adds are read despite the summary, to rebuild the bounded counters.
         let known = summary
             .logged
             .difference(&summary.reserved)
@@ -190,6 +191,7 @@ impl Logged {
             size: size.of(known.len()),
         };
         logged.clock.join(&known);
+        // Scan only the gaps between the summarised ranges.
         let mut from = vnode_prefix(id).to_vec();
         for (actor, first, last) in known.ranges() {
             logged.scan(node, &from, &event_key(id, Dot::new(actor, first)), source)?;

@@ -1,4 +1,5 @@
-//! The rows of a vnode: which keys are its own, what readers see of a row, how a row is stored.
+//! Access to the rows of a vnode: key ownership, visibility to readers, and the bookkeeping for
+//! each stored row.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub(crate) struct Rows {
     bits: QBits,
     pub(super) clears: Arc<Clears>,
     pub(super) archives: Arc<Archives>,
-    /// The rest of the node has not been told of them yet.
+    /// The archives have changed since the rest of the node last fetched them.
     pub(super) are_archives_new: bool,
     pub(super) expiry: ExpirySweep,
     pub(super) windows: WindowQueue,
@@ -53,22 +54,22 @@ impl Rows {
         }
     }
 
-    /// Into how many partitions the ring is cut.
+    /// Determines the number of partitions in the ring.
     pub(crate) fn bits(&self) -> QBits {
         self.bits
     }
 
-    /// The range of their keys.
+    /// The range of store keys that holds this vnode's rows.
     pub(crate) fn range(&self) -> Bounds {
         data_range(self.vnode, self.bits)
     }
 
-    /// Does a row belong to this vnode?
+    /// Returns true if `key` has this vnode's replica count and partition.
     pub(crate) fn owns(&self, key: &RowKey) -> bool {
         key.vnode(self.bits) == Some((u8::from(self.vnode.n), self.vnode.partition))
     }
 
-    /// Reads a row without the versions that a clear has removed. `clock` is that of the vnode.
+    /// Reads a row without the versions that a clear has removed. `clock` is the vnode's clock.
     pub(crate) fn get(
         &self,
         key: &RowKey,
@@ -84,7 +85,7 @@ impl Rows {
         row
     }
 
-    /// Visits the rows of a key as a reader would see them at `now_ms`.
+    /// Visits the data rows of a key, without the versions that are cleared or expired at `now_ms`.
     pub(super) fn visit_shown(
         &self,
         key: &KeyPrefix,
@@ -96,7 +97,7 @@ impl Rows {
         self.visit_shown_in((key.as_bytes(), &key.end()), windows, now_ms, stage, visit)
     }
 
-    /// Does the same for a range within a key.
+    /// Like `visit_shown`, but for the range `from..to` within a key.
     pub(super) fn visit_shown_in(
         &self,
         (from, to): (&[u8], &[u8]),
@@ -117,7 +118,8 @@ impl Rows {
         })
     }
 
-    /// Returns the window of a version that a key shows at `now_ms`; `None` if it shows none.
+    /// Returns the lifetime of the first visible version of `key` that has a lifetime, as of
+    /// `now_ms`.
     pub(super) fn shown_window(
         &self,
         key: &KeyPrefix,
@@ -134,8 +136,8 @@ impl Rows {
         Ok(shown)
     }
 
-    /// Stages a row that may show new versions, without those that a clear has removed. If the row
-    /// is that of a clear, what it clears is hidden from now on.
+    /// Stages a row that may have new versions, after dropping any version that a clear covers. If
+    /// the row itself holds a clear, that clear takes effect now.
     pub(super) fn put(
         &mut self,
         key: &RowKey,

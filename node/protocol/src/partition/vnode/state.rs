@@ -1,5 +1,5 @@
-//! The parts of a vnode that every event concerns, and how it changes them: its row, the clock, the
-//! event log and the records change in one batch.
+//! The core state of a vnode, and how an event is applied. The row, the clock, the event log and
+//! the operation records change in the same batch.
 
 use bytes::Bytes;
 
@@ -22,39 +22,39 @@ use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Dot, Hlc, OpId, Row, Version};
 use ring::VnodeId;
 
-/// What all features of a vnode build on.
+/// The state that all features of a vnode share.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(super) id: VnodeId,
-    /// The name under which the vnode makes events, drawn again at each start.
+    /// The actor in the dots of new events. Each start draws a new actor, so no dot is reused.
     pub(super) actor: Actor,
     /// The events that the rows reflect.
     pub(super) clock: Clock,
     pub(super) rows: Rows,
     pub(super) log: EventLog,
     pub(super) journals: Journals,
-    /// What is known of the clocks of the other owners.
+    /// The last known clocks of the other owners.
     pub(super) owners: Owners,
-    /// The records of operations, by which each counts once.
+    /// The records of applied operations, used to recognise retries.
     pub(super) records: Records,
-    /// Who may spend from bounded counters, and when.
+    /// Tracks which rights in bounded counters this node may spend.
     pub(super) counters: BoundedCounters,
 }
 
-/// What has made an event, as far as the event log cares.
+/// The origin of an event, which determines the flags of its log entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EventOrigin {
-    /// It is the first event of a retry that this vnode has coordinated.
+    /// The first event of a retry that this vnode has coordinated.
     Retry,
-    /// It belongs to an operation whose record is deferred.
+    /// An event of an operation whose record is deferred.
     Deferred,
     Other,
 }
 
 impl State {
-    /// Applies a new event: joins its delta into the row, which is given as it was before, and logs
-    /// the event. Its operation must have been recorded. Events that come with a whole row are
-    /// applied by `absorb` instead.
+    /// Applies a new event: joins `delta` into `row` (the row's current state), adds the dot to the
+    /// clock, and logs the event. The caller records the operation in the same batch. Events that
+    /// come with a whole row are applied by `absorb` instead.
     pub(super) fn apply(
         &mut self,
         event: &Event,
@@ -75,6 +75,8 @@ impl State {
         self.clock.insert(event.dot);
         row.strip(&self.clock);
         self.put_row(&event.row, &mut row, stage);
+        // Any remaining context names dots above the clock's bases. The flag makes trimming strip
+        // the row again later.
         let is_unsettled = !row.context().is_empty();
         self.log_event(
             event,
@@ -87,13 +89,14 @@ impl State {
         );
     }
 
-    /// Enters an event of the clock into the event log, and into the journal of its bucket.
+    /// Appends an event to the event log and to the journal of its bucket.
     pub(super) fn log_event(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
         self.log.append(event, flags, stage);
         self.journals.handle_event(event, stage);
     }
 
-    /// Stages a row that may show new versions.
+    /// Stages a row that may have new versions, and schedules any background work for the row:
+    /// expiry, folding, or starting a journal.
     pub(crate) fn put_row(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
         self.rows.put(key, row, &self.clock, stage);
         self.counters.handle_row(key);
@@ -115,9 +118,11 @@ impl State {
         }
     }
 
-    /// Adds events to the clock that the rows reflect and that get no entry in the event log.
+    /// Adds `dots` to the clock and the checkpoint, without log entries. The rows must already
+    /// reflect these events.
     pub(crate) fn add_unlogged(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
-        // An event that is here already may have an entry, which would never be trimmed otherwise.
+        // Skip known events: their log entries would never be trimmed once the checkpoint has their
+        // dots.
         let new = dots.difference(self.clock.dots());
         if !new.is_empty() {
             self.journals.handle_unknown(&new, stage);
@@ -131,7 +136,8 @@ impl State {
         self.clock.next(self.actor)
     }
 
-    /// Makes and applies an event that no client asked for. The delta must be under the next dot.
+    /// Creates and applies an internal event, which belongs to no client operation. A version in
+    /// `delta` must have the dot that `next_dot` returns.
     pub(crate) fn own_change(
         &mut self,
         hlc: Hlc,
@@ -142,7 +148,7 @@ impl State {
         self.own_change_of(hlc, row, delta, None, stage)
     }
 
-    /// Does the same as [`State::own_change`] for an event that follows from a client's operation.
+    /// Like [`State::own_change`], but can attribute the event to a client's `operation`.
     pub(crate) fn own_change_of(
         &mut self,
         hlc: Hlc,
@@ -177,12 +183,13 @@ impl State {
         }
     }
 
-    /// This node's rights, as the store and the clocks say now.
+    /// Returns a view of this node's current rights in bounded counters.
     pub(crate) fn rights<'a>(&'a self, stage: &'a Stage<'a>) -> OwnRights<'a> {
         OwnRights::new(&self.counters, self.clocks(), stage)
     }
 
-    /// Joins a version into its row that only this owner had lost. The vnode has seen its event.
+    /// Puts back a version that only this owner has lost. The clock already has the dot, so no
+    /// event is created.
     pub(crate) fn restore(
         &mut self,
         key: &RowKey,
@@ -209,7 +216,7 @@ impl State {
         Ok(())
     }
 
-    /// Does the same for the events of one operation that has no record yet.
+    /// Creates the record of operation `id`, which must have no record yet, from its events.
     pub(crate) fn record_first_events(
         &mut self,
         id: OpId,
@@ -221,7 +228,8 @@ impl State {
         self.reserve_duplicates(duplicate.as_slice());
     }
 
-    /// Defers the record of such an operation. These are all of its events.
+    /// Registers a new operation without storing a record: the log entries serve as the record for
+    /// now. `events` must be the operation's whole span.
     pub(super) fn defer_record(&mut self, id: OpId, events: &[&Event]) {
         events.iter().for_each(|event| self.counters.observe(event));
         if let Some(event) = events.first() {
@@ -245,7 +253,7 @@ impl State {
         records.for_each(|(id, record)| self.counters.reserve_duplicates(*id, record));
     }
 
-    /// Writes a version over all that a row has. Without a body it only removes them.
+    /// Replaces all versions of a row with `body`, or deletes the versions if `body` is `None`.
     pub(crate) fn overwrite(
         &mut self,
         hlc: Hlc,

@@ -1,4 +1,4 @@
-//! What [`crate::strong`] reads and writes in a vnode.
+//! The state that [`crate::strong`] keeps in a vnode: voter status, claims and proposals.
 
 use crate::base::keys::{RowKey, StrongRow, term_prefix, voter_key, voter_range};
 use crate::base::proposals::{Claim, Top, Voting};
@@ -9,13 +9,15 @@ use crate::partition::vnode::{State, Vnode};
 use crdt::{Dot, OpId};
 
 impl Vnode {
-    /// Is it known to remember every vote that its node has given in the partition?
+    /// Returns true if this vnode is known to remember every vote that its node has cast in the
+    /// partition.
     #[must_use]
     pub fn is_voter(&self) -> bool {
         self.voting == Voting::Voter
     }
 
-    /// Does it wait for an operator, because too few owners remember their votes?
+    /// Returns true if this vnode waits for an operator, because too few owners remember their
+    /// votes.
     #[must_use]
     pub fn lacks_voters(&self) -> bool {
         self.lacks_voters
@@ -25,15 +27,16 @@ impl Vnode {
         self.voting
     }
 
-    /// Reads from the store whether it is a voter.
+    /// Loads the voter status from its stored marker.
     pub(crate) fn load_voting(&mut self, stage: &Stage<'_>) -> Result<(), SourceError> {
         let stored = stage.get(Table::Meta, &voter_key(self.state.id))?;
         self.voting = stored.map_or(Voting::Unknown, |stored| Voting::decode(&stored));
         Ok(())
     }
 
-    /// Stores what a recovery has found; `None` if too few owners vote. The marker follows what it
-    /// has recovered in the log, so no crash leaves the marker without that.
+    /// Stores the voter status that a recovery has determined; `voting` is `None` if too few owners
+    /// vote. The marker follows the recovered votes in the write-ahead log, so a crash cannot keep
+    /// the marker and lose the votes.
     pub(crate) fn end_recovery(&mut self, voting: Option<Voting>, stage: &mut Stage<'_>) {
         self.lacks_voters = voting.is_none();
         if let Some(voting) = voting.filter(|&found| found != self.voting) {
@@ -50,12 +53,12 @@ pub(crate) struct StrongRows<'a> {
 }
 
 impl StrongRows<'_> {
-    /// The key of the row with its claims.
+    /// The key of the row that holds the partition's claims.
     pub(crate) fn term_row(&self) -> RowKey {
         term_prefix(self.state.id, self.state.rows.bits()).strong_row(StrongRow::Term)
     }
 
-    /// Returns its greatest claim among those whose dots count.
+    /// Returns the greatest claim whose dot satisfies `counts`.
     pub(crate) fn promised(
         &self,
         counts: impl Fn(Dot) -> bool,
@@ -72,7 +75,6 @@ impl StrongRows<'_> {
             .map_err(|error| SourceError::senseless(key.as_bytes(), error))
     }
 
-    /// Returns the record of an operation.
     pub(crate) fn record(
         &self,
         id: OpId,
@@ -82,8 +84,8 @@ impl StrongRows<'_> {
     }
 }
 
-/// Returns the change by which no vnode of a store votes until it has recovered. A node writes it
-/// before it starts from a backup, which lacks the votes that it has given since.
+/// Returns a batch that stops all vnodes of a store from voting until they have recovered. A node
+/// writes this batch before starting from a backup, which lacks the node's later votes.
 ///
 /// # Errors
 /// If the store cannot be read.

@@ -1,12 +1,12 @@
-//! The summary of a vnode's event log and records, by which a start reads neither.
+//! A stored summary of a vnode's event log and records, which saves scanning both at startup.
 //!
 //! ```text
 //!   meta "summary"   u8 format = 1 | logged dots | reserved adds | cut retries
 //!                    | varint bytes of the logged entries | varint records
 //! ```
 //!
-//! A start reads only the entries that the summary does not name, and the reserved adds. It
-//! does not name those of deferred records. The stored records that a start needs have markers
+//! Startup reads only the reserved adds and the log entries that the summary omits. Entries with
+//! deferred records are always omitted. The stored records that startup needs have markers
 //! (`retries/records`).
 
 use crate::base::keys::summary_key;
@@ -18,13 +18,13 @@ use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use ring::VnodeId;
 
-/// What a vnode knew when it wrote its summary.
+/// The decoded contents of a summary.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
-    /// Events with an entry, all of them durable: a log of the engine may be lost although a later
-    /// one is not, and the clock must not name events whose rows were lost with it.
+    /// Logged events that are durable. A write-ahead log may be lost while a later log survives,
+    /// and the recovered clock must not name events whose rows were lost.
     pub(super) logged: DotSet,
-    /// What this node had added to bounded counters, and could not spend yet.
+    /// This node's additions to bounded counters that were not spendable yet.
     pub(super) reserved: DotSet,
     /// The retries that were cut from the log, and whose records stay.
     pub(super) retries: DotSet,
@@ -34,7 +34,7 @@ pub(super) struct Summary {
     pub(super) records: u64,
 }
 
-/// How far a vnode was when it wrote its summary.
+/// The numbers of durable events and of records at the last summary.
 #[derive(Debug, Default)]
 pub(super) struct Summarised {
     pub(super) events: u64,
@@ -42,7 +42,7 @@ pub(super) struct Summarised {
 }
 
 impl Summary {
-    /// Reads the summary of a vnode, if it has one.
+    /// Reads the summary of a vnode; `None` if no summary was ever written.
     pub(super) fn read(vnode: VnodeId, source: &dyn Source) -> Result<Option<Self>, SourceError> {
         let key = summary_key(vnode);
         let stored = source.get(Table::Meta, &key)?;
@@ -94,7 +94,8 @@ impl Summarised {
         stage.put(Table::Meta, summary_key(state.id), summary.encode());
     }
 
-    /// Returns by how many events or records the vnode has changed since then.
+    /// Returns the change in durable events or in records since the last summary, whichever is
+    /// larger.
     fn changes_in(&self, state: &State) -> u64 {
         let durable = state.owners.durable().dots().len();
         let new_events = durable.saturating_sub(self.events);
@@ -103,7 +104,7 @@ impl Summarised {
 }
 
 impl Vnode {
-    /// Writes the summary if much has changed since the last one.
+    /// Writes a new summary after `events_per_summary` changes, if the gate allows the format.
     pub(crate) fn update_summary(
         &mut self,
         limits: &Limits,

@@ -13,18 +13,19 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Clock, Hlc};
 
-/// What one pass of trimming did.
+/// The result of a trimming pass.
 #[derive(Debug, Default)]
 pub struct Trimmed {
     /// Entries that were deleted.
     pub entries: usize,
     /// A limit ended the pass early.
     pub has_more: bool,
-    /// The events that the vnode made itself: removals of its counter shares that are reset.
+    /// The events that the pass created to remove this vnode's reset counter shares.
     pub own_changes: Vec<Change>,
 }
 
-/// May [`Vnode::trim`] have more to do for this event than to delete its entry?
+/// Returns true if [`Vnode::trim`] must read this event's entry, because trimming may release
+/// rights or remove a reset share.
 pub(super) fn has_work_at_trim(event: &Event) -> bool {
     let effect = event.operation.map(|operation| operation.effect);
     let is_increment = matches!(effect, Some(Effect::Increment(_)));
@@ -45,10 +46,10 @@ impl Vnode {
     /// Deletes the entries of events that every owner holds durably. Their dots go to the
     /// checkpoint in the same batch.
     ///
-    /// Rows that such an entry marks as unsettled are settled, and this vnode's own counter shares
-    /// are removed when they are reset (`garbage_collection`). An entry stays as long as its row
-    /// cannot be settled, or if it is this node's increment of a bounded counter and an unknown
-    /// copy of it may exist (`rights`).
+    /// Also strips the contexts of rows that an entry marks as unsettled, and removes this vnode's
+    /// own reset counter shares (`garbage_collection`). An entry stays while its row cannot be
+    /// settled. This node's increment of a bounded counter also stays while an unknown duplicate
+    /// may exist (`rights`).
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -125,11 +126,12 @@ impl Trimmer<'_> {
         Ok(done)
     }
 
-    /// Releases what this node added to a counter, as far as every owner holds it durably and a
-    /// duplicate of it would be known. Returns whether there was something.
+    /// Makes this node's additions to `counter` spendable, by trimming their log entries. An
+    /// addition qualifies once every owner holds the event durably and any duplicate would be
+    /// known. Returns true if anything was released.
     ///
-    /// Trimming does the same twice a second for everything that every owner holds. This does it
-    /// for one counter at the moment at which the last owner has told so.
+    /// Regular trimming releases additions twice a second. This method serves a single counter as
+    /// soon as the last owner has confirmed the addition.
     pub(crate) fn release_added(
         &mut self,
         counter: &KeyPrefix,
@@ -165,8 +167,8 @@ impl Trimmer<'_> {
         Ok(has_released)
     }
 
-    /// Trims whole ranges of entries without reading them, and leaves the rest to [`Vnode::trim`].
-    /// Returns how many ranges it deleted.
+    /// Range-deletes the trimmable entries that need no inspection, and leaves the rest to
+    /// [`Vnode::trim`]. Returns the number of ranges deleted.
     pub(crate) fn trim_ranges(
         &mut self,
         limits: &Limits,
@@ -177,11 +179,11 @@ impl Trimmer<'_> {
         Ok(self.state.log.remove_ranges(&removable, shortest, stage))
     }
 
-    /// Should housekeeping trim the log now?
+    /// Decides whether housekeeping trims the log in this round.
     pub(crate) fn is_trim_due(&mut self) -> bool {
         let trimmable = self.trimmable().len();
-        // Trimming releases what was added to a bounded counter. Until then it is not spread among
-        // the owners, and nobody can spend it if this node fails.
+        // Do not postpone if trimming may release additions to a bounded counter. Reserved rights
+        // are not spread among the owners, so nobody could spend them if this node failed.
         self.state.log.is_trim_due(trimmable)
             || (trimmable > 0 && self.state.counters.has_reserved())
     }
@@ -200,7 +202,8 @@ impl Trimmer<'_> {
         self.state.owners.are_fully_synced() && self.state.awaited().is_none()
     }
 
-    /// Stores the deferred records of these events. Returns those whose entries may go now.
+    /// Stores the deferred records that depend on the entries of `dots`, up to a limit. Returns the
+    /// dots whose entries no record needs any more.
     fn removable(
         &mut self,
         dots: DotSet,
@@ -218,8 +221,8 @@ impl Trimmer<'_> {
     }
 }
 
-/// Settles the row of an entry: strips from its context what the clock explains by now. False
-/// if the entry has to stay for what is left.
+/// Settles the row of a log entry: strips the dots that the clock's bases now cover from the row's
+/// context. Returns false if the entry must stay, so that a later pass strips the rest.
 pub(super) fn settle(
     state: &State,
     full_sync: &mut FullSync,
@@ -239,8 +242,9 @@ pub(super) fn settle(
     if left.is_empty() {
         return Ok(true);
     }
-    // Above a lasting gap, every write to the row would leave its entry behind. The gap that a full
-    // sync closes can last for hours too.
+    // Above a permanent gap in the clock, every write to the row would leave its entry behind. A
+    // gap that a full sync is closing can also last for hours. In both cases the settle pass takes
+    // over the row, and the entry can go.
     let is_deferred = full_sync.is_under_way() || state.clocks().do_gaps_last(left);
     if is_deferred {
         full_sync

@@ -1,4 +1,4 @@
-//! What some of the deliberate bugs do instead ([`crate::mutants`]).
+//! The faulty code behind some of the deliberate bugs ([`crate::mutants`]).
 
 use crate::base::keys::RowKey;
 use crate::base::log_entry::LogEntry;
@@ -20,7 +20,7 @@ pub(crate) fn keep_latest_register(key: &RowKey, row: &mut Row) {
     }
 }
 
-/// For `ExpiryDropsContext`: removes expired versions, and the context with them.
+/// For `ExpiryDropsContext`: removes expired versions, and also the row's context.
 pub(crate) fn drop_with_context(row: &mut Row, before_ms: u64) -> bool {
     let has_expired = row.remove_expired(before_ms);
     if has_expired || row.versions().is_empty() {
@@ -65,8 +65,8 @@ pub(crate) fn with_new_dots(mut bundle: Bundle) -> Bundle {
 }
 
 impl Trimmer<'_> {
-    /// For `ShareCollectedEarly`: removes the reset shares of all events in the event log, also
-    /// those of other actors, and those whose reset the others have not seen.
+    /// For `ShareCollectedEarly`: removes the reset shares of all logged events, even if the share
+    /// belongs to another actor or other owners have not seen the reset.
     pub(crate) fn collect_early(
         &mut self,
         hlc: Hlc,
@@ -89,7 +89,7 @@ impl Trimmer<'_> {
     }
 }
 
-/// Returns all dots up to the highest one of each actor.
+/// For `HighestCounterSeen`: returns all dots up to each actor's highest counter.
 pub(super) fn without_gaps(dots: &DotSet) -> DotSet {
     let mut all = dots.clone();
     dots.ranges()
@@ -102,7 +102,7 @@ pub(super) fn is_by(row: &Row, actor: Actor) -> bool {
     row.versions().keys().any(|dot| dot.actor == actor)
 }
 
-/// Leaves the events whose keys were not sent out of what a watcher was shown.
+/// For `ShownForgotten`: drops the events whose keys were not sent yet from a watcher's position.
 pub(super) fn forget_unseen(position: &mut crate::base::messages::Position) {
     position.shown = position
         .shown
