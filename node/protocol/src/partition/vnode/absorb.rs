@@ -138,6 +138,10 @@ impl Absorber<'_> {
         mut rows: BTreeMap<RowKey, Row>,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
+        debug_assert!(
+            rows.keys().all(|key| self.state.rows.owns(key)),
+            "rows of other partitions were filtered out"
+        );
         // An alias may have overwritten a trimmed event, whose record only a full sync brings.
         let seen_before = (!bundle.trimmed.is_empty()).then(|| self.state.clock.clone());
         // An event whose row did not come along is not reflected here, and stays missing.
@@ -207,6 +211,7 @@ impl Absorber<'_> {
             own_changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
             duplicates.extend(self.state.duplicates_in(&change, stage)?);
         }
+        debug_assert!(by_row.is_empty(), "every new event came with its row");
         own_changes.extend(self.state.cancel_duplicates_of(hlc, duplicates, stage)?);
         Ok(own_changes)
     }

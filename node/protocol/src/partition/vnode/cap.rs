@@ -157,9 +157,17 @@ impl LogCutter<'_> {
         }
         if !gone.is_empty() {
             let gone = self.state.records.store_deferred(gone, usize::MAX, stage)?;
+            debug_assert!(
+                gone.intersection(&self.cuts.kept).is_empty(),
+                "an entry that must stay is never cut"
+            );
             self.state
                 .log
                 .remove_all(&gone, limits.events_per_range, stage);
+            debug_assert!(
+                self.state.clock.covers(self.state.log.unlogged()),
+                "the checkpoint is a subset of the clock"
+            );
             self.cuts.cut.join(&gone);
             // The summary persists `retries`, so their records are still kept after a restart.
             self.summarised.write(self.state, &self.cuts.retries, stage);
@@ -179,6 +187,10 @@ impl LogCutter<'_> {
             return Ok(false);
         }
         self.cuts.unsettled.insert(row.clone(), *dot);
+        debug_assert!(
+            self.cuts.unsettled.len() <= MOST_GAPS,
+            "cutting stops at the limit of gaps"
+        );
         Ok(true)
     }
 

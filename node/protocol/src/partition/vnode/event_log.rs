@@ -165,6 +165,10 @@ impl EventLog {
 
     /// Stages the log entry of an event.
     pub(super) fn append(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
+        debug_assert!(
+            !self.unlogged.contains(event.dot),
+            "an entry for a dot of the checkpoint would never be trimmed"
+        );
         if flags.is_unsettled || has_work_at_trim(event) {
             // Marking all earlier dots too keeps the set at a single range per actor.
             self.to_read
@@ -189,6 +193,10 @@ impl EventLog {
     /// Deletes the entries of `dots` and stages the checkpoint. Runs of at least `shortest`
     /// consecutive dots use a range delete.
     pub(super) fn remove_all(&mut self, dots: &DotSet, shortest: u64, stage: &mut Stage<'_>) {
+        debug_assert!(
+            dots.intersection(self.unlogged.dots()).is_empty(),
+            "an event leaves the log only once"
+        );
         for (actor, first, last) in dots.ranges() {
             if last - first + 1 >= shortest {
                 self.remove_range(actor, first, last, stage);
@@ -216,6 +224,10 @@ impl EventLog {
         shortest: u64,
         stage: &mut Stage<'_>,
     ) -> usize {
+        debug_assert!(
+            dots.intersection(self.unlogged.dots()).is_empty(),
+            "an event leaves the log only once"
+        );
         let mut ranges = 0;
         for (actor, first, last) in dots.difference(&self.to_read).ranges() {
             if last - first + 1 >= shortest {
@@ -245,6 +257,7 @@ impl EventLog {
         } else {
             self.postponed + 1
         };
+        debug_assert!(self.postponed <= MOST_POSTPONED, "trimming is overdue");
         is_due
     }
 

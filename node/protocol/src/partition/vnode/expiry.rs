@@ -92,6 +92,7 @@ impl ExpirySweep {
             self.watched.pop_last();
             self.search_watched();
         }
+        debug_assert!(self.watched.len() <= MAX_WATCHED, "the queue is bounded");
         Some(at_ms)
     }
 
@@ -234,7 +235,8 @@ impl Vnode {
     /// Returns how many rows lost a version, or are about to.
     ///
     /// # Errors
-    /// When the store cannot be read. Nothing has changed, and the next call reads there again.
+    /// When the store cannot be read. The next call reads there again, or starts a new pass if a
+    /// row was undecodable.
     pub fn sweep_expired(
         &mut self,
         now_ms: u64,

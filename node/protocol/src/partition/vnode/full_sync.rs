@@ -409,6 +409,7 @@ impl Absorber<'_> {
     }
 
     fn finish_sync(&mut self, stage: &mut Stage<'_>) {
+        debug_assert!(self.full_sync.is_under_way(), "a full sync ends only once");
         let brought = self
             .full_sync
             .finish(self.state.id, &self.state.clock, stage);

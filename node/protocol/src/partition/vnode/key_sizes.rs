@@ -100,6 +100,7 @@ impl Rows {
                 self.sizes.0.pop_first();
             }
             self.sizes.0.insert(key.clone(), shown);
+            debug_assert!(self.sizes.0.len() <= MOST_KEYS, "the cache is bounded");
         }
         Ok(fits)
     }

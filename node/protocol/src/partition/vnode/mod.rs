@@ -127,6 +127,10 @@ impl Vnode {
 
     /// Remembers the current clock when a disk sync starts that covers all batches so far.
     pub(crate) fn begin_disk_sync(&mut self) {
+        debug_assert!(
+            self.state.clock.covers(self.state.owners.durable()),
+            "the clock never loses a durable event"
+        );
         self.state.owners.begin_sync(&self.state.clock);
     }
 

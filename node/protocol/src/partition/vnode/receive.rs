@@ -96,6 +96,10 @@ impl Vnode {
         }
         own_changes.extend(self.state.cancel_duplicates_of(hlc, duplicates, stage)?);
         self.absorber().add_held_back(stage);
+        debug_assert!(
+            changes.iter().all(|change| !self.is_new(&change.event)),
+            "every delta for this partition is in the clock before it is acknowledged"
+        );
         Ok(own_changes)
     }
 

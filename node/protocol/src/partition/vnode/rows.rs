@@ -157,6 +157,10 @@ impl Rows {
         self.expiry.observe(row);
         self.contested.observe(key, row);
         self.sizes.observe(key, row);
+        debug_assert!(
+            row.is_empty() || !self.clears.is_dropped(key),
+            "no data is stored for a dropped bucket"
+        );
         stage.put_row(key, row);
     }
 }

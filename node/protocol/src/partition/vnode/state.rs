@@ -71,6 +71,10 @@ impl State {
             (event.first..=event.last).contains(&event.dot.counter),
             "{event:?} lies outside of its span"
         );
+        debug_assert!(
+            origin != EventOrigin::Retry || event.dot == Dot::new(self.actor, event.first),
+            "only the first event of a locally coordinated write is marked as a retry"
+        );
         row.join(delta);
         self.clock.insert(event.dot);
         row.strip(&self.clock);
@@ -91,6 +95,10 @@ impl State {
 
     /// Appends an event to the event log and to the journal of its bucket.
     pub(super) fn log_event(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
+        debug_assert!(
+            self.clock.contains(event.dot),
+            "an event enters the clock before the log"
+        );
         self.log.append(event, flags, stage);
         self.journals.handle_event(event, stage);
     }
@@ -128,6 +136,10 @@ impl State {
             self.journals.handle_unknown(&new, stage);
             self.clock.join(&new);
             self.log.add_unlogged(&new, stage);
+            debug_assert!(
+                self.clock.covers(self.log.unlogged()),
+                "the checkpoint is a subset of the clock"
+            );
         }
     }
 
@@ -158,6 +170,10 @@ impl State {
         stage: &mut Stage<'_>,
     ) -> Result<Change, SourceError> {
         let dot = self.next_dot();
+        debug_assert!(
+            delta.versions().keys().all(|&version| version == dot),
+            "a new version has the dot of its event"
+        );
         let event = Event {
             dot,
             row: row.clone(),
@@ -223,6 +239,12 @@ impl State {
         events: &[&Event],
         stage: &mut Stage<'_>,
     ) {
+        debug_assert!(
+            events
+                .iter()
+                .all(|event| event.operation.is_some_and(|op| op.id == id)),
+            "a record holds only the events of its own operation"
+        );
         events.iter().for_each(|event| self.counters.observe(event));
         let duplicate = self.records.enter_first(id, events, stage);
         self.reserve_duplicates(duplicate.as_slice());
@@ -233,6 +255,11 @@ impl State {
     pub(super) fn defer_record(&mut self, id: OpId, events: &[&Event]) {
         events.iter().for_each(|event| self.counters.observe(event));
         if let Some(event) = events.first() {
+            debug_assert_eq!(
+                event.last - event.first + 1,
+                events.len() as u64,
+                "a deferred record needs its whole span in the log"
+            );
             self.records.defer(id, event);
         }
     }

@@ -82,6 +82,10 @@ impl Summarised {
         let durable = state.owners.durable();
         let logged = durable.missing_from(state.log.unlogged());
         let logged = logged.difference(&state.records.deferred_dots());
+        debug_assert!(
+            state.clock.dots().covers(&logged),
+            "recovery would add unseen events to the clock"
+        );
         let summary = Summary {
             bytes: state.log.size().of(logged.len()).bytes,
             logged,

@@ -119,6 +119,10 @@ impl Trimmer<'_> {
             done.entries += 1;
         }
         if done.entries > 0 {
+            debug_assert!(
+                self.state.clock.covers(self.state.log.unlogged()),
+                "the checkpoint is a subset of the clock"
+            );
             self.state.log.checkpoint(stage);
         }
         self.state.log.free_rights_index();
@@ -216,6 +220,10 @@ impl Trimmer<'_> {
 
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
     fn trim_entry(&mut self, event: &Event, stage: &mut Stage<'_>) {
+        debug_assert!(
+            self.state.owners.durable().contains(event.dot),
+            "an event is trimmed only after a disk sync"
+        );
         self.state.counters.handle_trimmed(event);
         self.state.log.remove(event.dot, stage);
     }

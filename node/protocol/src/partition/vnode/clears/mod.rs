@@ -191,6 +191,10 @@ impl Clears {
 
     /// Records where the purge of a clear continues; `None` marks the purge as complete.
     fn set_purged(&mut self, key: &RowKey, next: Option<Vec<u8>>) {
+        debug_assert!(
+            self.by_key.contains_key(key),
+            "a clear stays in effect during its purge"
+        );
         if let Some(clear) = self.by_key.get_mut(key) {
             clear.purge_from = next;
         }

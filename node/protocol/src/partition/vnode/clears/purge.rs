@@ -113,6 +113,10 @@ impl Purger<'_> {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<bool, SourceError> {
+        debug_assert!(
+            self.state.rows.clears.unpurged().is_none(),
+            "forgetting an unpurged clear would bring its rows back"
+        );
         let mut done = Vec::new();
         for (key, removed) in self.state.rows.clears.iter() {
             if self.is_clear_done(key, removed, limits, stage)? {

@@ -119,6 +119,7 @@ impl<'a> BundleBuilder<'a> {
         wanted: Vec<Event>,
         limits: &Limits,
     ) -> Result<bool, SourceError> {
+        debug_assert!(self.wanted.is_empty(), "queued events would be lost");
         self.rows_of.extend(rows_of(&wanted));
         self.wanted = by_row(wanted);
         while self.bytes < limits.message_bytes && self.bytes + self.event_bytes < FULL_BYTES {
@@ -172,6 +173,16 @@ impl<'a> BundleBuilder<'a> {
     /// Completes the bundle with the dots that the rows may reflect, but whose events cannot be
     /// sent.
     pub(super) fn finish(mut self) -> Bundle {
+        debug_assert_eq!(
+            self.bundle.rows.len(),
+            self.rows.len(),
+            "each row is sent exactly once"
+        );
+        debug_assert_eq!(
+            self.bundle.events.len(),
+            self.dots.len(),
+            "each event is sent exactly once"
+        );
         let unlogged = self.donor.log.unlogged().missing_from(self.have);
         self.bundle.trimmed = unlogged.intersection(self.bundle.bases.dots());
         let causes = self.donor.missing_causes;

@@ -109,6 +109,10 @@ impl State {
                 new += usize::from(folds.waiting.insert(counter));
             }
         }
+        debug_assert!(
+            self.rows.folds.waiting.len() + self.rows.folds.due.len() <= MAX_COUNTERS,
+            "the queue of counters is bounded"
+        );
         new
     }
 

@@ -101,6 +101,10 @@ impl Folder<'_> {
         barrier: &Barrier,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
+        debug_assert!(
+            ended.is_sorted_by(|a, b| a.key.window_of_share() == b.key.window_of_share()),
+            "shares of different lifetimes are never merged"
+        );
         let (reset, others): (Vec<_>, Vec<_>) =
             ended.into_iter().partition(|ended| ended.share.is_reset());
         let planned = self.plan(others, barrier, stage)?;
@@ -119,6 +123,10 @@ impl Folder<'_> {
         barrier: &Barrier,
         stage: &Stage<'_>,
     ) -> Result<Vec<Planned>, SourceError> {
+        debug_assert!(
+            ended.iter().all(|ended| !ended.share.is_reset()),
+            "a reset share is removed, not folded"
+        );
         let (void, mut counting): (Vec<_>, Vec<_>) =
             ended.into_iter().partition(|ended| ended.share.is_void());
         counting.truncate(MAX_SHARES);
@@ -182,6 +190,10 @@ impl Folder<'_> {
         planned: Vec<Planned>,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
+        debug_assert!(
+            planned.len() <= MAX_SHARES + 1,
+            "the resets and the merged share fit into a message"
+        );
         let Dot { counter: first, .. } = self.state.next_dot();
         let last = first + (planned.len() as u64).saturating_sub(1);
         let mut made = Vec::with_capacity(planned.len());

@@ -172,6 +172,7 @@ impl NameScan<'_> {
                 return Ok(Next::Nowhere);
             }
             self.names += 1;
+            debug_assert!(self.names <= self.max_names, "the scan stops at its limit");
             self.name = Some(Name::new(name));
         }
         let below = bytes.len() - name.len();

@@ -156,6 +156,7 @@ impl WindowQueue {
 impl State {
     /// Schedules a check of the lifetime in `row`, for when this owner's turn comes.
     pub(super) fn expect_window(&mut self, key: &RowKey, row: &Row) {
+        debug_assert!(key.window().is_some(), "the row holds a lifetime");
         self.rows.expiry.expect_more();
         let Some(at_ms) = extremum::end(row).and_then(|end| self.turn_ms(key, end)) else {
             return;
@@ -191,6 +192,10 @@ impl State {
                 self.rows.expiry.search_watched();
             }
         }
+        debug_assert!(
+            self.rows.windows.due.len() <= MAX_DUE,
+            "the queue is bounded"
+        );
     }
 
     /// Returns when this owner should sweep a lifetime; `None` if the lifetime never ends.

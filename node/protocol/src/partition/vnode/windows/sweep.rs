@@ -168,6 +168,10 @@ impl WindowSweeper<'_> {
                 self.forget_removed(awaited, &mut swept, stage)?;
             }
             let lane = self.state.rows.windows.lane(awaited);
+            debug_assert!(
+                lane.waiting.len() + lane.next.len() <= super::MAX_WAITING,
+                "a step requeues at most its own lifetime"
+            );
             if lane.waiting.is_empty() && !lane.next.is_empty() {
                 lane.waiting = std::mem::take(&mut lane.next);
                 lane.barrier = self.state.clock.dots().clone();
@@ -359,6 +363,7 @@ impl WindowSweeper<'_> {
         swept: &mut Swept,
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
+        debug_assert!(self.is_complete, "the rows must match the clock");
         let body = extremum::encode_window(end, extremum::opened_ms(&stage.row(key)?));
         let change = (self.state).overwrite(swept.hlc, key, Some(body), None, stage)?;
         swept.made.push(change);
@@ -372,6 +377,7 @@ impl WindowSweeper<'_> {
         swept: &mut Swept,
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
+        debug_assert!(self.is_complete, "the rows must match the clock");
         // Events of shares and lifetimes are expected to leave a version, so the removal covers its
         // own dot too.
         dots.insert(self.state.next_dot());
