@@ -44,6 +44,7 @@ impl Coordinator {
         let Some(owners) = owners.filter(|owners| owners.read().contains(here)) else {
             self.set_timeout(ticket, None);
             let result = OperationResult::Written(Err(OperationError::NotOwner));
+            self.admission.handle_end(now, &result);
             return self.outbox.finish(ticket, result);
         };
         let rank = |node| self.outbox.rank(now, node);

@@ -1,5 +1,6 @@
 //! Tests the coordinator with three owners that answer when the test says so.
 
+mod admission;
 mod clocks_first;
 mod large_values;
 mod monotonic;
