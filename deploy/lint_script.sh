@@ -13,8 +13,8 @@ if ! command -v deno >/dev/null || ! command -v ruff >/dev/null ||
 fi
 # The scripts in that list are older than this check. Add none to it.
 git ls-files '*.sh' .ci/run | grep -vxFf deploy/unchecked_scripts.txt | xargs shellcheck
-cd node/gateway
-libraries=../../tests/processes/redis/libraries
+cd node/fronts/gateway
+libraries=../../../tests/processes/redis/libraries
 deno lint src/dashboard/assets/live.js "$libraries"
 deno check src/dashboard/assets/live.js
 ruff check --no-cache --line-length 100 examples "$libraries"

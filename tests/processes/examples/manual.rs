@@ -173,7 +173,7 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
 /// The examples of the client library are run by another test.
 #[test]
 fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
-    let python = fs::read_to_string(root().join("node/gateway/examples/recipes.py"))?;
+    let python = fs::read_to_string(root().join("node/fronts/gateway/examples/recipes.py"))?;
     let mut examples = vec![without_indentation(&python)];
     for entry in fs::read_dir(root().join("client/examples"))? {
         let path = entry?.path();

@@ -97,7 +97,7 @@ async fn a_generated_python_client_runs_the_recipes() -> anyhow::Result<()> {
         site.api.get("/v1/openapi.json").await?.to_string(),
     )?;
     fs::copy(
-        root().join("node/gateway/examples/recipes.py"),
+        root().join("node/fronts/gateway/examples/recipes.py"),
         directory.join("recipes.py"),
     )?;
     let script = format!(

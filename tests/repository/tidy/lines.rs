@@ -183,8 +183,8 @@ const IMPURE: &[&str] = &[
 const CLOCKS: &[&str] = &[
     "client/src/clock.rs",
     "client/transport/src/clock.rs",
-    "node/backup/src/clock.rs",
-    "node/views/src/clock.rs",
+    "node/tools/backup/src/clock.rs",
+    "node/tools/views/src/clock.rs",
     "node/runtime/src/clock.rs",
 ];
 const CLOCK_CALLS: &[(&str, &str)] = &[

@@ -203,14 +203,18 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["rocksdb"],
     ),
     ("node/process", &[], &["tokio"]),
-    ("node/backup", &["ring", "starling"], &["rocksdb", "axum"]),
     (
-        "node/views",
+        "node/tools/backup",
+        &["ring", "starling"],
+        &["rocksdb", "axum"],
+    ),
+    (
+        "node/tools/views",
         &["ring", "starling", "common"],
         &["rocksdb", "axum", "clap"],
     ),
     (
-        "node/client_commands",
+        "node/tools/client_commands",
         &[
             "ring",
             "crdt",
@@ -223,9 +227,9 @@ const CRATES: &[(&str, Names, Names)] = &[
         ],
         &["rocksdb"],
     ),
-    ("node/listener", &["views"], &["rocksdb", "axum"]),
+    ("node/fronts/listener", &["views"], &["rocksdb", "axum"]),
     (
-        "node/gateway",
+        "node/fronts/gateway",
         &[
             "ring",
             "starling",
@@ -238,12 +242,12 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["rocksdb"],
     ),
     (
-        "node/redis",
+        "node/fronts/redis",
         &["starling", "process", "views", "listener"],
         &["rocksdb"],
     ),
     (
-        "node/authority",
+        "node/tools/authority",
         &["ring", "transport", "atomic_file"],
         &["rocksdb", "axum"],
     ),

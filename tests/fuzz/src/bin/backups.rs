@@ -1,4 +1,4 @@
-//! Runs `node/backup/src/fuzz.rs` under libFuzzer.
+//! Runs `node/tools/backup/src/fuzz.rs` under libFuzzer.
 
 #![no_main]
 
