@@ -10,7 +10,7 @@
 //!     responses, calls <┘  └──── outputs ────┘
 //! ```
 //!
-//! Each folder is a layer, and imports only from those before it: `base`, `partition`, `node`,
+//! Each folder is a layer, and imports only from those before it: `base`, `vnode`, `node`,
 //! `coordinator`, `service`, `server`. Its `mod.rs` lists its modules. Other crates use the modules
 //! without their layers. Below all of them lies [`common`], with the rules that the tools need too.
 
@@ -20,9 +20,9 @@ mod base;
 pub mod coordinator;
 pub mod mutants;
 mod node;
-mod partition;
 pub mod server;
 mod service;
+pub mod vnode;
 
 pub use base::{
     archives, bucket_index, cost, disk_space, event, field_index, keys, marks, messages, proposals,
@@ -30,5 +30,5 @@ pub use base::{
 };
 pub use common::{health, quorum, time};
 pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
-pub use partition::{journal, retries, vnode};
 pub use service::{access, api, cluster, control, sizes, traffic};
+pub use vnode::{journal, retries};

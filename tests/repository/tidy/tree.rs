@@ -292,7 +292,7 @@ const DATA_TYPES: &str = "docs/data-types.md";
 /// The folders of the tests that show them.
 const SEMANTICS: [&str; 3] = [
     "crdt/tests/semantics",
-    "node/protocol/src/partition/vnode/tests",
+    "node/protocol/src/vnode/core/tests",
     "node/protocol/src/service/api/tests",
 ];
 

@@ -7,7 +7,7 @@ use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::Routes;
 use crate::coordinator::write::Write;
 use crate::coordinator::{Coordinator, OperationError, OperationResult, WriteOperation};
-use crate::partition::vnode::Command;
+use crate::vnode::core::Command;
 use common::quorum::LiveOwners;
 use common::time::Time;
 use ring::NodeId;

@@ -2,7 +2,7 @@
 //!
 //! An owner may hold an abandoned attempt of a write, while the other owners applied the retry and
 //! have since deleted the value. Only a vnode that has seen both attempts can detect this, and
-//! sometimes only if the abandoned attempt arrives last ([`crate::partition::retries`]). So a read
+//! sometimes only if the abandoned attempt arrives last ([`crate::vnode::retries`]). So a read
 //! trusts a version only if `r` owners have the version, or if the write is recent enough to be
 //! still in transit.
 //!

@@ -21,7 +21,7 @@ use crate::coordinator::read_repair::Stale;
 use crate::coordinator::write::Write;
 use crate::coordinator::{OperationError, OperationResult};
 use crate::node::batch::{Held, Input, WriteError};
-use crate::partition::vnode::Written;
+use crate::vnode::core::Written;
 use common::time::{Moment, Time};
 use crdt::dots::DotSet;
 use ring::{LayoutId, NodeId};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::base::keys::RowKey;
 use crate::base::messages::{KeyedRow, RowsRead};
 use crate::base::windows::apply_windows;
-use crate::partition::vnode::clears::Clears;
+use crate::vnode::core::clears::Clears;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::Rights;
 use crdt::{Context, Row};

@@ -9,7 +9,7 @@ use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{
     Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
 };
-use crate::partition::vnode::{Command, Rejected};
+use crate::vnode::core::{Command, Rejected};
 use common::quorum::Quorum;
 use common::time::Time;
 use crdt::dots::DotSet;

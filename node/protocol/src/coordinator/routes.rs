@@ -3,7 +3,7 @@
 use crate::base::command::Target;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::{OperationError, Tally, WriteOperation};
-use crate::partition::vnode::{Action, Sending};
+use crate::vnode::core::{Action, Sending};
 use common::quorum::LiveOwners;
 use crdt::dots::DotSet;
 use ring::NodeId;

@@ -19,7 +19,7 @@ use crate::coordinator::session::{CatchUp, MissingEvents};
 use crate::coordinator::stand_ins::StandIns;
 use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation};
 use crate::node::batch::{Held, Input, WriteError};
-use crate::partition::vnode::{Command, Sending, Written};
+use crate::vnode::core::{Command, Sending, Written};
 use common::time::Time;
 use crdt::Context;
 use crdt::dots::DotSet;

@@ -7,7 +7,7 @@ use crate::base::messages::{KeyedRow, PeerRequest, ReadRows, Refusal, RowsRead};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
 use crate::node::batch::{Input, Output};
-use crate::partition::vnode::Target;
+use crate::vnode::core::Target;
 use common::time::Moment;
 
 /// Rows and their clock. The outer error is that of the store. The inner one refuses the request.

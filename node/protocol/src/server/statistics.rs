@@ -9,7 +9,7 @@ use crate::node::repair::hints::{Hints, KeptFor};
 use crate::node::replica::{
     Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable, WatchCounts,
 };
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::health::{Condition, Impairment};
 use common::time::Time;
 use crdt::clock::ClockSize;

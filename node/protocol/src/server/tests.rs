@@ -14,12 +14,12 @@ use crate::base::messages::{Fitness, OwnFitness, PeerReply, PeerRequest, Refusal
 use crate::coordinator::CoordinatorConfig;
 use crate::node::batch::{Input, Output};
 use crate::node::shards::Shard;
-use crate::partition::vnode::Limits;
 use crate::service::access::Requester;
 use crate::service::api::tests::{cluster, encoded, now, read, write};
 use crate::service::api::{self, ServingState};
 use crate::service::cluster::{ClusterState, Hello};
 use crate::service::control::Update;
+use crate::vnode::core::Limits;
 use common::time::Time;
 use ring::NodeId;
 use wire::{

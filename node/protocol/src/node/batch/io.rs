@@ -12,7 +12,7 @@ use crate::base::messages::{
 };
 use crate::base::proposals::AcceptedLoss;
 use crate::base::storage::{ReadAhead, WriteBatch};
-use crate::partition::vnode::{Command, Policies, Rejected, Written};
+use crate::vnode::core::{Command, Policies, Rejected, Written};
 use common::gate::Gate;
 use common::time::Time;
 use crdt::dots::DotSet;

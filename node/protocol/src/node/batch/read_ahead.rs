@@ -118,7 +118,7 @@ mod tests {
     use crate::base::messages::{Cursor, Examine};
     use crate::base::storage::{KeyRange, Visit};
     use crate::base::storage::{Source, SourceError};
-    use crate::partition::vnode::{Action, Command};
+    use crate::vnode::core::{Action, Command};
     use common::time::Time;
     use crdt::kinds::Leaf;
     use crdt::{Clock, Context, OpId};

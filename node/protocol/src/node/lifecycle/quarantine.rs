@@ -22,7 +22,7 @@ use crate::base::storage::{Budget, Source, SourceError, Table};
 use crate::node::batch::Batch;
 use crate::node::lifecycle::deletion::{Inspection, delete_all};
 use crate::node::lifecycle::{Backoff, Vnodes};
-use crate::partition::vnode::{Remains, fingerprint_of_nothing};
+use crate::vnode::core::{Remains, fingerprint_of_nothing};
 use crdt::Clock;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

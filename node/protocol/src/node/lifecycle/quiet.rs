@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::node::lifecycle::Vnodes;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::vnode::core::{Limits, Vnode};
 use common::time::Time;
 use ring::VnodeId;
 

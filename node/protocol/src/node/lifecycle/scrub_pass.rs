@@ -14,7 +14,7 @@ use std::ops::Bound;
 use crate::base::storage::{ReadAhead, Source, SourceError};
 use crate::node::lifecycle::verify::{Position, Verified, Verifier};
 use crate::node::lifecycle::{Backoff, Quarantine, Slots};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use ring::VnodeId;
 

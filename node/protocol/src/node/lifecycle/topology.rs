@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::node::batch::StrongScope;
 use crate::node::shards::Shard;
-use crate::partition::owners::OwnersByRegion;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
+use crate::vnode::owners::OwnersByRegion;
 use ring::change::Phase;
 use ring::{NodeId, QBits, Ring, VnodeId};
 

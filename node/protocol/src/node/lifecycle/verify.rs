@@ -11,8 +11,8 @@ use crate::base::log_entry::LogEntry;
 use crate::base::marks::{fields, in_maps, samples, vacant};
 use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_keyed};
 use crate::base::{bucket_index, field_index};
-use crate::partition::retries::{Record, operation_of_key};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
+use crate::vnode::retries::{Record, operation_of_key};
 use crdt::kinds::Leaf;
 use ring::{QBits, VnodeId};
 

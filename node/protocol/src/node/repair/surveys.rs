@@ -1,4 +1,4 @@
-//! The barriers between the steps by which a first owner folds counters (`partition/vnode/folds`).
+//! The barriers between the steps by which a first owner folds counters (`vnode/core/folds`).
 //!
 //! The first owner surveys every node of the ring. An owner replies with its actor and clocks; any
 //! other node confirms having no data of the vnode. A node refuses if it may hold a hint, or knows
@@ -12,7 +12,7 @@ use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::repair::hints::Hints;
 use crate::node::replication::{Purpose, Replication};
-use crate::partition::vnode::{Barrier, Limits, Vnode};
+use crate::vnode::core::{Barrier, Limits, Vnode};
 use common::gate::Feature;
 use common::time::Time;
 use crdt::Actor;

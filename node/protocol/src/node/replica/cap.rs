@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use common::time::Time;
 

@@ -20,7 +20,7 @@ use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::node::replication::{ReplicaConfig, log_rights};
-use crate::partition::vnode::{Limits, Round, Vnode};
+use crate::vnode::core::{Limits, Round, Vnode};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

@@ -38,8 +38,8 @@ use crate::node::replication::{Pace, Peers, Stamps};
 use crate::node::rights_queue::{RightsQueue, Spend};
 use crate::node::strong::StrongKeys;
 use crate::node::watches::Watches;
-use crate::partition::retries::FinishedReports;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
+use crate::vnode::retries::FinishedReports;
 use common::time::{Moment, Time};
 use housekeeping::Housekeeping;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
@@ -52,7 +52,7 @@ pub use crate::node::batch::{Commit, Held, Input, Output, StrongScope, WriteErro
 pub use crate::node::lifecycle::{Quarantine, Unreadable};
 pub use crate::node::repair::scrub::ScrubCounts;
 pub use crate::node::replication::{Past, ReplicaConfig};
-pub use crate::partition::owners::Lag;
+pub use crate::vnode::owners::Lag;
 pub use cap::LogUsage;
 pub use report::WatchCounts;
 

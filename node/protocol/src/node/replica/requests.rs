@@ -7,7 +7,7 @@ use crate::base::messages::{
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
 use crate::node::replica::Replica;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use common::time::Time;
 use ring::NodeId;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::messages::Outlook;
 use crate::node::replication::Peers;
-use crate::partition::vnode::Absence;
+use crate::vnode::core::Absence;
 use common::time::{Moment, Time};
 use ring::NodeId;
 

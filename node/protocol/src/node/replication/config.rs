@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::node::shards::Shard;
-use crate::partition::vnode::{Conditions, Limits};
+use crate::vnode::core::{Conditions, Limits};
 
 /// Intervals, timeouts and limits of the vnode manager's background work.
 #[derive(Debug, Clone)]

@@ -21,7 +21,7 @@ use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Held, Output};
 use crate::node::replication::Replication;
 use crate::node::replication::peers::Purpose;
-use crate::partition::vnode::{Conditions, Vnode};
+use crate::vnode::core::{Conditions, Vnode};
 use common::gate::Feature;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};

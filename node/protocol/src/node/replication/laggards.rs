@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::Peers;
 use crate::base::messages::Fitness;
 use crate::node::lifecycle::Vnodes;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use ring::NodeId;
 

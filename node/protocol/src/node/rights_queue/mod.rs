@@ -20,7 +20,7 @@ use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Peers, ReplicaConfig, Replication, Stamps, log_rights};
-use crate::partition::vnode::{Command, Rejected, Vnode, Written};
+use crate::vnode::core::{Command, Rejected, Vnode, Written};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 use search::{Counter, Searches};

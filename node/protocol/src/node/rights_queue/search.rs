@@ -20,8 +20,8 @@ use crate::node::batch::Batch;
 use crate::node::replication::Purpose;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::rights_queue::release::Release;
-use crate::partition::counters::rights::{Holder, Shortage};
-use crate::partition::vnode::{Command, Rejected};
+use crate::vnode::core::{Command, Rejected};
+use crate::vnode::counters::rights::{Holder, Shortage};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
 
@@ -306,7 +306,7 @@ mod tests {
 
     use super::{NEXT_OWNER_AFTER, Search, UNRESPONSIVE_AFTER};
     use crate::base::keys::KeyPrefix;
-    use crate::partition::counters::rights::{Holder, Shortage};
+    use crate::vnode::counters::rights::{Holder, Shortage};
     use common::time::Time;
     use ring::{BucketId, NodeId, Token};
 

@@ -13,8 +13,8 @@ use crate::base::keys::RowKey;
 use crate::base::messages::{Refusal, StrongCommand, StrongError};
 use crate::base::proposals::{Ballot, Contender, Content, Decision, Proposal, Queue};
 use crate::mutants::mutant;
-use crate::partition::retries::Record;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
+use crate::vnode::retries::Record;
 use crdt::OpId;
 use wire::{LeaseAction, Precondition, StrongAction, StrongResponse, StrongTtl};
 

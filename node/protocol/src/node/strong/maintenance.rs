@@ -25,7 +25,7 @@ use crate::base::proposals::{Content, Top, Voting};
 use crate::base::storage::{SourceError, Table};
 use crate::mutants::mutant;
 use crate::node::replication::StrongPurpose;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::{Dot, OpId};

@@ -16,7 +16,7 @@ use crate::base::storage::{SourceError, Stage};
 use crate::node::batch::{Batch, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Peers, Purpose, ReplicaConfig, Replication, Stamps, StrongPurpose};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::{Clock, Hlc};
 use ring::{NodeId, VnodeId};

@@ -12,8 +12,8 @@ use crate::base::messages::{Again, ChangePage, PeerReply, PeerRequest, Poll, Pol
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::node::replication::{Peers, Purpose};
-use crate::partition::owners::PeerView;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
+use crate::vnode::owners::PeerView;
 use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};

@@ -14,7 +14,7 @@ use super::WatchHandler;
 use crate::base::messages::{PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Selection};
 use crate::node::batch::Batch;
 use crate::node::replication::{Purpose, Replication};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::Clock;
 use ring::VnodeId;

@@ -25,7 +25,7 @@ use crate::base::messages::{Poll, PollAnswer, Position, Refusal, Start};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending};
 use crate::node::replication::Replication;
-use crate::partition::journal::Subscription;
+use crate::vnode::journal::Subscription;
 use common::time::Time;
 use confirmation::Unconfirmed;
 use copy::Copies;

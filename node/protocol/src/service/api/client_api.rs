@@ -12,10 +12,10 @@ use crate::base::archives::Archives;
 use crate::base::certainty::Certainty;
 use crate::base::messages::ExpandsArchives;
 use crate::coordinator;
-use crate::partition::vnode::Limits;
 use crate::service::access::{AccessRules, Policy};
 use crate::service::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Feature, Gate};
 use crate::service::sizes::BucketSizes;
+use crate::vnode::core::Limits;
 use crdt::dots::DotSet;
 use ring::{
     Layout, LayoutId, MemberMap, MemberState, NodeId, Region, ReplicaCount, Ring, RingState, Roles,

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::failure;
 use super::kinds::{KindEntry, kind_entry};
 use super::location::{KeyLocation, path};
-use crate::partition::vnode::{Action, FieldEdit};
+use crate::vnode::core::{Action, FieldEdit};
 use crdt::kinds::list::Position;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};

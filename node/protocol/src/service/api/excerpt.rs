@@ -10,8 +10,8 @@ use crate::base::excerpts::Shown;
 use crate::base::keys::{KeyPrefix, successor};
 use crate::base::messages::Excerpt;
 use crate::coordinator::{OperationError, ReadDone};
-use crate::partition::vnode::Requirement;
 use crate::service::cluster::Feature;
+use crate::vnode::core::Requirement;
 use crdt::kinds::Leaf;
 use wire::{FINGERPRINTED, Failure, Kind, Pick, ReadResponse, Response, State, WriteItem};
 

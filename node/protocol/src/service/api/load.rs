@@ -12,7 +12,7 @@ use super::expiry::Lifetimes;
 use super::failure;
 use super::write::{digest_of, op_id};
 use crate::coordinator::ClientOperation;
-use crate::partition::vnode::Target;
+use crate::vnode::core::Target;
 use common::time::Moment;
 use crdt::Context;
 use crdt::dots::DotSet;

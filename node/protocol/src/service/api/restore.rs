@@ -18,7 +18,7 @@ use crate::base::messages::{Range, Selection};
 use crate::coordinator::{
     ClientOperation, OperationError, ReadDone, ReadOperation, WriteDone, WriteOperation,
 };
-use crate::partition::vnode::{Action, Command, FieldEdit, Target};
+use crate::vnode::core::{Action, Command, FieldEdit, Target};
 use common::time::{Moment, Time};
 use crdt::Context;
 use crdt::dots::DotSet;

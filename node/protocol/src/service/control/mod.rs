@@ -59,10 +59,10 @@ use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
 use crate::node::replica::StrongScope;
-use crate::partition::vnode::Policies;
 use crate::service::cluster::{
     ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError,
 };
+use crate::vnode::core::Policies;
 use ballots::Ballots;
 use common::gate::Gate;
 use common::time::{Moment, Time};

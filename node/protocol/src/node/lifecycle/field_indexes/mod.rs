@@ -23,7 +23,7 @@ use crate::base::messages::Refusal;
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use ring::{BucketId, PartitionId, QBits, VnodeId};
 use wire::CandidatePage;
 

@@ -16,7 +16,7 @@ use crate::base::keys::{
     Bounds, DroppedBuckets, RESERVED_BUCKET, RowKey, bucket_of, data_range, successor,
 };
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table};
-use crate::partition::vnode::Limits;
+use crate::vnode::core::Limits;
 use crdt::Row;
 use ring::{BucketId, QBits, VnodeId};
 

@@ -15,7 +15,7 @@ use crate::base::keys::{bucket_of, vnode_of};
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
-use crate::partition::vnode::Limits;
+use crate::vnode::core::Limits;
 use common::gate::Feature;
 use ring::VnodeId;
 

@@ -38,9 +38,9 @@ use crate::node::repair::ring_change::RingWork;
 use crate::node::replication::{
     Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Rest, Stamps, Unanswered,
 };
-use crate::partition::owners::PeerView;
-use crate::partition::transfer::Progress;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
+use crate::vnode::owners::PeerView;
+use crate::vnode::transfer::Progress;
 use common::gate::Feature;
 use common::time::Time;
 use crdt::Clock;

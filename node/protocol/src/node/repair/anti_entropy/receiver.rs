@@ -14,7 +14,7 @@ use crate::base::messages::{Cursor, Page, PeerRequest, Run, codec};
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{Call, Purpose};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

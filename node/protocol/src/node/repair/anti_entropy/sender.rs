@@ -7,7 +7,7 @@ use super::AntiEntropy;
 use crate::base::messages::{Cursor, Page, PeerReply, Pull, Refusal, Run, Sync};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending, rows_of_page};
-use crate::partition::vnode::Limits;
+use crate::vnode::core::Limits;
 use common::time::Time;
 use crdt::Clock;
 use ring::NodeId;

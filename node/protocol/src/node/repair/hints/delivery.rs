@@ -11,7 +11,7 @@ use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::node::repair::hints::Hints;
 use crate::node::repair::hints::store::HintStore;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::vnode::core::{Limits, Vnode};
 use common::time::Time;
 use crdt::Clock;
 use crdt::dots::DotSet;
@@ -272,6 +272,6 @@ impl HintStore {
 
 /// Returns `bundle` unchanged: delivered rows must keep their original dots.
 fn sent(bundle: Bundle) -> Bundle {
-    mutant!(HintUnderNewDot => return crate::partition::vnode::wrong::with_new_dots(bundle));
+    mutant!(HintUnderNewDot => return crate::vnode::core::wrong::with_new_dots(bundle));
     bundle
 }

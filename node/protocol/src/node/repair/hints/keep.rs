@@ -8,7 +8,7 @@ use crate::node::batch::WriteError;
 use crate::node::repair::hints::Hints;
 use crate::node::repair::hints::store::{HintStore, StoreSetup, StoreSize};
 use crate::node::replication::HintConfig;
-use crate::partition::vnode::{Command, Conditions, Limits, Sending, Written};
+use crate::vnode::core::{Command, Conditions, Limits, Sending, Written};
 use crdt::Hlc;
 use crdt::kinds::Leaf;
 use ring::VnodeId;

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use crate::mutants::mutant;
 use crate::node::lifecycle::Slots;
 use crate::node::shards::Shard;
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::Dot;
 use loading::ListError;

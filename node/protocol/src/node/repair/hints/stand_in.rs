@@ -10,7 +10,7 @@ use crate::node::repair::hints::store::StoreSetup;
 use crate::node::replication::{
     AnswerTo, HintCall, Peers, Purpose, ReplicaConfig, Replication, Stamps, WaitingRequest,
 };
-use crate::partition::vnode::{Command, Written};
+use crate::vnode::core::{Command, Written};
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

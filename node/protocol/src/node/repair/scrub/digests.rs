@@ -13,7 +13,7 @@ use crate::base::keys::successor;
 use crate::base::messages::{Examined, KeyedRow};
 use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_keyed};
 use crate::mutants::mutant;
-use crate::partition::vnode::{Vnode, hash};
+use crate::vnode::core::{Vnode, hash};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Row};

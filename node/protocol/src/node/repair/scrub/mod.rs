@@ -32,7 +32,7 @@ use crate::base::storage::{ReadAhead, SourceError};
 use crate::node::batch::Batch;
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{ComparisonId, Pace, Peers, Purpose, ReplicaConfig};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use common::time::Time;
 use comparison::{Comparison, Question, Task};
 use digests::Digests;

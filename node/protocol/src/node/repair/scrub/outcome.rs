@@ -8,7 +8,7 @@ use crate::base::storage::{Source, SourceError};
 use crate::node::repair::scrub::comparison::{MAX_ROWS, Question, Task};
 use crate::node::repair::scrub::digests::{Digests, comparable, split};
 use crate::node::repair::scrub::finding::{Finding, are_clocks_equal, differing};
-use crate::partition::vnode::Vnode;
+use crate::vnode::core::Vnode;
 use crdt::Clock;
 
 /// The result of one task.

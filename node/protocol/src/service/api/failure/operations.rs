@@ -10,7 +10,7 @@ use super::{
 use crate::base::messages::Refusal;
 use crate::coordinator::OperationError;
 use crate::mutants::mutant;
-use crate::partition::vnode::Rejected;
+use crate::vnode::core::Rejected;
 use ring::{NodeId, Region};
 use wire::{Failure, FailureCode, FailureKind, Outcome};
 

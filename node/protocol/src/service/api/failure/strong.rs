@@ -4,8 +4,8 @@ use super::operations::{Work, of_refusal, of_rejected};
 use super::{bad_request, refused};
 use crate::base::messages::{StrongError, StrongFailure};
 use crate::base::proposals::MAX_CONTENDERS;
-use crate::partition::vnode::Rejected;
 use crate::service::cluster::BucketRecord;
+use crate::vnode::core::Rejected;
 use wire::{Failure, FailureKind, Outcome};
 
 /// Returns the failure of a command that has no answer.

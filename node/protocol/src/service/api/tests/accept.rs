@@ -12,11 +12,11 @@ use super::{
 };
 use crate::base::messages::Selection;
 use crate::coordinator::ClientOperation;
-use crate::partition::vnode::Action;
 use crate::service::access::Requester;
 use crate::service::api::accepted::Answer;
 use crate::service::api::{Accepted, ClientApi, NodeTask, ServingState};
 use crate::service::cluster::{Alarm, BucketProperties, BucketStamp};
+use crate::vnode::core::Action;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use ring::{NodeId, ReplicaCount};

@@ -7,10 +7,10 @@ use super::{api_before_gate, api_of, cluster, command_of, encoded, now, put, rea
 use crate::base::excerpts::Unread;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, OperationResult, ReadDone};
-use crate::partition::vnode::{Command, Rejected};
 use crate::service::access::Requester;
 use crate::service::api::{Accepted, ClientApi, ResponseFormat};
 use crate::service::cluster::{ClusterState, Gate};
+use crate::vnode::core::{Command, Rejected};
 use common::time::Moment;
 use crdt::Context;
 use crdt::dots::DotSet;

@@ -3,7 +3,7 @@
 use serde_bytes::ByteBuf;
 
 use super::{accepted, api_of_all_kinds, command_of, field, read, refused, write, write_edits};
-use crate::partition::vnode::Action;
+use crate::vnode::core::Action;
 use wire::{Edit, FailureKind, Kind, Mutation, Outcome, Request, WriteRequest};
 
 /// Returns the mutations, each with the kinds that accept it.

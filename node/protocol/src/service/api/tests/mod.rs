@@ -21,11 +21,11 @@ use serde_bytes::ByteBuf;
 
 use super::{Accepted, ClientApi, ResponseFormat, ServingState};
 use crate::coordinator::ClientOperation;
-use crate::partition::vnode::{Action, Command};
 use crate::service::access::Requester;
 use crate::service::cluster::{
     BucketProperties, BucketStamp, ClusterState, InitMember, InitPlan, Secret,
 };
+use crate::vnode::core::{Action, Command};
 use common::gate::Gate;
 use common::time::{Moment, Time};
 use crdt::{Actor, Context, Dot, Hlc, Row, Version};

@@ -11,8 +11,8 @@ use crate::base::messages::Refusal;
 use crate::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadDone, WriteOperation,
 };
-use crate::partition::vnode::Rejected;
 use crate::service::api::{NodeReport, PeerStatus, StatusInput, encode_response};
+use crate::vnode::core::Rejected;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{Rights, part};

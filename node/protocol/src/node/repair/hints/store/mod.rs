@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use crate::base::keys::{dot_of_event_key, vnode_end, vnode_prefix};
 use crate::base::messages::Refusal;
 use crate::base::storage::{KeyRange, Source, SourceError, Stage, Table, Visit};
-use crate::partition::vnode::{Vnode, VnodeSetup};
+use crate::vnode::core::{Vnode, VnodeSetup};
 use crdt::Dot;
 use crdt::dots::DotSet;
 use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};

@@ -1,0 +1,324 @@
+//! Removing expired versions, and the rows of dropped buckets.
+//!
+//! The expiry time is part of a version, so readers on every owner hide the version from the same
+//! moment. The sweep only frees the disk space, by removing versions that expired a while ago. That
+//! needs no event: the dot stays in the clock, so other owners treat the missing version as
+//! deleted. The row keeps its context until the clock's bases cover the context, so overwritten
+//! versions cannot come back.
+//!
+//! A node sweeps its vnodes in turn, a bounded number of rows and bytes at a time. So expired data
+//! may stay on the disk for a while: about twenty minutes with ten million rows, or with 20 GB of
+//! large rows. The sweep does not pause while it finds expired data. If a whole pass finds nothing
+//! with an expiry time, the vnode is skipped until such a version is written.
+//!
+//! Watchers learn only of events. So in a bucket with a journal, expired versions are removed by an
+//! event. The vnode queues the rows that expire next, and the sweep finds the others. While such
+//! rows may be undiscovered, the sweep visits as many vnodes at a time as its budget allows.
+//!
+//! Keys that expire as a whole are also removed by events, and the sweep only finds these keys
+//! (`windows`). At the first owner, the sweep also finds the counters to fold (`folds`).
+
+use std::collections::BTreeSet;
+
+use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_window, token_of};
+use crate::base::messages::{Change, KeyedRow};
+use crate::base::storage::{ReadAhead, SourceError, Stage, Table, decode_row};
+use crate::base::windows::is_in_window;
+use crate::mutants::mutant;
+use crate::vnode::core::clears::Clears;
+use crate::vnode::core::journals::JournalWriter;
+use crate::vnode::core::outlasting::Contested;
+use crate::vnode::core::{Limits, Vnode};
+use crate::vnode::journal::Journals;
+use crate::vnode::retries::RowChange;
+use crdt::kinds::Leaf;
+use crdt::{Clock, Context, Hlc, Row};
+
+/// The sweep for expired versions of one vnode.
+#[derive(Debug)]
+pub(super) struct ExpirySweep {
+    /// Where the next step begins; empty for the first row.
+    next: Vec<u8>,
+    /// Another pass must follow, for example because this pass or a concurrent write saw an
+    /// expiring version.
+    has_found: bool,
+    is_needed: bool,
+    /// The rows of watched buckets that expire next, by expiry time. An entry is stale if its row
+    /// was renewed.
+    watched: BTreeSet<(u64, RowKey)>,
+    /// How many more passes must end before `watched` is known to be complete.
+    sweeps_wanted: u8,
+    /// How many rows the last step has read.
+    rows_read: usize,
+}
+
+impl Default for ExpirySweep {
+    /// Starts with a pass due, because a recovered vnode may hold expiring versions.
+    fn default() -> Self {
+        Self {
+            next: Vec::new(),
+            has_found: false,
+            is_needed: true,
+            watched: BTreeSet::new(),
+            sweeps_wanted: 1,
+            rows_read: 0,
+        }
+    }
+}
+
+impl ExpirySweep {
+    /// Records whether a row that is read or written has versions that expire.
+    pub(super) fn observe(&mut self, row: &Row) {
+        if is_in_window(row) || row.versions().values().any(|v| v.expires_ms.is_some()) {
+            self.expect_more();
+        }
+    }
+
+    /// Keeps the sweep running for another pass after the current pass.
+    pub(super) fn expect_more(&mut self) {
+        self.has_found = true;
+        self.is_needed = true;
+    }
+
+    /// Queues a row of a watched bucket under its earliest expiry time, and returns that time.
+    pub(super) fn expect(&mut self, key: &RowKey, row: &Row) -> Option<u64> {
+        let at_ms = row
+            .versions()
+            .values()
+            .filter_map(|version| version.expires_ms)
+            .min()?;
+        self.watched.insert((at_ms, key.clone()));
+        if self.watched.len() > MAX_WATCHED {
+            self.watched.pop_last();
+            self.search_watched();
+        }
+        debug_assert!(self.watched.len() <= MAX_WATCHED, "the queue is bounded");
+        Some(at_ms)
+    }
+
+    /// Notes that `watched` may be incomplete. Two passes must end, because the current pass may
+    /// already be beyond the missing rows.
+    pub(super) fn search_watched(&mut self) {
+        self.sweeps_wanted = 2;
+    }
+
+    /// Makes the sweep visit every row again, including the rows behind its cursor.
+    pub(super) fn repeat(&mut self) {
+        self.has_found |= !self.next.is_empty();
+        self.is_needed = true;
+    }
+
+    /// Sweeps the next `rows` rows of the range. Returns how many rows lost a version or are about
+    /// to, and the rows that involve a lifetime or have expiring siblings. Counter shares are
+    /// collected in `shares`.
+    fn step(
+        &mut self,
+        (start, end): Bounds,
+        (clock, clears, journals): (&Clock, &Clears, &Journals),
+        now_ms: u64,
+        rows: usize,
+        mut shares: Option<&mut Vec<KeyedRow>>,
+        stage: &mut Stage<'_>,
+    ) -> Result<(usize, Vec<KeyedRow>), SourceError> {
+        let mut found = Vec::new();
+        let from = self.next.clone().max(start);
+        let step = stage.step(Table::Data, &from, &end, rows)?;
+        self.next = Vec::new();
+        self.rows_read = step.entries.len();
+        let before_ms = now_ms.saturating_sub(GRACE_MS);
+        let mut changed = 0;
+        for (key, stored) in step.entries.iter() {
+            let row_key = || RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error));
+            if clears.dropped.has_key(key) && clears.is_dropped(&row_key()?) {
+                stage.put_row(&row_key()?, &Row::default());
+                changed += 1;
+                continue;
+            }
+            let mut row = decode_row(key, stored)?;
+            self.observe(&row);
+            if let Some(shares) = shares.as_mut().filter(|_| !row.versions().is_empty()) {
+                let key = row_key()?;
+                if key.leaf() == Leaf::Share {
+                    let row = row.clone();
+                    shares.push(KeyedRow { key, row });
+                }
+            }
+            if !row.versions().is_empty()
+                && (is_in_window(&row)
+                    || Contested::may_include(&row)
+                    || ends_like_window(key) && row_key()?.window().is_some())
+            {
+                self.expect_more();
+                let key = row_key()?;
+                found.push(KeyedRow {
+                    key,
+                    row: row.clone(),
+                });
+            }
+            if journals.has_row(key)
+                && let Some(at_ms) = self.expect(&row_key()?, &row)
+            {
+                // Watchers need an event, so leave the removal to `remove_expired_watched`.
+                changed += usize::from(at_ms <= now_ms);
+                continue;
+            }
+            let removals = row.context().dots().len();
+            let has_expired = remove_expired(&mut row, clock, before_ms);
+            // A later pass must strip any context that the clock's bases do not cover yet.
+            self.has_found |= !row.context().is_empty();
+            if has_expired || row.context().dots().len() < removals {
+                stage.put_row(&row_key()?, &row);
+                changed += usize::from(has_expired);
+            }
+        }
+        if let Some(next) = step.next {
+            self.next = next;
+        } else {
+            self.is_needed = std::mem::take(&mut self.has_found);
+            self.sweeps_wanted = self.sweeps_wanted.saturating_sub(1);
+        }
+        Ok((changed, found))
+    }
+
+    /// Returns when the next row of a watched bucket is known to expire.
+    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
+        self.watched.first().map(|&(at_ms, _)| at_ms)
+    }
+}
+
+impl Vnode {
+    /// Returns true if the vnode may hold expiring versions, and so needs sweeping.
+    #[must_use]
+    pub fn may_expire(&self) -> bool {
+        self.state.rows.expiry.is_needed
+    }
+
+    /// Returns true if a watcher may be waiting for an expiry that only the sweep can find.
+    pub(crate) fn may_expire_unnoticed(&self) -> bool {
+        let is_watched = self
+            .state
+            .journals
+            .iter()
+            .any(|journal| journal.bucket() != ALL_BUCKETS);
+        self.may_expire() && self.state.rows.expiry.sweeps_wanted > 0 && is_watched
+    }
+
+    /// Returns the rows that the next step of the sweep reads.
+    pub(crate) fn next_to_sweep(&self, limits: &Limits) -> ReadAhead {
+        let (start, end) = self.state.rows.range();
+        ReadAhead {
+            table: Table::Data,
+            keys: self.state.rows.expiry.next.clone().max(start)..end,
+            entries: limits.rows_at_once,
+        }
+    }
+
+    /// Returns how many rows the last step of the sweep has read.
+    pub(crate) fn rows_swept(&self) -> usize {
+        self.state.rows.expiry.rows_read
+    }
+
+    /// Returns the token at which the sweep continues; `None` between two passes.
+    pub(crate) fn swept_token(&self) -> Option<u64> {
+        token_of(&self.state.rows.expiry.next).map(|token| token.0)
+    }
+
+    /// Lets the sweep begin where an earlier process has stopped. A whole pass follows.
+    pub(crate) fn resume_sweep(&mut self, token: u64) {
+        let sweep = &mut self.state.rows.expiry;
+        sweep.next = [&[self.state.id.n.into()][..], &token.to_be_bytes()].concat();
+        sweep.repeat();
+        sweep.search_watched();
+    }
+
+    /// Runs the next step of the expiry sweep. `now_ms` must have passed on every wall clock.
+    /// Returns how many rows lost a version, or are about to.
+    ///
+    /// # Errors
+    /// When the store cannot be read. The next call reads there again, or starts a new pass if a
+    /// row was undecodable.
+    pub fn sweep_expired(
+        &mut self,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let range = self.state.rows.range();
+        let rows = limits.rows_at_once;
+        let mut shares = self.state.folds_shares().then(Vec::new);
+        let expiry = &mut self.state.rows.expiry;
+        let clears = &self.state.rows.clears;
+        let parts = (&self.state.clock, &**clears, &self.state.journals);
+        let (mut changed, found) =
+            expiry.step(range, parts, now_ms, rows, shares.as_mut(), stage)?;
+        changed += self.state.note_shares(&shares.unwrap_or_default());
+        self.set_passed_ms(now_ms);
+        for KeyedRow { key, row } in &found {
+            self.state.rows.contested.observe(key, row);
+        }
+        changed += self.window_sweeper().inspect(&found, stage)?;
+        Ok(changed)
+    }
+}
+
+impl JournalWriter<'_> {
+    /// Removes the versions in watched buckets that had expired at `now_ms`, and returns the
+    /// removal events. Every owner runs this job, and usually finds that another owner was faster.
+    pub(crate) fn remove_expired_watched(
+        &mut self,
+        hlc: Hlc,
+        now_ms: u64,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut made = Vec::new();
+        mutant!(SilentExpiry => self.state.rows.expiry.watched.clear());
+        while self
+            .state
+            .rows
+            .expiry
+            .next_expiry_ms()
+            .is_some_and(|at_ms| at_ms <= now_ms)
+            && let Some((_, key)) = self.state.rows.expiry.watched.pop_first()
+        {
+            let before = self.state.rows.get(&key, &self.state.clock, stage)?;
+            let mut expired = Context::default();
+            let versions = before.versions().iter();
+            versions
+                .filter(|(_, version)| version.is_expired(now_ms))
+                .for_each(|(&dot, _)| expired.insert(dot));
+            if !expired.is_empty() {
+                let removal = self
+                    .state
+                    .own_change(hlc, &key, Row::delete(expired), stage)?;
+                let change = RowChange {
+                    key: &key,
+                    before: &before,
+                    events: &[&removal.event],
+                    write: None,
+                    theirs: None,
+                };
+                let aliases = self.state.remove_aliases(hlc, &change, stage)?;
+                made.push(removal);
+                made.extend(aliases);
+            }
+        }
+        Ok(made)
+    }
+}
+
+/// Removes the versions that expired by `before_ms`, and strips the row's context against `clock`.
+/// Returns true if any version was removed.
+fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
+    mutant!(ExpiryDropsContext => return super::wrong::drop_with_context(row, before_ms));
+    let has_expired = row.remove_expired(before_ms);
+    if !row.context().is_empty() {
+        row.strip(clock);
+    }
+    has_expired
+}
+
+/// How long a version is kept after its expiry. Exceeds the skew between any two wall clocks that
+/// count as agreeing, so no reader with a slower clock would still show the version.
+const GRACE_MS: u64 = 60_000;
+/// The most rows of watched buckets whose expiry a vnode remembers.
+const MAX_WATCHED: usize = 512;

@@ -1,0 +1,147 @@
+//! Checks the conditions of a write against the visible state of its key in this vnode.
+
+use std::ops::ControlFlow;
+
+use crate::base::command::{Rejected, Requirement, Target};
+use crate::base::excerpts::Shown;
+use crate::base::fingerprint::{shows_something, with_row};
+use crate::base::keys::{Bounds, RowKey};
+use crate::base::messages::Excerpt;
+use crate::base::storage::SourceError;
+use crate::vnode::core::plan::{Checked, Planner};
+use crdt::Row;
+use crdt::kinds::counter::Share;
+use crdt::kinds::map::Path;
+use crdt::kinds::{Leaf, value};
+use wire::NOTHING_SHOWN;
+
+impl Planner<'_> {
+    pub(super) fn check_conditions(&self, target: &Target) -> Checked<()> {
+        for requirement in &target.requirements {
+            if !self.meets(target, requirement)? {
+                return Ok(Err(if *requirement == Requirement::Exists {
+                    Rejected::KeyMissing
+                } else {
+                    Rejected::NotCurrent
+                }));
+            }
+        }
+        let is_met = !target.only_if_current || self.is_current(target)?;
+        Ok(if is_met {
+            Ok(())
+        } else {
+            Err(Rejected::NotCurrent)
+        })
+    }
+
+    /// Returns true if the key is unchanged since the client's read: the fingerprint matches or, if
+    /// none was sent, the client's context covers all visible versions.
+    fn is_current(&self, target: &Target) -> Result<bool, SourceError> {
+        let whole = || target.prefix.field_range(&Path::root());
+        let Some(read) = &target.fingerprint else {
+            let is_new = |dot: &_| !target.context.contains(*dot);
+            return Ok(!self.find(&whole(), |_, row| row.versions().keys().any(is_new))?);
+        };
+        if let Some(excerpt) = &read.excerpt {
+            return Ok(self.fingerprint_of(excerpt)? == read.hash);
+        }
+        if read.hash == NOTHING_SHOWN && read.leaf.is_none() {
+            // A cancelled increment has a version but no value, and must not block a creation.
+            return Ok(!self.find(&whole(), shows_something)?);
+        }
+        let mut hash = NOTHING_SHOWN;
+        self.find(&whole(), |key, row| {
+            if read.leaf.is_none_or(|leaf| leaf == key.leaf()) {
+                hash = with_row(hash, key, row);
+            }
+            false
+        })?;
+        Ok(hash == read.hash)
+    }
+
+    fn fingerprint_of(&self, excerpt: &Excerpt) -> Result<u64, SourceError> {
+        let mut shown = Shown::new(excerpt);
+        for range in excerpt.named() {
+            self.find(&range, |key, row| {
+                shown.add(key, row);
+                false
+            })?;
+        }
+        for range in excerpt.samples() {
+            self.find(&range, |key, row| {
+                !excerpt.names(key) && shown.add(key, row)
+            })?;
+        }
+        Ok(shown.fingerprint())
+    }
+
+    fn meets(&self, target: &Target, requirement: &Requirement) -> Result<bool, SourceError> {
+        let field = |path| target.prefix.field_range(path);
+        match requirement {
+            Requirement::Missing(path) => Ok(!self.find(&field(path), shows_something)?),
+            Requirement::Exists => {
+                self.find(&target.prefix.field_range(&Path::root()), shows_something)
+            }
+            Requirement::Register(path, hash) => {
+                let mut shown = None;
+                self.find(&target.prefix.leaf_range(path, Leaf::Register), |_, row| {
+                    shown = value::latest(row).map(|latest| wire::hash_of_value(&latest.value));
+                    true
+                })?;
+                Ok(shown == *hash)
+            }
+            Requirement::NotAlone(path) => {
+                let (from, to) = field(path);
+                let is_other = |key: &RowKey, row: &Row| {
+                    !(&from[..]..&to[..]).contains(&key.as_bytes()) && shows_something(key, row)
+                };
+                Ok(!self.find(&field(path), shows_something)?
+                    || self.find(&target.prefix.field_range(&Path::root()), is_other)?)
+            }
+            Requirement::SmallNumber(path) => {
+                let mut counter = 0_i128;
+                let has_other = self.find(&field(path), |key, row| {
+                    if key.leaf() == Leaf::Share {
+                        let add = |share: Share| counter = counter.saturating_add(share.value());
+                        Share::of(row).map(add).is_err()
+                    } else if key.leaf() == Leaf::Register {
+                        value::latest(row).is_some_and(|latest| !is_small_number(&latest.value))
+                    } else {
+                        shows_something(key, row)
+                    }
+                })?;
+                Ok(!has_other && counter.unsigned_abs() < SMALL.into())
+            }
+            // Already checked before planning, by `has_required_size`.
+            Requirement::AtMost { .. } => Ok(true),
+        }
+    }
+
+    /// Visits the visible rows of a range until `is_sought` accepts a row. Returns true in that
+    /// case.
+    fn find(
+        &self,
+        (from, to): &Bounds,
+        mut is_sought: impl FnMut(&RowKey, &Row) -> bool,
+    ) -> Result<bool, SourceError> {
+        let mut is_found = false;
+        let visit = |key: &RowKey, row: &Row| {
+            is_found = is_sought(key, row);
+            match is_found {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        };
+        let windows = &self.windows.before;
+        (self.vnode.rows).visit_shown_in((from, to), windows, self.now_ms, self.stage, visit)?;
+        Ok(is_found)
+    }
+}
+
+fn is_small_number(bytes: &[u8]) -> bool {
+    let number = str::from_utf8(bytes).ok();
+    let number = number.and_then(|text| text.parse::<i64>().ok());
+    number.is_some_and(|it| it.unsigned_abs() < SMALL && it.to_string().as_bytes() == bytes)
+}
+
+const SMALL: u64 = 1 << 60;

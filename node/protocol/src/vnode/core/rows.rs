@@ -1,0 +1,166 @@
+//! Access to the rows of a vnode: key ownership, visibility to readers, and the bookkeeping for
+//! each stored row.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use crate::base::archives::Archives;
+use crate::base::fingerprint::shows_something;
+use crate::base::keys::{Bounds, KeyPrefix, RowKey, data_range};
+use crate::base::messages::KeyedRow;
+use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed};
+use crate::base::windows::Windows;
+use crate::mutants::mutant;
+use crate::vnode::core::clears::Clears;
+use crate::vnode::core::expiry::ExpirySweep;
+use crate::vnode::core::folds::Folds;
+use crate::vnode::core::key_sizes::KeySizes;
+use crate::vnode::core::outlasting::Contested;
+use crate::vnode::core::windows::WindowQueue;
+use crdt::kinds::Leaf;
+use crdt::window::Window;
+use crdt::{Clock, Row};
+use ring::{QBits, VnodeId};
+
+/// The rows of one vnode.
+#[derive(Debug)]
+pub(crate) struct Rows {
+    vnode: VnodeId,
+    bits: QBits,
+    pub(super) clears: Arc<Clears>,
+    pub(super) archives: Arc<Archives>,
+    /// The archives have changed since the rest of the node last fetched them.
+    pub(super) are_archives_new: bool,
+    pub(super) expiry: ExpirySweep,
+    pub(super) windows: WindowQueue,
+    pub(super) contested: Contested,
+    pub(super) folds: Folds,
+    pub(super) sizes: KeySizes,
+}
+
+impl Rows {
+    pub(super) fn new(vnode: VnodeId, bits: QBits, clears: Clears, archives: Archives) -> Self {
+        Self {
+            vnode,
+            bits,
+            clears: Arc::new(clears),
+            are_archives_new: archives != Archives::default(),
+            archives: Arc::new(archives),
+            expiry: ExpirySweep::default(),
+            windows: WindowQueue::default(),
+            contested: Contested::default(),
+            folds: Folds::default(),
+            sizes: KeySizes::default(),
+        }
+    }
+
+    /// Determines the number of partitions in the ring.
+    pub(crate) fn bits(&self) -> QBits {
+        self.bits
+    }
+
+    /// The range of store keys that holds this vnode's rows.
+    pub(crate) fn range(&self) -> Bounds {
+        data_range(self.vnode, self.bits)
+    }
+
+    /// Returns true if `key` has this vnode's replica count and partition.
+    pub(crate) fn owns(&self, key: &RowKey) -> bool {
+        key.vnode(self.bits) == Some((u8::from(self.vnode.n), self.vnode.partition))
+    }
+
+    /// Reads a row without the versions that a clear has removed. `clock` is the vnode's clock.
+    pub(crate) fn get(
+        &self,
+        key: &RowKey,
+        clock: &Clock,
+        stage: &Stage<'_>,
+    ) -> Result<Row, SourceError> {
+        Ok(self.without_cleared(key, stage.row(key)?, clock))
+    }
+
+    /// Returns a row from the store without the versions that a clear has removed.
+    pub(crate) fn without_cleared(&self, key: &RowKey, mut row: Row, clock: &Clock) -> Row {
+        self.clears.remove(key, &mut row, clock);
+        row
+    }
+
+    /// Visits the data rows of a key, without the versions that are cleared or expired at `now_ms`.
+    pub(super) fn visit_shown(
+        &self,
+        key: &KeyPrefix,
+        windows: &Windows,
+        now_ms: u64,
+        stage: &Stage<'_>,
+        visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
+    ) -> Result<(), SourceError> {
+        self.visit_shown_in((key.as_bytes(), &key.end()), windows, now_ms, stage, visit)
+    }
+
+    /// Like `visit_shown`, but for the range `from..to` within a key.
+    pub(super) fn visit_shown_in(
+        &self,
+        (from, to): (&[u8], &[u8]),
+        windows: &Windows,
+        now_ms: u64,
+        stage: &Stage<'_>,
+        mut visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
+    ) -> Result<(), SourceError> {
+        stage.try_scan(Table::Data, from, to, &mut |key, stored| {
+            let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
+            if key.leaf() == Leaf::Cleared || key.window().is_some() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            self.clears.hide(&key, &mut row);
+            windows.apply(&mut row);
+            row.hide_expired(now_ms);
+            Ok(visit(&key, &row))
+        })
+    }
+
+    /// Returns the lifetime of the first visible version of `key` that has a lifetime, as of
+    /// `now_ms`.
+    pub(super) fn shown_window(
+        &self,
+        key: &KeyPrefix,
+        windows: &Windows,
+        now_ms: u64,
+        stage: &Stage<'_>,
+    ) -> Result<Option<Window>, SourceError> {
+        let mut shown = None;
+        self.visit_shown(key, windows, now_ms, stage, |key, row| {
+            let first = row.versions().windows().next().map(|(_, window)| window);
+            shown = first.filter(|_| shows_something(key, row));
+            shown.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
+        })?;
+        Ok(shown)
+    }
+
+    /// Stages a row that may have new versions, after dropping any version that a clear covers. If
+    /// the row itself holds a clear, that clear takes effect now.
+    pub(super) fn put(
+        &mut self,
+        key: &RowKey,
+        row: &mut Row,
+        clock: &Clock,
+        stage: &mut Stage<'_>,
+    ) {
+        mutant!(JoinChooses => super::wrong::keep_latest_register(key, row));
+        self.clears.remove(key, row, clock);
+        if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
+            self.clears.put_marker(self.vnode, key, stage);
+        }
+        if Archives::is_row(key) {
+            Arc::make_mut(&mut self.archives).observe(key, row);
+            self.are_archives_new = true;
+        }
+        self.expiry.observe(row);
+        self.contested.observe(key, row);
+        self.sizes.observe(key, row);
+        debug_assert!(
+            row.is_empty() || !self.clears.is_dropped(key),
+            "no data is stored for a dropped bucket"
+        );
+        stage.put_row(key, row);
+    }
+}
