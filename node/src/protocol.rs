@@ -3,7 +3,7 @@
 pub use protocol::repair::{hints, scrub};
 pub use protocol::{
     api, batch, cluster, control, coordinator, disk_space, event, health, keys, lifecycle, marks,
-    messages, quorum, repair, replica, retries, shards, storage, time, vnode,
+    messages, quorum, repair, replica, retries, shards, storage, time, vnode, vnode_manager,
 };
 
 #[doc(hidden)]

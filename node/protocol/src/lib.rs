@@ -5,7 +5,7 @@
 //! drive the same types.
 //!
 //! ```text
-//!   clients, peers ──> Server ──Submit──> Replica (all vnodes of the node) ──> Stage
+//!   clients, peers ──> Server ──Submit──> VnodeManager (all vnodes of the node) ──> Stage
 //!                       │  ^                 │
 //!     responses, calls <┘  └──── outputs ────┘
 //! ```
@@ -29,6 +29,10 @@ pub use base::{
     storage, windows,
 };
 pub use common::{health, quorum, time};
-pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
+pub use node::{batch, lifecycle, repair, shards, strong, vnode_manager, watches};
 pub use service::{access, api, cluster, control, sizes, traffic};
 pub use vnode::{journal, retries};
+
+/// The paths in earlier releases.
+#[doc(hidden)]
+pub use self::vnode_manager as replica;

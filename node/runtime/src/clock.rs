@@ -6,8 +6,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-use protocol::replica::Certainty;
 use protocol::time::{Moment, Time};
+use protocol::vnode_manager::Certainty;
 
 /// A monotonic clock that starts at zero. Copies share the start.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@
 //! ```text
 //!   network thread                                     committer thread
 //!   ┌───────────────────────────────────────────┐          ┌────────────────────────────┐
-//!   │ Endpoint: clients, peers                  │  inputs  │ Replica: all vnodes        │
+//!   │ Endpoint: clients, peers                  │  inputs  │ VnodeManager: all vnodes   │
 //!   │   accept, peers ──events──> event_loop    │ ───────> │   one batch, one barrier   │
 //!   │ Server: API, coordinator, control         │ <─────── │ Engine                     │
 //!   │ HTTP: readiness, metrics                  │ outputs  └────────────────────────────┘

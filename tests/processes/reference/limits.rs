@@ -9,7 +9,7 @@ use protocol::api::MAX_TTL_MS;
 use protocol::cluster::{MAX_BUCKETS, MAX_STATE, REMEMBERED_REQUESTS};
 use protocol::coordinator::{MAX_POLLS, MAX_POLLS_OF_CLIENT, MAX_STRONG_OPERATIONS};
 use protocol::proposals::{MAX_CONTENDERS, MAX_LEASES};
-use protocol::replica::ReplicaConfig;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{MAX_MEMBERS, MAX_REGIONS, QBits, ReplicaCount};
 use runtime::config::Config;
 use runtime::http::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS};
@@ -83,7 +83,7 @@ fn requests() -> Vec<Row> {
 }
 
 fn keys() -> Vec<Row> {
-    let limits = ReplicaConfig::default().limits;
+    let limits = VnodeManagerConfig::default().limits;
     let set = Config::default().limits;
     // A record is removed at the latest two and a half retry windows after its write.
     let life = set.retry_window.duration().mul_f64(2.5).as_secs();
@@ -327,7 +327,7 @@ fn nodes() -> Vec<Row> {
 
 fn disks() -> Vec<Row> {
     let config = Config::default();
-    let hints = ReplicaConfig::default().hints;
+    let hints = VnodeManagerConfig::default().hints;
     vec![
         (
             "hints: writes that a stand-in keeps",

@@ -8,12 +8,12 @@ use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{Change, Pull};
-use protocol::replica::{Input, Past, Replica, ReplicaConfig};
 use protocol::storage::{Stage, Table};
 use protocol::time::{Moment, Time};
 use protocol::vnode::{
     Action, Command, Conditions, Limits, Sending, Vnode, VnodeSetup, mark_all_catching_up,
 };
+use protocol::vnode_manager::{Input, Past, VnodeManager, VnodeManagerConfig};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use simulator::rings::of_equal_nodes;
 use store::{Engine, MemoryEngine};
@@ -139,8 +139,8 @@ fn a_vnode_that_one_batch_drops_and_gives_back_starts_empty() {
         counts: vec![n],
     };
     let engine = MemoryEngine::new();
-    let config = ReplicaConfig::default();
-    let mut replica = Replica::new(NodeId(4), config, false, 1, Past::default());
+    let config = VnodeManagerConfig::default();
+    let mut replica = VnodeManager::new(NodeId(4), config, false, 1, Past::default());
     let mut handle = |inputs: Vec<Input>| {
         let commit = replica.handle_batch(Moment::default(), inputs, &engine);
         let commit = commit.expect("the disk has no errors");
@@ -239,9 +239,9 @@ fn setup(node: u64) -> VnodeSetup {
 }
 
 /// Starts one of three nodes and commits its first batch.
-fn started(engine: &MemoryEngine, behind: bool, seed: u64) -> Replica {
-    let config = ReplicaConfig::default();
-    let mut replica = Replica::new(NodeId(1), config, behind, seed, Past::default());
+fn started(engine: &MemoryEngine, behind: bool, seed: u64) -> VnodeManager {
+    let config = VnodeManagerConfig::default();
+    let mut replica = VnodeManager::new(NodeId(1), config, behind, seed, Past::default());
     let topology = Input::Topology {
         ring: Box::new(ring()),
         counts: vec![ReplicaCount::DEFAULT],

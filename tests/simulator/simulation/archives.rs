@@ -10,8 +10,8 @@ use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation};
 use protocol::disk_space::Room;
 use protocol::messages::{PeerRequest, Selection};
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
@@ -33,7 +33,7 @@ fn a_thousand_restarts_lengthen_neither_contexts_nor_messages() {
 
 #[test]
 fn no_archive_is_written_before_the_gate_is_open() {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.set_format(1);
     let [a, _, _] = cluster.nodes();
     restart(&mut cluster, a, 20);
@@ -111,7 +111,7 @@ fn a_vnode_that_has_an_archive_but_not_its_events_does_not_claim_them() {
 }
 
 fn three() -> (StepCluster, [NodeId; 3]) {
-    let config = ReplicaConfig::default();
+    let config = VnodeManagerConfig::default();
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
     let nodes = cluster.nodes();

@@ -149,7 +149,7 @@ impl Run {
                 "gets an empty disk"
             }
             _ => {
-                let vnodes = self.cluster.replica(node).vnodes();
+                let vnodes = self.cluster.manager(node).vnodes();
                 let vnodes: Vec<VnodeId> = vnodes.map(|vnode| vnode.id()).collect();
                 for vnode in vnodes.into_iter().filter(|_| self.random.bool()) {
                     let key = checkpoint_key(vnode);

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use crdt::{Context, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Action, Command, Vnode};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, VnodeId};
 use simulator::environment::number;
 use simulator::rings::of_equal_nodes;
@@ -19,7 +19,7 @@ fn an_idle_node_compares_a_small_part_of_its_vnodes_and_visits_no_others() {
     // A fingerprint takes about 36 bytes, and each of three nodes has two peers.
     let of_all_vnodes = 10 * 6 * 4_096 * 36;
     assert!(cluster.take_bytes() < of_all_vnodes / 50);
-    assert!(cluster.replica(NodeId(1)).awake().count() <= 4_096 / 16);
+    assert!(cluster.manager(NodeId(1)).awake().count() <= 4_096 / 16);
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn a_write_wakes_only_its_own_partition() {
     let id = write(&mut cluster, 7);
     cluster.advance(3);
     for node in [1, 2, 3].map(NodeId) {
-        let replica = cluster.replica(node);
+        let replica = cluster.manager(node);
         assert_eq!(replica.vnode(id).unwrap().clock().dots().len(), 1);
         assert!(replica.awake().count() <= 4_096 / 16);
     }
@@ -52,7 +52,7 @@ fn a_quiet_vnode_notices_that_another_owner_has_lost_its_disk() {
         cluster.set_room(c, protocol::disk_space::Room::Scarce);
         cluster.replace_disk(c);
         cluster.advance(2);
-        cluster.replica(a).lags(cluster.now().time)[&c].missing_there == 1
+        cluster.manager(a).lags(cluster.now().time)[&c].missing_there == 1
     });
 }
 
@@ -66,13 +66,13 @@ fn a_quiet_vnode_finds_the_write_of_an_owner_that_never_asks_it() {
 
 #[test]
 fn the_records_of_a_quiet_vnode_expire() {
-    let mut cluster = StepCluster::new(1, 1, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(1, 1, VnodeManagerConfig::default());
     let [only] = cluster.nodes();
     cluster.put(only, "key").unwrap();
     cluster.advance(20);
-    let records = |cluster: &StepCluster| cluster.replica(only).vnodes().map(Vnode::records).sum();
+    let records = |cluster: &StepCluster| cluster.manager(only).vnodes().map(Vnode::records).sum();
     assert_eq!(
-        (cluster.replica(only).awake().count(), records(&cluster)),
+        (cluster.manager(only).awake().count(), records(&cluster)),
         (0, 1_u64)
     );
     cluster.advance(40 * 60);
@@ -91,7 +91,7 @@ fn two_hundred_nodes_converge_and_come_to_rest() {
     cluster.take_bytes();
     cluster.advance(5);
     let idle = cluster.take_bytes() / 5 / 200;
-    let replicas: Vec<_> = (1..=200).map(|id| cluster.replica(NodeId(id))).collect();
+    let replicas: Vec<_> = (1..=200).map(|id| cluster.manager(NodeId(id))).collect();
     for id in written {
         let copies = replicas.iter().filter_map(|replica| replica.vnode(id));
         let events = copies.map(|copy| (copy.clock().dots().len(), copy.logged_events()));
@@ -125,14 +125,14 @@ fn at_rest(nodes: u64, bits: u8) -> StepCluster {
 
 /// Returns three owners of one partition that hold one key, and sleep.
 fn three_at_rest() -> (StepCluster, [NodeId; 3]) {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     let nodes = cluster.nodes();
     cluster.put(nodes[0], "old").unwrap();
     cluster.advance(15);
     assert!(
         nodes
             .iter()
-            .all(|&node| cluster.replica(node).awake().count() == 0)
+            .all(|&node| cluster.manager(node).awake().count() == 0)
     );
     (cluster, nodes)
 }

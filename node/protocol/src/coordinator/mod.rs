@@ -2,8 +2,9 @@
 //! builds the answer.
 //!
 //! The server hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs of
-//! this node's [`Replica`](crate::node::replica::Replica) and the replies of peers. The server then
-//! drains [`Coordinator::poll_effect`]. Operations are table entries, and need no task or lock.
+//! this node's [`VnodeManager`](crate::node::vnode_manager::VnodeManager) and the replies of peers.
+//! The server then drains [`Coordinator::poll_effect`]. Operations are table entries, and need no
+//! task or lock.
 //!
 //! Quorums are counted for each region and live layout. If a layout lacks owners in the
 //! coordinator's region, `local` counts as `each` there, since reads by that layout ask the other

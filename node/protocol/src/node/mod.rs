@@ -9,7 +9,7 @@
 //! | [`rights_queue`] | refused spends that wait for rights from other owners |
 //! | [`strong`] | votes, takeovers, recovery and purge of strong keys |
 //! | [`watches`] | polls that wait or are confirmed; copying journals |
-//! | [`replica`] | the vnode manager, which owns this layer's state and lends fields to each part |
+//! | [`vnode_manager`] | owns this layer's state and lends fields to each part |
 //!
 //! All writes wait for the current batch. So background work reads few rows at a time while clients
 //! write, and its passes are bounded by entries and by stored bytes. A node that sends or receives
@@ -18,9 +18,9 @@
 pub mod batch;
 pub mod lifecycle;
 pub mod repair;
-pub mod replica;
 pub(crate) mod replication;
 pub(crate) mod rights_queue;
 pub mod shards;
 pub mod strong;
+pub mod vnode_manager;
 pub mod watches;

@@ -38,10 +38,10 @@ pub enum Effect<C, P> {
         /// The encoded response, which counts against the memory budget of reads until dropped.
         frame: Bytes,
     },
-    /// Pass the input to the replicas, and their outputs to `handle_output`.
+    /// Pass the input to the vnode managers, and their outputs to `handle_output`.
     Submit(Queued),
-    /// Read these rows without the replica, and call `handle_rows`. If that cannot be done now,
-    /// submit the input.
+    /// Read these rows without the vnode manager, and call `handle_rows`. If that cannot be done
+    /// now, submit the input.
     Read(Input),
     /// Store the agreed state: see [`control::Effect::Persist`].
     Persist { number: u64, bytes: Vec<u8> },
@@ -76,7 +76,7 @@ pub enum Notice {
     },
 }
 
-/// An input for the replicas.
+/// An input for the vnode managers.
 #[derive(Debug)]
 pub struct Queued {
     pub input: Input,

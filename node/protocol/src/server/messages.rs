@@ -61,7 +61,7 @@ pub enum NodeReply {
 pub enum Caller {
     /// The coordinator, with its number of the call.
     Coordinator(u64),
-    /// The replica, with its tag of the call.
+    /// The vnode manager, with its tag of the call.
     Replica(u64),
     /// The control machine.
     Control(Call),

@@ -19,13 +19,13 @@
 //! | file | what it decides |
 //! |---|---|
 //! | `clients` | what becomes of a client's request, and its response |
-//! | `finds` | whether a find goes to the replicas |
+//! | `finds` | whether a find goes to the vnode managers |
 //! | `accounts` | quotas; which requests are remembered for `top` and `access audit` |
 //! | `intake`, `scheduler` | when background work and heavy writers go on; the memory of writes |
 //! | `compaction_lag` | which owner sets the pace of a write |
 //! | `read_memory` | when a read may begin |
 //! | `peers` | whose requests are served, and who may be called |
-//! | `replicas` | what goes to the replicas, and where their outputs go |
+//! | `vnode_managers` | what goes to the vnode managers, and where their outputs go |
 //! | `verdicts` | whether this node lags, and sends clients elsewhere |
 //! | `control_plane` | what follows from the effects of `Control` |
 //! | `report`, `readiness`, `statistics` | what a node says of itself |
@@ -41,13 +41,13 @@ mod messages;
 mod peers;
 mod read_memory;
 mod readiness;
-mod replicas;
 mod report;
 mod scheduler;
 mod statistics;
 #[cfg(test)]
 mod tests;
 mod verdicts;
+mod vnode_managers;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -77,10 +77,10 @@ pub use messages::{Caller, NodeReply, NodeRequest};
 pub use peers::PeerCall;
 pub use read_memory::SMALL_RESPONSE;
 pub use readiness::{Health, Readiness};
-pub use replicas::RowsWithClock;
 pub use report::{Inquiry, Link, Measurements};
 pub use scheduler::MAX_COMPACTION_LAG;
 pub use statistics::{Statistics, VnodeStatistics};
+pub use vnode_managers::RowsWithClock;
 
 /// Serves the clients and peers of one shard. The [module](self) describes how to drive it.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ pub struct Server<C, P> {
     accounts: Accounts,
     /// The clients' operations, by ticket: those at the coordinator, and those that wait.
     operations: FxHashMap<u64, PendingOperation<C>>,
-    /// The finds that the replicas work on, by ticket.
+    /// The finds that the vnode managers work on, by ticket.
     finds: FxHashMap<u64, finds::PendingFind<C>>,
     read_memory: ReadMemory<ClientOperation>,
     /// The bytes of the writes among the operations, and their limit.
@@ -101,7 +101,7 @@ pub struct Server<C, P> {
     /// The operations in the scheduler, with their times of arrival.
     scheduled: FxHashMap<u64, (ClientOperation, Time)>,
     compaction_lag: compaction_lag::CompactionLag,
-    /// The peers' requests that the replicas work on, by ticket.
+    /// The peers' requests that the vnode managers work on, by ticket.
     requests: FxHashMap<u64, P>,
     peers: Peers,
     verdicts: verdicts::Verdicts,
@@ -109,9 +109,9 @@ pub struct Server<C, P> {
     map_digest: Option<u64>,
     /// The ring that this node uses, and its number.
     ring: Option<(u64, Ring)>,
-    /// The buckets that are dropped in the agreed state. The replicas learn of them later.
+    /// The buckets that are dropped in the agreed state. The vnode managers learn of them later.
     dropped: DroppedBuckets,
-    /// When a read was served last, if the replicas have not heard of it.
+    /// When a read was served last, if the vnode managers have not heard of it.
     served: Option<Time>,
     /// The operations that began after their deadline.
     expired: u64,

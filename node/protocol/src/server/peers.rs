@@ -16,7 +16,7 @@ use ring::NodeId;
 /// A shard's view of the other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// The processes whose requests the replicas serve.
+    /// The processes whose requests the vnode managers serve.
     admitted: Admitted,
     /// The peers whose connections lead to such a process.
     confirmed: BTreeSet<NodeId>,
@@ -162,7 +162,7 @@ impl<C: Client, P> Server<C, P> {
         self.ring().is_some_and(|ring| ring.is_removed(peer))
     }
 
-    /// Returns the peers that the replicas can call.
+    /// Returns the peers that the vnode managers can call.
     pub fn callable_peers(&self) -> impl Iterator<Item = NodeId> {
         let Peers {
             confirmed,
@@ -172,7 +172,7 @@ impl<C: Client, P> Server<C, P> {
         confirmed.intersection(connected).copied()
     }
 
-    /// Sends a request to the replicas of some peers. The calls to all others fail at once.
+    /// Sends a request to the vnode managers of some peers. The calls to all others fail at once.
     pub(super) fn call_replicas(
         &mut self,
         now: Moment,

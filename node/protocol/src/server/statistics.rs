@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::base::disk_space::Room;
 use crate::base::field_index::IndexId;
 use crate::node::repair::hints::{Hints, KeptFor};
-use crate::node::replica::{
-    Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable, WatchCounts,
+use crate::node::vnode_manager::{
+    Lag, LogUsage, Quarantine, ScrubCounts, Unreadable, VnodeManager, WatchCounts,
 };
 use crate::vnode::core::Vnode;
 use common::health::{Condition, Impairment};
@@ -137,8 +137,8 @@ pub struct VnodeStatistics {
 const DEFERRED_RECORD_BYTES: u64 = 128;
 
 /// Returns the size of all clocks together.
-fn clocks(replica: &Replica) -> ClockSize {
-    let sizes = replica.vnodes().map(|vnode| vnode.clock().size());
+fn clocks(manager: &VnodeManager) -> ClockSize {
+    let sizes = manager.vnodes().map(|vnode| vnode.clock().size());
     sizes.fold(ClockSize::default(), |all, one| ClockSize {
         actors: all.actors + one.actors,
         beyond_bases: all.beyond_bases + one.beyond_bases,
@@ -159,18 +159,18 @@ fn sum_of(one: Refill, other: Refill) -> Refill {
 }
 
 impl Statistics {
-    /// Collects the statistics of a replica. Those of the store are left to its driver.
+    /// Collects the statistics of a vnode manager. Those of the store are left to its driver.
     #[must_use]
-    pub fn of(now: Time, replica: &Replica) -> Self {
+    pub fn of(now: Time, manager: &VnodeManager) -> Self {
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
-        let each: Vec<VnodeStatistics> = replica
+        let each: Vec<VnodeStatistics> = manager
             .vnodes()
             .map(|vnode| VnodeStatistics {
                 id: vnode.id(),
                 others: u8::try_from(vnode.peers().count()).unwrap_or(u8::MAX),
                 is_catching_up: vnode.is_catching_up(),
-                recovers_votes: replica.recovers_votes(vnode),
-                agreed: replica.agreed(vnode.id()),
+                recovers_votes: manager.recovers_votes(vnode),
+                agreed: manager.agreed(vnode.id()),
             })
             .collect();
         let shared = each.iter().filter(|vnode| vnode.others > 0);
@@ -180,54 +180,54 @@ impl Statistics {
             vnodes: count(each.len()),
             catching_up: count(each.iter().filter(|vnode| vnode.is_catching_up).count()),
             lacking_voters: count(
-                replica
+                manager
                     .vnodes()
                     .filter(|vnode| vnode.lacks_voters())
                     .count(),
             ),
             recovering_votes: count(each.iter().filter(|vnode| vnode.recovers_votes).count()),
-            refill: replica.refill(now),
-            takeovers: replica.takeovers(),
-            index_progress: replica.index_progress(),
-            index_rebuilds: replica.index_rebuilds(),
-            watches: replica.watch_counts(),
+            refill: manager.refill(now),
+            takeovers: manager.takeovers(),
+            index_progress: manager.index_progress(),
+            index_rebuilds: manager.index_rebuilds(),
+            watches: manager.watch_counts(),
             each,
-            quarantined: replica
+            quarantined: manager
                 .quarantined()
                 .map(|(id, damaged)| (id, quarantine_message(id, damaged)))
                 .chain(
-                    replica
+                    manager
                         .unreadable()
                         .map(|(id, unreadable)| (id, unreadable_message(id, unreadable))),
                 )
                 .collect(),
-            records: replica.vnodes().map(Vnode::records).sum(),
-            freed_records: replica.freed_records(),
-            record_bytes: count(replica.awake().map(Vnode::deferred_records).sum())
+            records: manager.vnodes().map(Vnode::records).sum(),
+            freed_records: manager.freed_records(),
+            record_bytes: count(manager.awake().map(Vnode::deferred_records).sum())
                 * DEFERRED_RECORD_BYTES,
-            clocks: clocks(replica),
-            hints: replica.hints().kept(),
-            hints_kept: replica.hints().total(),
-            hints_delivered: replica.hints().delivered(),
-            hints_damaged: damaged_hints(replica.hints()),
-            lags: replica.lags(now),
-            peers_ahead: replica.peers_ahead(),
-            needed_owners: replica.needed_owners(),
-            possible_losses: count(replica.possible_losses()),
-            sweep_blockers: replica
+            clocks: clocks(manager),
+            hints: manager.hints().kept(),
+            hints_kept: manager.hints().total(),
+            hints_delivered: manager.hints().delivered(),
+            hints_damaged: damaged_hints(manager.hints()),
+            lags: manager.lags(now),
+            peers_ahead: manager.peers_ahead(),
+            needed_owners: manager.needed_owners(),
+            possible_losses: count(manager.possible_losses()),
+            sweep_blockers: manager
                 .awake()
                 .flat_map(|vnode| vnode.sweep_blockers(now))
                 .collect(),
-            region_lags: replica.region_lags(now),
-            events: replica.awake().map(Vnode::logged_events).sum(),
-            log: replica.log_usage(),
-            stamps_ahead: replica.stamps_ahead(),
-            clock_ahead_ms: replica.wall_ahead_ms(),
-            clock_dispute: replica.clock_dispute(),
-            room: replica.room(),
-            scrub: replica.scrub_counts(),
+            region_lags: manager.region_lags(now),
+            events: manager.awake().map(Vnode::logged_events).sum(),
+            log: manager.log_usage(),
+            stamps_ahead: manager.stamps_ahead(),
+            clock_ahead_ms: manager.wall_ahead_ms(),
+            clock_dispute: manager.clock_dispute(),
+            room: manager.room(),
+            scrub: manager.scrub_counts(),
             shown_at: now,
-            pass_ages: replica.pass_ages(now),
+            pass_ages: manager.pass_ages(now),
             unagreed_ms: u64::try_from(unagreed.unwrap_or(0)).unwrap_or(u64::MAX),
             ..Self::default()
         }

@@ -1,7 +1,7 @@
 //! Whether the peers agree that this node lags (`node/replication/laggards.rs`).
 //!
-//! The verdicts arrive with the replica's comparisons of clocks. A replica whose disk hangs makes
-//! no comparisons, so the server then asks for the verdicts itself.
+//! The verdicts arrive with the vnode manager's comparisons of clocks. A vnode manager whose disk
+//! hangs makes no comparisons, so the server then asks for the verdicts itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,12 +1,12 @@
-//! The committer: it owns the [`Replica`] and writes the store, by group commit. Each shard has
-//! one.
+//! The committer: it owns the [`VnodeManager`] and writes the store, by group commit. Each shard
+//! has one.
 //!
 //! ```text
 //!   event loop ─Vec<Queued>──> the waiting inputs of one lane, up to a cost
-//!                                 │ Replica::handle_batch
+//!                                 │ VnodeManager::handle_batch
 //!                                 │ views odd · one engine.write · views even
 //!                                 │ one engine.barrier
-//!                                 │ Replica::handle_committed
+//!                                 │ VnodeManager::handle_committed
 //!   event loop <─Vec<Output>──────┘ one message
 //! ```
 //!
@@ -38,9 +38,9 @@ use std::{fmt, io};
 
 use crate::clock::Clock;
 use crate::http::{Metrics, SharedStatistics};
-use protocol::replica::{Input, Output, Past, Replica};
 use protocol::shards::{MAX_SHARDS, Shard};
 use protocol::storage::{SourceError, Table};
+use protocol::vnode_manager::{Input, Output, Past, VnodeManager};
 use store::{Engine, StoreError};
 use worker::{Syncer, Worker};
 
@@ -53,12 +53,12 @@ pub(crate) use worker::{DiskParts, Probe};
 /// Everything that the committer thread needs.
 pub(crate) struct CommitterParts {
     /// All vnodes of the node.
-    pub(crate) replica: Replica,
+    pub(crate) manager: VnodeManager,
     /// The store, synced to the disk.
     pub(crate) store: SharedStore,
     /// The disk under the store; `None` for a store in memory.
     pub(crate) disk: Option<DiskParts>,
-    /// The threads that read ahead for the replica.
+    /// The threads that read ahead for the vnode manager.
     pub(crate) readers: Arc<Readers>,
     /// Where other threads find the clocks of the vnodes.
     pub(crate) views: Arc<Views>,

@@ -18,10 +18,10 @@ use super::Queued;
 use super::shared_store::SharedStore;
 use super::view::Views;
 use crate::clock::Clock;
-use protocol::replica::{Output, ReadAhead};
 use protocol::server::RowsWithClock;
 use protocol::shards::Shard;
 use protocol::vnode::Limits;
+use protocol::vnode_manager::{Output, ReadAhead};
 
 /// An input for which rows are read.
 #[derive(Debug)]
@@ -161,7 +161,7 @@ impl Pool {
             {
                 jobs.is_reading_ahead = true;
                 drop(jobs);
-                // The replica will run into the same error, and handle it.
+                // The vnode manager will run into the same error, and handle it.
                 range.run(&*parts.store.borrow()).ok();
                 jobs = self.lock();
                 jobs.is_reading_ahead = false;
@@ -230,8 +230,8 @@ mod tests {
         Arc, Clock, Limits, PendingRead, Queued, ReaderParts, Readers, Shard, SharedStore,
     };
     use protocol::messages::{Examine, PeerRequest};
-    use protocol::replica::Input;
     use protocol::time::Time;
+    use protocol::vnode_manager::Input;
     use ring::{NodeId, PartitionId, QBits, ReplicaCount, VnodeId};
     use store::MemoryEngine;
 

@@ -28,11 +28,11 @@ use rustc_hash::FxHashMap;
 use crdt::Clock;
 use crdt::kinds::Leaf;
 use protocol::messages::{ReadRows, Selection};
-use protocol::replica::Replica;
 use protocol::server::RowsWithClock;
 use protocol::storage::Source;
 use protocol::vnode::clears::Clears;
 use protocol::vnode::{Limits, Selected, Vnode, select};
+use protocol::vnode_manager::VnodeManager;
 use ring::VnodeId;
 use store::{Engine, StoreError};
 use wire::Durability;
@@ -153,14 +153,14 @@ impl Views {
     }
 
     /// After a failure: publishes the restarted vnodes, and removes all others of their shard.
-    pub(crate) fn replace(&self, replica: &Replica) {
+    pub(crate) fn replace(&self, manager: &VnodeManager) {
         let mut kept = BTreeSet::new();
-        for vnode in replica.vnodes() {
+        for vnode in manager.vnodes() {
             self.publish(vnode);
             kept.insert(vnode.id());
         }
         let mut views = self.vnodes.write().unwrap_or_else(PoisonError::into_inner);
-        views.retain(|id, _| kept.contains(id) || !replica.shard().has(*id));
+        views.retain(|id, _| kept.contains(id) || !manager.shard().has(*id));
     }
 
     /// Publishes whether the vnode is catching up, which can change without a write. Returns it.

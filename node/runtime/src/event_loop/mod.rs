@@ -7,10 +7,10 @@
 //!     └────────────┴── connections, committers, other shards, the state writer
 //! ```
 //!
-//! Each turn takes all waiting events, and submits all inputs for the replica together. The loop
-//! has the network thread to itself, so the tasks that write to connections run after the turn and
-//! find all its frames queued: there is one write per connection and turn. No request needs a task.
-//! Gossip has its own queue with a limit.
+//! Each turn takes all waiting events, and submits all inputs for the vnode manager together. The
+//! loop has the network thread to itself, so the tasks that write to connections run after the turn
+//! and find all its frames queued: there is one write per connection and turn. No request needs a
+//! task. Gossip has its own queue with a limit.
 
 mod effects;
 

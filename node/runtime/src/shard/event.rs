@@ -13,8 +13,8 @@ use crate::cluster_file::WrittenState;
 use crate::commit::FinishedRead;
 use crate::net::NetEvent;
 use protocol::control::Update;
-use protocol::replica::Output;
 use protocol::server::{FinishedJob, Task};
+use protocol::vnode_manager::Output;
 
 /// An event for the loop of a shard.
 #[derive(Debug)]

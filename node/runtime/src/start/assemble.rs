@@ -36,12 +36,12 @@ use protocol::cluster::{Hello, InitMember, Introduction};
 use protocol::control::{Control, ControlSetup};
 use protocol::coordinator::CoordinatorConfig;
 use protocol::repair::hints::HintConfig;
-use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
 use protocol::server::{Server, ServerSetup, SharedAccounts};
 use protocol::shards::Shard;
 use protocol::vnode::Conditions;
 use protocol::vnode::Limits;
+use protocol::vnode_manager::{VnodeManager, VnodeManagerConfig};
 use ring::Address;
 use store::{DataDirectory, free_bytes, total_bytes};
 use transport::{Connector, Endpoint};
@@ -302,7 +302,7 @@ impl Common {
             let pool = Readers::start(&reading, shard, finish).map_err(StartError::system)?;
             let pool = Arc::new(pool);
             readers.push(Arc::clone(&pool));
-            let replica = Replica::new(
+            let manager = VnodeManager::new(
                 opened.here.node,
                 replica_config(config, shard, limits.clone()),
                 opened.last.may_have_lost_wal(),
@@ -310,7 +310,7 @@ impl Common {
                 opened.past,
             );
             let parts = CommitterParts {
-                replica,
+                manager,
                 store: opened.store.clone(),
                 disk: disk(config, &opened.directory, opened.reserve),
                 readers: pool,
@@ -420,8 +420,8 @@ impl Common {
     }
 }
 
-fn replica_config(config: &Config, shard: Shard, limits: Limits) -> ReplicaConfig {
-    ReplicaConfig {
+fn replica_config(config: &Config, shard: Shard, limits: Limits) -> VnodeManagerConfig {
+    VnodeManagerConfig {
         shard,
         limits,
         hints: HintConfig {
@@ -429,7 +429,7 @@ fn replica_config(config: &Config, shard: Shard, limits: Limits) -> ReplicaConfi
             ..HintConfig::default()
         },
         initial_conditions: Conditions::at_start(),
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     }
 }
 

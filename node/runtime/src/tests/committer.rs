@@ -16,10 +16,10 @@ use crate::http::{Metrics, SharedStatistics};
 use crdt::{Context, Hlc, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{ReadRows, Refusal, Selection};
-use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig, WriteError};
 use protocol::shards::Shard;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Limits};
+use protocol::vnode_manager::{Input, Output, Past, VnodeManager, VnodeManagerConfig, WriteError};
 use ring::{
     BucketId, ClusterId, Layout, NodeId, NodeRole, NodeState, PartitionId, QBits, ReplicaCount,
     Ring, RoleStamp, Roles, Token, VnodeId, Zone,
@@ -53,7 +53,13 @@ fn committer_over(
 ) -> (Committer, Arc<Views>) {
     let views = Arc::new(Views::default());
     let parts = CommitterParts {
-        replica: Replica::new(NODE, ReplicaConfig::default(), false, 7, Past::default()),
+        manager: VnodeManager::new(
+            NODE,
+            VnodeManagerConfig::default(),
+            false,
+            7,
+            Past::default(),
+        ),
         readers: readers(&store),
         store,
         disk: None,

@@ -16,10 +16,10 @@ use crdt::{Context, OpId};
 use protocol::disk_space::{Room, RoomGauge};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{ReadRows, Refusal, Selection};
-use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig, WriteError};
 use protocol::server::Statistics;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Rejected};
+use protocol::vnode_manager::{Input, Output, Past, VnodeManager, VnodeManagerConfig, WriteError};
 use ring::{BucketId, NodeId, Token};
 use store::{Backlog, Engine, Fault, MemoryEngine, StoreError};
 use wire::Durability;
@@ -50,9 +50,9 @@ impl Case {
         statistics.publish(OTHER_SHARD, Statistics::default());
         let store = store(&engine, &openings);
         let parts = CommitterParts {
-            replica: Replica::new(
+            manager: VnodeManager::new(
                 NodeId(1),
-                ReplicaConfig::default(),
+                VnodeManagerConfig::default(),
                 false,
                 7,
                 Past::default(),

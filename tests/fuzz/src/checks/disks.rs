@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use protocol::keys::summary_key;
 use protocol::messages::{Poll, PollScope, Shape, Start};
-use protocol::replica::ReplicaConfig;
 use protocol::storage::{Source, Table, decode_row, encode_row};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::{StepCluster, increment};
 use wire::{LeaseAction, Precondition, StrongAction};
@@ -48,7 +48,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let entries = entries(&cluster, node);
     let has_key = |part: &[u8]| entries.iter().any(|(_, key, _)| key.starts_with(part));
     assert!(has_key(&summary_key(cluster.vnode())) && has_key(b"journal"));
-    let vnode = cluster.replica(node).vnode(cluster.vnode());
+    let vnode = cluster.manager(node).vnode(cluster.vnode());
     assert!(vnode.is_some_and(|vnode| vnode.clock().dots().archive().is_some()));
     let seed = |(which, (_, key, stored)): (u8, &Entry)| {
         let row = decode_row(key, stored).unwrap_or_default();
@@ -64,7 +64,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
 
 /// Returns a cluster, and a node that has stored something of each sort.
 fn used_cluster() -> (StepCluster, NodeId) {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     let limits = &mut config.limits;
     limits.actors_per_archive = 2;
     limits.events_per_summary = 1;

@@ -18,9 +18,9 @@ use protocol::messages::{
     PeerRequest, Pull, PullKey, Range, ReadRows, Refusal, Relay, Replicate, Selection, StrongCall,
     StrongCommand, Sync, Vote,
 };
-use protocol::replica::ReplicaConfig;
 use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::StepCluster;
 use wire::{Durability, Precondition, StrongAction};
@@ -130,7 +130,7 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
 
 /// Returns a cluster whose vnodes vote, and have a strong key.
 fn voting_cluster() -> StepCluster {
-    let config = ReplicaConfig::default;
+    let config = VnodeManagerConfig::default;
     let ring = StepCluster::new(3, 3, config()).ring().clone();
     let mut cluster = StepCluster::with_strong_keys(3, ring, config());
     let ticket = cluster.send_strong(owners(&cluster)[0], STRONG_KEY, 1, strong_put());
@@ -185,7 +185,7 @@ fn strong_calls(voters: &StepCluster) -> Vec<StrongCall> {
 
 /// Returns a cluster in which the first owner alone has a write of each sort, and these writes.
 pub(super) fn written_cluster(nodes: u64) -> (StepCluster, Vec<Replicate>) {
-    let mut cluster = StepCluster::new(nodes, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(nodes, 3, VnodeManagerConfig::default());
     // Rights of a bounded counter change only after the owners have heard each other.
     cluster.advance(1);
     let owner = owners(&cluster)[0];
@@ -279,7 +279,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
     let vnode = cluster.vnode();
     let prefix = cluster.prefix("bounded");
     let have = Clock::default();
-    let sender = cluster.replica(from).vnode(vnode);
+    let sender = cluster.manager(from).vnode(vnode);
     let incarnation = sender.expect("the node is an owner").actor().nonce;
     let all = cluster.clock(owners(cluster)[0]);
     let want: DotSet = all.expect("the node is an owner").dots().clone();

@@ -6,13 +6,13 @@ use crdt::dots::DotSet;
 use protocol::keys::ALL_BUCKETS;
 use protocol::messages::{ChangePage, Poll, PollAnswer, PollScope, Shape, Start};
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
 fn three_owners() -> (StepCluster, [NodeId; 3]) {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(3);
     let nodes = cluster.nodes();
     (cluster, nodes)

@@ -7,10 +7,10 @@ use common::gate::Gate;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Command};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment};
 use store::Engine;
@@ -28,7 +28,7 @@ fn log_and_records_stay_small_and_the_owner_that_returns_gets_writes_and_deletes
     cluster.write(a, 1, Action::Clear(Some(Leaf::Value)));
     fill(&mut cluster, &[a, b], 30);
     for node in [a, b] {
-        let usage = cluster.replica(node).log_usage();
+        let usage = cluster.manager(node).log_usage();
         let stored = cluster.engine(node).statistics();
         assert!(usage.bytes <= CAP && usage.cut_vnodes == 1, "{usage:?}");
         assert!(stored.rows_of(Table::Dotlog) + stored.rows_of(Table::Records) < 300);
@@ -44,7 +44,7 @@ fn an_owner_that_cannot_vote_without_truncated_events_reports_that() {
     let [a, _, c] = cluster.nodes();
     let vnode = cluster.vnode();
     let is_reported = |cluster: &StepCluster| {
-        let replica = cluster.replica(c);
+        let replica = cluster.manager(c);
         replica.recovers_votes(replica.vnode(vnode).unwrap())
     };
     cluster.cut(c);
@@ -64,7 +64,7 @@ fn the_only_owner_that_is_left_cuts_its_log_too() {
     let [a, b] = cluster.nodes();
     cluster.cut(b);
     fill(&mut cluster, &[a], 10);
-    assert!(cluster.replica(a).log_usage().bytes <= CAP);
+    assert!(cluster.manager(a).log_usage().bytes <= CAP);
     heal(&mut cluster, &[a, b]);
 }
 
@@ -80,7 +80,7 @@ fn both_sides_of_a_partition_cut_their_logs_and_copy_from_each_other() {
     assert!(
         [a, b, c]
             .iter()
-            .all(|&node| cluster.replica(node).log_usage().cut_vnodes == 1)
+            .all(|&node| cluster.manager(node).log_usage().cut_vnodes == 1)
     );
     heal(&mut cluster, &[a, b, c]);
     assert_eq!(cluster.rows(b).len(), 2 * 10 * 50);
@@ -96,7 +96,7 @@ fn owners_that_keep_up_are_not_left_behind_by_a_burst() {
         assert!(
             nodes
                 .iter()
-                .all(|&node| cluster.replica(node).log_usage().cut_vnodes == 0)
+                .all(|&node| cluster.manager(node).log_usage().cut_vnodes == 0)
         );
     }
 }
@@ -142,7 +142,7 @@ fn the_record_of_a_retry_stays_also_in_a_vnode_that_is_short_of_room_for_records
     cluster.write_at(a, retry(increment(1)), false).unwrap();
     add_elements(&mut cluster, a, 2);
     cluster.advance(30);
-    assert_eq!(cluster.replica(a).log_usage().cut_vnodes, 1);
+    assert_eq!(cluster.manager(a).log_usage().cut_vnodes, 1);
     heal(&mut cluster, &[a, b, c]);
     assert!(counts_once(&mut cluster, c));
 }
@@ -198,7 +198,7 @@ fn a_retry_at_an_isolated_owner_counts_once_after_the_log_was_cut() {
             add_elements(&mut cluster, c, sequence + 100);
             cluster.advance(2);
         }
-        assert_eq!(cluster.replica(a).log_usage().cut_vnodes, 1);
+        assert_eq!(cluster.manager(a).log_usage().cut_vnodes, 1);
         cluster.advance(20);
         heal(&mut cluster, &[a, b, c]);
         counts_once(&mut cluster, c)
@@ -260,8 +260,8 @@ fn counts_once(cluster: &mut StepCluster, owner: NodeId) -> bool {
     counter::value(rows.iter().map(|keyed| &keyed.row)) == Ok(1)
 }
 
-fn config() -> ReplicaConfig {
-    let mut config = ReplicaConfig::default();
+fn config() -> VnodeManagerConfig {
+    let mut config = VnodeManagerConfig::default();
     config.limits.event_log_bytes = CAP;
     config.limits.retry_window = RetryWindow::of_milliseconds(1_000);
     config
@@ -303,7 +303,7 @@ fn heal(cluster: &mut StepCluster, owners: &[NodeId]) {
     for &owner in owners {
         assert_eq!(cluster.clock(owner), cluster.clock(owners[0]));
         assert!(cluster.rows(owner) == cluster.rows(owners[0]), "{owner}");
-        let usage = cluster.replica(owner).log_usage();
+        let usage = cluster.manager(owner).log_usage();
         assert_eq!((usage.bytes, usage.cut_vnodes), (0, 0));
     }
 }

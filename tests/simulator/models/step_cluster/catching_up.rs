@@ -1,8 +1,8 @@
 //! Replicas that catch up: the amount of data must depend on the difference, not on the size of the
 //! replicas.
 
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::Vnode;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{NodeId, ReplicaCount};
 use simulator::step_cluster::StepCluster;
 
@@ -48,7 +48,7 @@ fn a_node_with_an_empty_disk_waits_for_an_absent_owner_even_across_restarts() {
             restart(&mut cluster, new);
             cluster.advance(90);
             assert!(is_catching_up(&cluster, new));
-            assert_eq!(cluster.replica(new).needed_owners(), [absent].into());
+            assert_eq!(cluster.manager(new).needed_owners(), [absent].into());
         }
         cluster.heal();
         cluster.advance(10);
@@ -76,7 +76,7 @@ fn a_node_that_learns_of_a_lost_disk_late_stops_counting_until_it_has_caught_up(
 #[test]
 fn of_five_owners_an_empty_disk_does_without_one_but_not_without_two() {
     for absent in [1, 2] {
-        let mut cluster = StepCluster::new(5, 5, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(5, 5, VnodeManagerConfig::default());
         cluster.advance(5);
         let [new, others @ ..] = cluster.nodes::<5>();
         others[..absent]
@@ -99,20 +99,20 @@ fn after_a_power_failure_a_node_stops_waiting_for_an_unreachable_owner() {
 
 #[test]
 fn the_vnodes_of_a_new_n_count_for_reads_at_once_although_an_owner_is_silent() {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(5);
     let [node, _, silent] = cluster.nodes();
     cluster.freeze(silent);
     let n = ReplicaCount::new(5).unwrap();
     cluster.add_count(node, n);
-    let vnodes = || cluster.replica(node).vnodes();
+    let vnodes = || cluster.manager(node).vnodes();
     assert!(vnodes().any(|vnode| vnode.id().n == n));
     assert!(!vnodes().any(Vnode::is_catching_up));
 }
 
 /// Returns three owners. The second one has a write that the third one lacks.
 fn with_unshared_write() -> (StepCluster, [NodeId; 3]) {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(5);
     let [new, busy, other] = cluster.nodes();
     cluster.cut_link(busy, other);
@@ -123,14 +123,14 @@ fn with_unshared_write() -> (StepCluster, [NodeId; 3]) {
 }
 
 fn is_catching_up(cluster: &StepCluster, node: NodeId) -> bool {
-    let vnode = cluster.replica(node).vnode(cluster.vnode());
+    let vnode = cluster.manager(node).vnode(cluster.vnode());
     vnode.is_none_or(Vnode::is_catching_up)
 }
 
 /// Returns three owners of 100,000 rows, or `STARLING_ROWS`. One of them lacks `rows` additional
 /// rows.
 fn lagging_by(rows: usize) -> (StepCluster, [NodeId; 3]) {
-    let mut cluster = StepCluster::with_rows(3, 3, ReplicaConfig::default(), super::rows());
+    let mut cluster = StepCluster::with_rows(3, 3, VnodeManagerConfig::default(), super::rows());
     cluster.advance(5);
     let [writer, other, lagging] = cluster.nodes();
     cluster.cut(lagging);

@@ -10,16 +10,16 @@ use protocol::keys::{KeyPrefix, RowKey};
 use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal, Selection};
 use protocol::mutants::{self, Mutant};
 use protocol::repair::hints::HintConfig;
-use protocol::replica::{ReplicaConfig, WriteError};
 use protocol::storage::{Source, Table};
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Vnode};
+use protocol::vnode_manager::{VnodeManagerConfig, WriteError};
 use ring::{BucketId, NodeId};
 use simulator::environment::number;
 use simulator::step_cluster::{StepCluster, TOKEN, command, put};
 
 fn three() -> StepCluster {
-    StepCluster::new(3, 3, ReplicaConfig::default())
+    StepCluster::new(3, 3, VnodeManagerConfig::default())
 }
 
 fn with_mutant<T>(mutant: Mutant, run: impl FnOnce() -> T) -> T {
@@ -30,7 +30,7 @@ fn with_mutant<T>(mutant: Mutant, run: impl FnOnce() -> T) -> T {
 }
 
 fn logged_events(cluster: &StepCluster, node: NodeId) -> u64 {
-    let vnodes = cluster.replica(node).vnodes();
+    let vnodes = cluster.manager(node).vnodes();
     vnodes.map(Vnode::logged_events).sum()
 }
 
@@ -199,7 +199,7 @@ fn a_scrub_finds_no_damage_between_owners_of_which_one_has_heard() {
         cluster.drop_bucket(first);
         cluster.scrub(first);
         cluster.advance(30);
-        cluster.replica(first).scrub_counts().restored
+        cluster.manager(first).scrub_counts().restored
     };
     assert_eq!(findings(), 0);
     assert_ne!(with_mutant(Mutant::ScrubIgnoresDrops, findings), 0);

@@ -1,9 +1,9 @@
 //! An increment that two owners have applied counts once, whichever disk is lost.
 
 use crdt::kinds::counter;
-use protocol::replica::ReplicaConfig;
 use protocol::storage::decode_row;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
@@ -11,7 +11,7 @@ use simulator::step_cluster::{StepCluster, command};
 #[test]
 fn an_increment_at_two_owners_survives_the_loss_of_its_other_copy() {
     for (lost, steps) in (0..3).flat_map(|lost| (0..8).map(move |steps| (lost, steps))) {
-        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
         cluster.advance(3);
         let owners: [NodeId; 3] = cluster.nodes();
         let (first, second) = (owners[lost], owners[(lost + 1) % 3]);

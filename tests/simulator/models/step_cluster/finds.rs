@@ -148,7 +148,7 @@ fn a_build_includes_concurrent_writes_and_survives_a_restart() {
         add(&mut cluster, 600..601);
         cluster.restart(A);
         cluster.advance(5);
-        assert_eq!(cluster.replica(A).index_rebuilds(), 0);
+        assert_eq!(cluster.manager(A).index_rebuilds(), 0);
         [0, 1, 600].map(|element| candidates(&mut cluster, element)) == [Some(1); 3]
     });
 }
@@ -218,7 +218,7 @@ fn one_missing_or_damaged_entry_leads_to_a_new_build() {
         cluster.store(A, Table::Meta, &entry[..24], Some(b""));
         cluster.advance(65);
         assert_eq!(keys(&cluster), intact);
-        assert_eq!(cluster.replica(A).index_rebuilds(), rebuilds);
+        assert_eq!(cluster.manager(A).index_rebuilds(), rebuilds);
     }
     declare(&mut cluster, &[]);
     cluster.advance(2);
@@ -235,7 +235,7 @@ fn writes_during_a_sweep_are_not_taken_for_damage() {
         cluster.advance_in_steps(10, 50);
     }
     assert_eq!(
-        (entries(&cluster).len(), cluster.replica(A).index_rebuilds()),
+        (entries(&cluster).len(), cluster.manager(A).index_rebuilds()),
         (620, 0)
     );
 }

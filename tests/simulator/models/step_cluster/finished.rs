@@ -1,8 +1,8 @@
 //! The records of operations that a client reports as finished.
 
-use protocol::replica::ReplicaConfig;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Command};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 use store::Engine;
@@ -34,7 +34,7 @@ impl Client {
     }
 }
 
-fn cluster_with(config: ReplicaConfig) -> StepCluster {
+fn cluster_with(config: VnodeManagerConfig) -> StepCluster {
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
     cluster
@@ -46,7 +46,7 @@ fn stored_records(cluster: &StepCluster, node: NodeId) -> u64 {
 
 #[test]
 fn one_key_takes_more_writes_than_a_vnode_may_have_records() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.records = 50;
     let mut cluster = cluster_with(config);
     let mut client = Client::new();
@@ -64,7 +64,7 @@ fn one_key_takes_more_writes_than_a_vnode_may_have_records() {
 
 #[test]
 fn records_are_kept_while_an_owner_is_down_and_take_limited_memory() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.deferred_records = 10;
     let mut cluster = cluster_with(config);
     let mut client = Client::new();
@@ -74,16 +74,16 @@ fn records_are_kept_while_an_owner_is_down_and_take_limited_memory() {
         client.increment(&mut cluster, a, ONCE);
         cluster.advance(1);
     }
-    assert_eq!(cluster.replica(a).freed_records(), 0);
+    assert_eq!(cluster.manager(a).freed_records(), 0);
     assert_eq!(stored_records(&cluster, a), 20);
     cluster.heal();
     cluster.advance(10);
-    assert_eq!(cluster.replica(a).freed_records(), 10);
+    assert_eq!(cluster.manager(a).freed_records(), 10);
 }
 
 /// Returns whether all owners recognise a late retry of an operation that has ended in this way.
 fn is_retry_recognised(ending: OperationEnding) -> bool {
-    let mut cluster = cluster_with(ReplicaConfig::default());
+    let mut cluster = cluster_with(VnodeManagerConfig::default());
     let mut client = Client::new();
     let nodes: [NodeId; 3] = cluster.nodes();
     client.increment(&mut cluster, nodes[0], ending);

@@ -5,9 +5,9 @@ use crdt::kinds::{Leaf, counter};
 use protocol::coordinator::OperationError;
 use protocol::keys::RowKey;
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::storage::decode_row;
 use protocol::vnode::{Action, Command, TargetExpiry};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 use wire::Expiry;
@@ -21,7 +21,7 @@ struct Owners {
 
 impl Owners {
     fn among(nodes: u64) -> Self {
-        let mut cluster = StepCluster::new(nodes, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(nodes, 3, VnodeManagerConfig::default());
         cluster.advance(3);
         let owners = cluster
             .ring()
@@ -191,7 +191,7 @@ fn a_late_hint_brings_back_nothing_that_was_moved() {
                 owners.cluster.advance_only(node, 1);
             }
         }
-        assert!(!owners.cluster.replica(stand_in).hints().is_empty());
+        assert!(!owners.cluster.manager(stand_in).hints().is_empty());
         owners.cluster.advance(10);
         owners.stays_at(17, 90)
     });
@@ -225,7 +225,7 @@ fn a_retry_counts_once_whenever_its_first_attempt_turns_up() {
 
 #[test]
 fn a_map_with_more_counters_than_one_batch_takes_is_deleted_in_steps() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.rows_per_operation = 100;
     let mut owners = Owners::among(3);
     owners.cluster = StepCluster::new(3, 3, config);

@@ -4,8 +4,8 @@ use crdt::kinds::counter;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation};
 use protocol::disk_space::Room;
 use protocol::messages::Selection;
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{ClusterId, NodeId, QBits, Region, ReplicaCount, Zone};
 use simulator::rings::of_zones;
 use simulator::step_cluster::{StepCluster, command, increment};
@@ -13,7 +13,7 @@ use wire::{Durability, Precondition, StrongAction};
 
 /// Returns owners that share a counter of 1, and have `backlog` other keys each.
 fn diverged(backlog: usize) -> (StepCluster, [NodeId; 3]) {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.events_per_pull = 8;
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
@@ -94,7 +94,7 @@ fn a_full_region_deletes_a_strong_key_through_another_region() {
         QBits::new(0).unwrap(),
         ReplicaCount::DEFAULT,
     );
-    let mut cluster = StepCluster::with_strong_keys(9, ring, ReplicaConfig::default());
+    let mut cluster = StepCluster::with_strong_keys(9, ring, VnodeManagerConfig::default());
     let write = |cluster: &mut StepCluster, node, sequence, value: Option<&[u8]>| {
         let write = StrongAction::Write {
             value: value.map(|value| value.to_vec().into()),

@@ -6,9 +6,9 @@ use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use crdt::{Context, Row};
 use protocol::messages::{PeerReply, PeerRequest, Replicate};
-use protocol::replica::ReplicaConfig;
 use protocol::storage::decode_row;
 use protocol::vnode::{Action, Command, Vnode};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
@@ -22,7 +22,7 @@ fn add(elements: &[&'static str]) -> Action {
 
 /// Returns owners that have a set with the elements after a lost one, and the lost write.
 fn with_gap() -> (StepCluster, [NodeId; 3], Replicate) {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.clears = CLEARS;
     config.limits.rows_cleared_singly = 1;
     config.limits.rows_per_operation = 4;
@@ -49,7 +49,7 @@ fn on_key(sequence: u64, key: &str, action: Action, cluster: &StepCluster) -> Co
 }
 
 fn vnode(cluster: &StepCluster, owner: NodeId) -> &Vnode {
-    cluster.replica(owner).vnode(cluster.vnode()).unwrap()
+    cluster.manager(owner).vnode(cluster.vnode()).unwrap()
 }
 
 fn rows(cluster: &StepCluster, owner: NodeId) -> Vec<Row> {

@@ -3,15 +3,15 @@
 use crdt::kinds::counter;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult, ReadOperation};
 use protocol::messages::Selection;
-use protocol::replica::ReplicaConfig;
 use protocol::time::Time;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
 /// Returns owners of which the last is down, and a counter with this many reset shares.
 fn with_reset_shares(shares: u64) -> (StepCluster, [NodeId; 3]) {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.message_bytes = 50 * usize::try_from(shares).unwrap();
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);

@@ -7,8 +7,8 @@ use crate::step_cluster::five;
 use protocol::coordinator::OperationError;
 use protocol::messages::{Again, Kept, PeerReply, PeerRequest, Refusal, Replicate};
 use protocol::repair::hints::HintConfig;
-use protocol::replica::WriteError;
 use protocol::vnode::Action;
+use protocol::vnode_manager::WriteError;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment, put};
 
 #[test]
@@ -36,7 +36,7 @@ fn a_hint_is_delivered_with_its_dot_and_dropped_when_all_owners_hold_it_durably(
         cluster.has_hint(stand_in, dot),
         "dropped although an owner is unreachable"
     );
-    let kept = cluster.replica(stand_in).hints().kept();
+    let kept = cluster.manager(stand_in).hints().kept();
     assert_eq!(kept.get(&third).map(|kept| kept.events), Some(1));
     assert!(!kept.contains_key(&first) && !kept.contains_key(&second));
 
@@ -46,8 +46,8 @@ fn a_hint_is_delivered_with_its_dot_and_dropped_when_all_owners_hold_it_durably(
     cluster.cut_link(second, third);
     cluster.advance(10);
     assert!(cluster.has_seen(third, dot));
-    assert!(cluster.replica(stand_in).hints().is_empty());
-    assert_eq!(cluster.replica(stand_in).hints().delivered(), 1);
+    assert!(cluster.manager(stand_in).hints().is_empty());
+    assert_eq!(cluster.manager(stand_in).hints().delivered(), 1);
 }
 
 #[test]
@@ -61,13 +61,13 @@ fn hints_survive_a_restart_of_the_stand_in() {
     cluster.ask(first, stand_in, PeerRequest::Keep(Kept::Changes(changes)));
     cluster.restart(stand_in);
     assert!(cluster.has_hint(stand_in, dot));
-    assert_eq!(cluster.replica(stand_in).hints().total().0, 1);
+    assert_eq!(cluster.manager(stand_in).hints().total().0, 1);
     cluster.heal();
     cluster.advance(10);
-    assert!(cluster.has_seen(third, dot) && cluster.replica(stand_in).hints().is_empty());
+    assert!(cluster.has_seen(third, dot) && cluster.manager(stand_in).hints().is_empty());
     cluster.restart(stand_in);
     assert!(
-        cluster.replica(stand_in).hints().is_empty(),
+        cluster.manager(stand_in).hints().is_empty(),
         "the dropped hint has reappeared"
     );
 }
@@ -97,7 +97,7 @@ fn a_write_without_a_reachable_owner_is_applied_by_a_stand_in_and_reaches_all_ow
         assert!(dots.iter().all(|&dot| cluster.has_seen(owner, dot)));
     }
     assert_eq!(dots.len(), 3);
-    assert!(cluster.replica(stand_in).hints().is_empty());
+    assert!(cluster.manager(stand_in).hints().is_empty());
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn a_stand_in_refuses_hints_over_its_limits_and_accepts_them_again_after_deliver
         }
         cluster.heal();
         cluster.advance(10);
-        assert!(cluster.replica(stand_in).hints().is_empty());
+        assert!(cluster.manager(stand_in).hints().is_empty());
         let written = cluster.write_at(stand_in, command(9, Action::Put(Bytes::new())), true);
         assert!(written.is_ok());
     }
@@ -303,5 +303,5 @@ fn a_node_that_does_not_own_a_key_coordinates_only_if_it_reaches_no_owner() {
     );
     cluster.heal();
     cluster.advance(10);
-    assert!(cluster.replica(fourth).hints().is_empty());
+    assert!(cluster.manager(fourth).hints().is_empty());
 }

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crdt::{Context, OpId};
 use protocol::keys::KeyPrefix;
-use protocol::replica::{Input, Past, Replica, ReplicaConfig};
 use protocol::storage::Table;
 use protocol::time::{Moment, Time};
 use protocol::vnode::{Action, Command};
+use protocol::vnode_manager::{Input, Past, VnodeManager, VnodeManagerConfig};
 use ring::{BucketId, ClusterId, NodeId, QBits, ReplicaCount, Token, VnodeId};
 use simulator::rings::of_equal_nodes;
 use store::{Engine, MemoryEngine};
@@ -17,7 +17,7 @@ use wire::Durability;
 
 #[test]
 fn housekeeping_trims_only_a_part_of_all_vnodes_in_one_batch() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.events_per_range = u64::MAX;
     let batches = write_and_trim(config);
     let all = usize::from(PARTITIONS) * WRITES;
@@ -28,13 +28,13 @@ fn housekeeping_trims_only_a_part_of_all_vnodes_in_one_batch() {
 
 #[test]
 fn housekeeping_trims_many_puts_without_deleting_each() {
-    let batches = write_and_trim(ReplicaConfig::default());
+    let batches = write_and_trim(VnodeManagerConfig::default());
     assert_eq!(batches.iter().sum::<usize>(), 0);
 }
 
 #[test]
 fn a_node_without_peers_trims_its_logs_while_nobody_writes() {
-    let mut node = SingleNode::new(ReplicaConfig::default());
+    let mut node = SingleNode::new(VnodeManagerConfig::default());
     node.put(0);
     node.run_for(30_000);
     assert_eq!(node.engine.statistics().rows_of(Table::Dotlog), 0);
@@ -43,7 +43,7 @@ fn a_node_without_peers_trims_its_logs_while_nobody_writes() {
 #[test]
 fn a_spend_that_waits_for_rights_is_not_made_after_its_deadline() {
     let events_after_pause = |pause_ms| {
-        let mut node = SingleNode::new(ReplicaConfig::default());
+        let mut node = SingleNode::new(VnodeManagerConfig::default());
         node.write(0, 1, Action::Bounded(5), Time::NEVER);
         let until = Time::at(Duration::from_secs(1));
         node.write(0, 2, Action::Bounded(-1), until);
@@ -60,7 +60,7 @@ fn a_spend_that_waits_for_rights_is_not_made_after_its_deadline() {
 
 /// Writes to all vnodes and lets their logs become empty. Returns how many single entries each
 /// batch deleted.
-fn write_and_trim(config: ReplicaConfig) -> Vec<usize> {
+fn write_and_trim(config: VnodeManagerConfig) -> Vec<usize> {
     let mut node = SingleNode::new(config);
     let all = usize::from(PARTITIONS) * WRITES;
     (0..all).for_each(|sequence| node.put(sequence as u64));
@@ -72,7 +72,7 @@ fn write_and_trim(config: ReplicaConfig) -> Vec<usize> {
 /// The only node of a cluster, which owns all partitions.
 struct SingleNode {
     engine: MemoryEngine,
-    replica: Replica,
+    replica: VnodeManager,
     ms: u64,
 }
 
@@ -90,8 +90,8 @@ impl SingleNode {
         batches
     }
 
-    fn new(config: ReplicaConfig) -> Self {
-        let replica = Replica::new(HERE, config, false, 1, Past::default());
+    fn new(config: VnodeManagerConfig) -> Self {
+        let replica = VnodeManager::new(HERE, config, false, 1, Past::default());
         let mut node = Self {
             engine: MemoryEngine::new(),
             replica,

@@ -2,13 +2,13 @@
 
 use protocol::coordinator::OperationError;
 use protocol::disk_space::Room;
-use protocol::replica::ReplicaConfig;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, put};
 
 /// Returns a cluster whose first owners have missed a write for ten seconds.
 fn with_full_disks(full: usize) -> (StepCluster, [NodeId; 3]) {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(3);
     let owners: [NodeId; 3] = cluster.nodes();
     owners[..full]

@@ -123,13 +123,13 @@ impl World {
             }
             "needs" => self
                 .cluster
-                .replica(nodes[0])
+                .manager(nodes[0])
                 .needed_owners()
                 .iter()
                 .eq(&nodes[1..]),
             "loss" | "no_loss" => {
                 self.all()
-                    .any(|node| self.cluster.replica(node).possible_losses() > 0)
+                    .any(|node| self.cluster.manager(node).possible_losses() > 0)
                     == (verb == "loss")
             }
             _ => nodes.into_iter().all(|node| self.step_at(verb, node)),
@@ -148,7 +148,7 @@ impl World {
                 engine.barrier(wire::Durability::Synced).unwrap();
                 cluster.restart(node);
             }
-            "waits" => return cluster.replica(node).vnodes().all(Vnode::is_catching_up),
+            "waits" => return cluster.manager(node).vnodes().all(Vnode::is_catching_up),
             "counts" => {
                 return cluster
                     .read(node, "k")

@@ -32,15 +32,15 @@ mod watches;
 mod windows;
 
 use protocol::repair::hints::HintConfig;
-use protocol::replica::ReplicaConfig;
+use protocol::vnode_manager::VnodeManagerConfig;
 use simulator::environment::number;
 use simulator::step_cluster::StepCluster;
 
 /// Returns three owners of a partition and two possible stand-ins, with these limits for hints.
 fn five(hints: HintConfig) -> StepCluster {
-    let config = ReplicaConfig {
+    let config = VnodeManagerConfig {
         hints,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     StepCluster::new(5, 3, config)
 }
@@ -51,8 +51,8 @@ fn rows() -> u64 {
 }
 
 /// Returns the configuration of replicas whose first bucket keeps only the latest value.
-fn with_latest_values() -> ReplicaConfig {
-    let mut config = ReplicaConfig::default();
+fn with_latest_values() -> VnodeManagerConfig {
+    let mut config = VnodeManagerConfig::default();
     config.initial_conditions.policies = std::sync::Arc::new(protocol::vnode::Policies {
         is_ring_paused: false,
         indexes: None,

@@ -13,9 +13,9 @@ use protocol::disk_space::Room;
 use protocol::keys::RowKey;
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Heard, Rejected, TargetExpiry};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command, increment};
 use wire::Expiry;
@@ -33,7 +33,7 @@ type Read = fn(&mut Owners) -> Rows;
 
 impl Owners {
     fn new(absent: usize) -> Self {
-        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
         cluster.advance(3);
         let all: [NodeId; 3] = cluster.nodes();
         let [absent, other, third] = [0, 1, 2].map(|next| all[(absent + next) % 3]);
@@ -284,7 +284,7 @@ fn a_duplicate_increment_counts_once_while_an_owner_is_down() {
 
 #[test]
 fn the_only_owner_of_a_key_leaves_no_older_value_beside_a_retry() {
-    let mut cluster = StepCluster::new(1, 1, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(1, 1, VnodeManagerConfig::default());
     cluster.advance(3);
     let [only] = cluster.nodes();
     let assign = |sequence, text: &'static str| {

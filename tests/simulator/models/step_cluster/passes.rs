@@ -1,9 +1,9 @@
 //! Passes over a store keep up with the writes, and survive restarts.
 
 use protocol::keys::KeyPrefix;
-use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
 use protocol::storage::Table;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, NodeId, Token};
 use simulator::step_cluster::{StepCluster, increment, put};
 use store::Engine;
@@ -12,7 +12,7 @@ const NODE: NodeId = NodeId(1);
 
 #[test]
 fn retry_records_stay_bounded_at_1_800_writes_a_second() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.retry_window = RetryWindow::of_milliseconds(1_000);
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
@@ -31,9 +31,9 @@ fn retry_records_stay_bounded_at_1_800_writes_a_second() {
 
 #[test]
 fn a_sweep_reaches_the_last_row_although_its_node_keeps_restarting() {
-    let mut config = ReplicaConfig {
+    let mut config = VnodeManagerConfig {
         verify_rows: 1,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     // A pass takes 250 seconds, and the node runs for 70 at a time.
     config.limits.rows_at_once = 2;

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use crdt::kinds::counter::Share;
 use protocol::coordinator::{ClientOperation, OperationResult, WriteDone, WriteOperation};
 use protocol::messages::Selection;
-use protocol::replica::ReplicaConfig;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command};
+use protocol::vnode_manager::VnodeManagerConfig;
 use simulator::step_cluster::{StepCluster, command};
 use wire::{Durability, Scope};
 
@@ -48,7 +48,7 @@ fn add_sibling(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
 
 #[test]
 fn concurrent_increments_each_return_the_count_after_their_own() {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(3);
     let [first, ..] = cluster.nodes::<3>();
     let increment = |sequence| returning(&cluster, sequence, Action::Increment(1));
@@ -65,7 +65,7 @@ fn concurrent_increments_each_return_the_count_after_their_own() {
 
 #[test]
 fn a_write_succeeds_at_once_without_a_state_that_is_too_large() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.message_bytes = MESSAGE_BYTES;
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);

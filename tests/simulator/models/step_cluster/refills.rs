@@ -9,8 +9,8 @@ use crdt::kinds::{Leaf, counter};
 use protocol::coordinator::OperationError;
 use protocol::keys::KeyPrefix;
 use protocol::messages::{PeerReply, PeerRequest, Pull};
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Action, Command, Policies};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::change::Phase;
 use ring::{BucketId, NodeId, Token};
 use simulator::step_cluster::{StepCluster, command};
@@ -146,7 +146,7 @@ fn a_pause_stops_the_pages_and_lets_the_log_be_trimmed() {
     let later = progress(&cluster, new).unwrap();
     assert_eq!((later.rows, later.stalled_seconds), (paused.rows, 0));
     for node in [owner, new] {
-        assert_eq!(cluster.replica(node).log_usage().bytes, 0);
+        assert_eq!(cluster.manager(node).log_usage().bytes, 0);
     }
     set_paused(&mut cluster, false);
     assert!(cluster.run_phase(Phase::Fill(newest)).is_some());
@@ -178,7 +178,7 @@ fn a_refill_reports_its_progress_and_continues_after_a_long_cut() {
 
 #[test]
 fn a_node_with_clients_sends_a_backlog_in_small_parts() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.events_per_pull = 80;
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
@@ -213,7 +213,7 @@ fn a_node_with_clients_sends_a_backlog_in_small_parts() {
 }
 
 fn with_small_pages(nodes: u64) -> StepCluster {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.rows_per_page = 1;
     let mut cluster = StepCluster::new(nodes, 3, config);
     cluster.advance(3);
@@ -238,7 +238,7 @@ fn load(cluster: &mut StepCluster, owner: NodeId) {
 }
 
 fn progress(cluster: &StepCluster, node: NodeId) -> Option<Refill> {
-    cluster.replica(node).refill(cluster.now().time)
+    cluster.manager(node).refill(cluster.now().time)
 }
 
 fn set_paused(cluster: &mut StepCluster, is_ring_paused: bool) {

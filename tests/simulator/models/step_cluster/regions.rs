@@ -215,7 +215,7 @@ fn the_first_owner_of_a_joining_region_is_no_quorum() {
 fn the_lag_of_a_region_is_the_age_of_what_most_of_its_owners_lack() {
     let mut cluster = cluster_on(ring(6));
     let lag = |cluster: &StepCluster| {
-        let lags = cluster.replica(EAST[0]).region_lags(cluster.now().time);
+        let lags = cluster.manager(EAST[0]).region_lags(cluster.now().time);
         lags[&Region::new("west").unwrap()]
     };
     cluster.cut(WEST[2]);

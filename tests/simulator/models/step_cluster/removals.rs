@@ -13,9 +13,9 @@ use protocol::coordinator::{
 };
 use protocol::messages::Selection;
 use protocol::mutants::{self, Mutant};
-use protocol::replica::ReplicaConfig;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Rejected};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
@@ -80,7 +80,7 @@ fn with_context(mut command: Command, context: Context) -> Command {
 }
 
 fn three() -> (StepCluster, [NodeId; 3]) {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(1);
     let owners = cluster.nodes();
     (cluster, owners)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 
@@ -26,7 +26,7 @@ fn a_restock_is_not_oversold_whenever_its_first_owner_dies() {
 /// Adds 30 at the first owner, which dies after `lives_ms`. Returns what the others sell without
 /// it, and checks that exactly the rest is sold when it is back.
 fn sold(start_ms: u64, lives_ms: u64) -> usize {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     let [first, second, third] = cluster.nodes();
     pass(&mut cluster, start_ms);
     let restock = cluster.coordinate(first, command(1, Action::Bounded(30)), 2, 0, false);
@@ -56,7 +56,7 @@ fn pass(cluster: &mut StepCluster, ms: u64) {
     let end = cluster.now().time.after(Duration::from_millis(ms));
     while cluster.now().time < end {
         let nodes: [NodeId; 3] = cluster.nodes();
-        let ticks = nodes.map(|node| cluster.replica(node).poll_timeout());
+        let ticks = nodes.map(|node| cluster.manager(node).poll_timeout());
         let next = ticks.into_iter().flatten().fold(end, Ord::min);
         let step = next.since(cluster.now().time).as_millis().max(1);
         cluster.advance_in_steps(1, u64::try_from(step).expect("a short time"));

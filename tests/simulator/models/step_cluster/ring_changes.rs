@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use protocol::keys::KeyPrefix;
 use protocol::mutants::{self, Mutant};
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::Action;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::change::Phase;
 use ring::{
     BucketId, ClusterId, LayoutId, NodeId, NodeState, ReplicaCount, RingState, Roles, VnodeId,
@@ -15,7 +15,7 @@ use simulator::step_cluster::{StepCluster, command, increment};
 
 #[test]
 fn a_node_leaves_as_soon_as_the_new_owners_have_synced_its_data() {
-    let mut cluster = StepCluster::new(4, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(4, 3, VnodeManagerConfig::default());
     let nodes = cluster.nodes::<4>();
     for key in 0..100 {
         put(&mut cluster, nodes[1], &format!("key {key}"));
@@ -38,13 +38,13 @@ fn a_new_owner_waits_for_an_owner_that_is_away() {
     let mutants = [Mutant::FilledByOneOwner, Mutant::OldCopyCounts];
     for mutant in [None].into_iter().chain(mutants.map(Some)) {
         mutants::activate(mutant);
-        let mut cluster = StepCluster::new(4, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(4, 3, VnodeManagerConfig::default());
         let [leaver, absent, _, new] = cluster.nodes::<4>();
         cluster.cut(absent);
         put(&mut cluster, absent, "only here");
         let newest = begin_to_leave(&mut cluster, leaver);
         cluster.run_phase(Phase::Fill(newest));
-        let vnode = cluster.replica(new).vnode(cluster.vnode());
+        let vnode = cluster.manager(new).vnode(cluster.vnode());
         let waits_for = vnode.expect("it is in use").fills_from();
         assert_eq!(waits_for, Some(absent).filter(|_| mutant.is_none()));
         cluster.heal();
@@ -57,7 +57,7 @@ fn a_new_owner_waits_for_an_owner_that_is_away() {
 fn a_node_does_not_leave_while_a_new_owner_lacks_its_data() {
     for mutant in [None, Some(Mutant::LeftTooEarly)] {
         mutants::activate(mutant);
-        let mut cluster = StepCluster::new(4, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(4, 3, VnodeManagerConfig::default());
         let leaver = cluster.nodes::<4>()[0];
         let newest = begin_to_leave(&mut cluster, leaver);
         assert!(cluster.run_phase(Phase::Fill(newest)).is_some());
@@ -73,7 +73,7 @@ fn a_node_does_not_leave_while_a_new_owner_lacks_its_data() {
 
 #[test]
 fn records_count_towards_the_limit_of_a_transfer() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.rows_per_page = 8;
     let mut cluster = StepCluster::new(4, 3, config);
     let [leaver, _, _, new] = cluster.nodes::<4>();
@@ -91,7 +91,7 @@ fn records_count_towards_the_limit_of_a_transfer() {
 
 #[test]
 fn the_limit_of_a_transfer_holds_before_all_nodes_know_the_new_layout() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.rows_per_page = 8;
     let mut cluster = StepCluster::new(4, 3, config);
     let [leaver, _, _, new] = cluster.nodes::<4>();
@@ -108,9 +108,9 @@ fn the_limit_of_a_transfer_holds_before_all_nodes_know_the_new_layout() {
 
 #[test]
 fn a_vnode_that_lags_all_the_time_does_not_keep_the_next_one_from_being_filled() {
-    let config = ReplicaConfig {
+    let config = VnodeManagerConfig {
         pulls: 1,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     let mut cluster = StepCluster::new(4, 3, config);
     let [leaver, _, _, new] = cluster.nodes::<4>();
@@ -138,7 +138,7 @@ fn a_vnode_that_lags_all_the_time_does_not_keep_the_next_one_from_being_filled()
         cluster.advance_in_steps(1, 100);
     }
     for id in [busy, quiet] {
-        let vnode = cluster.replica(new).vnode(id).expect("it is in use");
+        let vnode = cluster.manager(new).vnode(id).expect("it is in use");
         assert_eq!(vnode.fills_from(), None, "{id:?}");
     }
 }

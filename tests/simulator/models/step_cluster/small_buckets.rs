@@ -4,15 +4,15 @@ use protocol::bucket_index::entry_key;
 use protocol::keys::{KeyPrefix, data_range};
 use protocol::messages::{PeerReply, PeerRequest, Range, ReadRows, RowsRead, Selection};
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::storage::Table;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, NodeId, Token};
 use simulator::step_cluster::{StepCluster, put};
 
 const SMALL: BucketId = BucketId(77);
 
 fn beside(rows: u64) -> StepCluster {
-    let mut cluster = StepCluster::with_rows(3, 3, ReplicaConfig::default(), rows);
+    let mut cluster = StepCluster::with_rows(3, 3, VnodeManagerConfig::default(), rows);
     // Five keys are older than the index, and five are newer.
     write(&mut cluster, 0..5);
     cluster.advance(60);

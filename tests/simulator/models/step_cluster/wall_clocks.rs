@@ -7,10 +7,10 @@ use crdt::Hlc;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::repair::hints::HintConfig;
-use protocol::replica::ReplicaConfig;
-use protocol::replica::WriteError;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Rejected};
+use protocol::vnode_manager::VnodeManagerConfig;
+use protocol::vnode_manager::WriteError;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command};
 use store::Engine;
@@ -36,13 +36,13 @@ fn a_clock_that_is_a_day_ahead_is_corrected_after_contact_with_other_nodes() {
         "the node has not compared its clock yet"
     );
     cluster.advance(3);
-    assert_eq!(cluster.replica(wrong).wall_ahead_ms(), DAY);
+    assert_eq!(cluster.manager(wrong).wall_ahead_ms(), DAY);
     assert!(timestamp_error(&mut cluster, wrong, 2).abs() <= 500);
-    assert_eq!(cluster.replica(right).wall_ahead_ms(), 0);
+    assert_eq!(cluster.manager(right).wall_ahead_ms(), 0);
     assert!(timestamp_error(&mut cluster, right, 3).abs() <= 500);
     cluster.set_clock(wrong, 0);
     assert!(timestamp_error(&mut cluster, wrong, 4).abs() <= 500);
-    assert_eq!(cluster.replica(wrong).wall_ahead_ms(), 0);
+    assert_eq!(cluster.manager(wrong).wall_ahead_ms(), 0);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_clock_that_is_a_day_behind_continues_from_the_last_timestamp() {
     cluster.restart(wrong);
     assert_eq!(timestamp_error(&mut cluster, wrong, 2), 0);
     cluster.advance(3);
-    assert_eq!(cluster.replica(wrong).wall_ahead_ms(), -DAY);
+    assert_eq!(cluster.manager(wrong).wall_ahead_ms(), -DAY);
     assert!(timestamp_error(&mut cluster, wrong, 3).abs() <= 500);
 }
 
@@ -81,7 +81,7 @@ fn a_wrong_clock_does_not_expire_versions_or_records() {
     assert_eq!(stored(&cluster), [1, 1]);
     cluster.heal();
     cluster.advance(10);
-    assert_eq!(cluster.replica(wrong).wall_ahead_ms(), DAY);
+    assert_eq!(cluster.manager(wrong).wall_ahead_ms(), DAY);
     assert_eq!(stored(&cluster), [1, 1]);
 }
 
@@ -101,7 +101,7 @@ fn clock_jumps_of_an_isolated_node_do_not_change_its_timestamps() {
 #[test]
 fn a_node_sets_no_time_to_live_before_it_has_compared_its_clock() {
     for others_up in [1, 2] {
-        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
         let [wrong, _, third] = cluster.nodes();
         cluster.advance(3);
         if others_up == 1 {

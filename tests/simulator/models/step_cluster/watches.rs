@@ -14,9 +14,9 @@ use protocol::messages::{
     KeyUpdate, PeerRequest, Poll, PollAnswer, PollScope, Refusal, Shape, Start,
 };
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::replica::ReplicaConfig;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Command};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::change::Phase;
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::{StepCluster, put};
@@ -108,8 +108,8 @@ impl Watcher {
 }
 
 /// Returns nodes whose pages have two keys.
-fn config() -> ReplicaConfig {
-    let mut config = ReplicaConfig::default();
+fn config() -> VnodeManagerConfig {
+    let mut config = VnodeManagerConfig::default();
     config.limits.rows_per_page = 1;
     config.limits.rows_cleared_singly = 2;
     config
@@ -395,7 +395,7 @@ fn a_waiting_poll_is_woken_only_by_its_keys_and_keeps_no_vnode_awake() {
     fill(&mut cluster, a, 0..5);
     cluster.advance(25);
     assert_eq!(
-        (cluster.polled(ticket), cluster.replica(a).awake().count()),
+        (cluster.polled(ticket), cluster.manager(a).awake().count()),
         (None, 0)
     );
     cluster.advance(6);
@@ -428,7 +428,7 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
         let before = cluster.engine(nodes[0]).statistics().rows_of(Table::Meta);
         fill(&mut cluster, nodes[0], 0..50);
         cluster.advance(10);
-        assert!(cluster.replica(nodes[1]).watch_counts().journal_bytes > 50 * 50);
+        assert!(cluster.manager(nodes[1]).watch_counts().journal_bytes > 50 * 50);
         if is_dropped {
             nodes.iter().for_each(|&node| cluster.drop_bucket(node));
             let ticket = watcher.send(&mut cluster, nodes[0], None);
@@ -438,7 +438,7 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
         let keys = if is_dropped { 0 } else { 50 };
         cluster.advance(40);
         for node in nodes {
-            assert_eq!(cluster.replica(node).watch_counts().journals, 0);
+            assert_eq!(cluster.manager(node).watch_counts().journals, 0);
             assert_eq!(
                 cluster.engine(node).statistics().rows_of(Table::Meta),
                 before - 1 + keys as u64
@@ -460,18 +460,18 @@ fn a_journal_is_cut_at_the_cap_and_its_watcher_is_told() {
     for round in 0..50 {
         fill(&mut cluster, a, 10 * round..10 * (round + 1));
         cluster.advance(1);
-        let logs = cluster.replica(a).log_usage();
-        let journals = cluster.replica(a).watch_counts();
+        let logs = cluster.manager(a).log_usage();
+        let journals = cluster.manager(a).watch_counts();
         assert!(journals.journal_bytes <= logs.limit - logs.bytes && logs.cut_vnodes == 0);
     }
-    assert!(cluster.replica(a).watch_counts().journal_cuts > 0);
+    assert!(cluster.manager(a).watch_counts().journal_cuts > 0);
     assert_eq!(watcher.follow(&mut cluster, a), Err(PollAnswer::Gap));
 }
 
 #[test]
 fn the_first_caught_up_covers_the_writes_that_an_owner_has_missed() {
     for (needs_current_owner, rows) in [(false, 0), (true, 1)] {
-        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
         let [a, _, c] = cluster.nodes();
         cluster.advance(5);
         cluster.cut(c);
@@ -489,7 +489,7 @@ fn the_first_caught_up_covers_the_writes_that_an_owner_has_missed() {
 #[test]
 fn a_watcher_leaves_an_owner_whose_disk_is_full_or_that_is_cut_off() {
     for is_full in [true, false] {
-        let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+        let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
         let [a, _, sick] = cluster.nodes();
         cluster.advance(5);
         let mut watcher = Watcher {

@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use protocol::keys::{RowKey, StrongRow};
-use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
 use protocol::storage::{KeyRange, Source, Table};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::change::Phase;
 use ring::{ClusterId, Layout, NodeId, QBits, ReplicaCount, Ring, RingState, Roles};
 use simulator::history::History;
@@ -50,7 +50,7 @@ struct Attempt {
 impl Player {
     /// Returns the first violation.
     pub fn play(trace: &str) -> Result<(), String> {
-        let mut config = ReplicaConfig::default();
+        let mut config = VnodeManagerConfig::default();
         config.limits.retry_window = RetryWindow::of_milliseconds(30_000);
         config.call_timeout = Duration::from_secs(2);
         config.scrub_rows = 0;
@@ -141,7 +141,7 @@ impl Player {
                 );
             }
             ["takeovers", most] => {
-                let count: u64 = ALL.iter().map(|&at| cluster.replica(at).takeovers()).sum();
+                let count: u64 = ALL.iter().map(|&at| cluster.manager(at).takeovers()).sum();
                 return require(count <= number(most), &format!("there were {count}"));
             }
             ["answer"] => return self.receive(&self.unanswered.clone().expect("an attempt")),
@@ -271,7 +271,7 @@ impl Player {
     fn fill(&mut self) -> Result<(), String> {
         let filled = self.cluster.run_phase(Phase::Fill(layouts()[1].id()));
         assert!(filled.is_some(), "the vnodes were not filled");
-        let vnode = self.cluster.replica(node("D")).vnode(self.cluster.vnode());
+        let vnode = self.cluster.manager(node("D")).vnode(self.cluster.vnode());
         require(
             vnode.is_some_and(|vnode| vnode.is_voter()),
             "D is filled and does not vote",

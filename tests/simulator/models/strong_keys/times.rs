@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::replica::ReplicaConfig;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{ClusterId, NodeId, QBits, ReplicaCount};
 use simulator::rings::of_equal_nodes;
 use simulator::step_cluster::StepCluster;
@@ -22,7 +22,7 @@ impl Owners {
             QBits::new(0).unwrap(),
             ReplicaCount::DEFAULT,
         );
-        let mut cluster = StepCluster::with_strong_keys(3, ring, ReplicaConfig::default());
+        let mut cluster = StepCluster::with_strong_keys(3, ring, VnodeManagerConfig::default());
         cluster.advance(3);
         let [first, _, _] = cluster.nodes();
         Self {

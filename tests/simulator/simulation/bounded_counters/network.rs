@@ -2,8 +2,8 @@
 
 use crate::bounded_counters::run::CounterRun;
 use protocol::messages::{PeerReply, PeerRequest};
-use protocol::replica::Input;
 use protocol::time::Time;
+use protocol::vnode_manager::Input;
 
 /// The origin of a call.
 #[derive(Debug, Clone, Copy)]

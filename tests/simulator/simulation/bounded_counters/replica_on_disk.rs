@@ -8,10 +8,10 @@ use crdt::kinds::map::Path;
 use crdt::{Clock, Context, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::messages::Fingerprint;
-use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use protocol::storage::{Stage, Table, decode_row};
 use protocol::time::Moment;
 use protocol::vnode::{Action, Command, Limits, Vnode};
+use protocol::vnode_manager::{Input, Output, Past, VnodeManager, VnodeManagerConfig};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use simulator::rings::of_equal_nodes;
 use simulator::sim::disk::Image;
@@ -25,7 +25,7 @@ pub(crate) struct ReplicaOnDisk {
     /// The number of the current process.
     pub(crate) incarnation: u64,
     event_log_bytes: u64,
-    replica: Replica,
+    replica: VnodeManager,
     engine: MemoryEngine,
     images: Vec<Image>,
     /// How many keys it has written or deleted; each counts once per batch.
@@ -194,8 +194,8 @@ fn prefix() -> KeyPrefix {
     KeyPrefix::new(3, Token(7), BucketId(1), b"tickets", b"")
 }
 
-fn replica(id: NodeId, behind: bool, seed: u64, event_log_bytes: u64) -> Replica {
-    let config = ReplicaConfig {
+fn replica(id: NodeId, behind: bool, seed: u64, event_log_bytes: u64) -> VnodeManager {
+    let config = VnodeManagerConfig {
         compare_every: Duration::from_millis(100),
         pull_delay: Duration::ZERO,
         sync_every: Duration::from_millis(100),
@@ -206,9 +206,9 @@ fn replica(id: NodeId, behind: bool, seed: u64, event_log_bytes: u64) -> Replica
             ..Limits::default()
         },
 
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
-    Replica::new(id, config, behind, seed, Past::default())
+    VnodeManager::new(id, config, behind, seed, Past::default())
 }
 
 fn ring() -> Ring {

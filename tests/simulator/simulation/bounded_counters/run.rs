@@ -14,9 +14,9 @@ use crdt::Clock;
 use crdt::dots::DotSet;
 use protocol::event::Effect;
 use protocol::messages::{Again, PeerRequest, Refusal, Replicate};
-use protocol::replica::{Input, Output, WriteError};
 use protocol::time::{Moment, Time};
 use protocol::vnode::{Rejected, Sending, Written};
+use protocol::vnode_manager::{Input, Output, WriteError};
 use ring::NodeId;
 use wire::Durability;
 

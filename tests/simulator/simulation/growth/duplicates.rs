@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use protocol::keys::KeyPrefix;
-use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Command, Target};
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, Token};
 use simulator::step_cluster::{StepCluster, increment};
 
@@ -34,7 +34,7 @@ fn a_duplicate_batch_costs_in_proportion_to_its_counters() {
 
 /// Applies each batch on both sides of a network partition, and heals the partition.
 fn with_duplicates(batches: impl Iterator<Item = Range<u64>>) -> StepCluster {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(3);
     let [first, second, _] = cluster.nodes();
     cluster.cut(first);

@@ -2,8 +2,8 @@
 
 use super::assert_linear;
 use super::mixed_data::MixedData;
-use protocol::replica::ReplicaConfig;
 use protocol::storage::Table;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::change::Phase;
 use ring::{ClusterId, NodeId, NodeRole, NodeState, QBits, Region, ReplicaCount, RingState, Zone};
 use simulator::rings::of_zones;
@@ -75,7 +75,7 @@ fn an_owner_catches_up_with_a_truncated_log_in_linear_time() {
         config.limits.event_log_bytes = 50 * keys as u64;
         let mut data = load(keys, config);
         miss_writes(&mut data, keys);
-        assert_eq!(data.cluster.replica(NodeId(1)).log_usage().cut_vnodes, 1);
+        assert_eq!(data.cluster.manager(NodeId(1)).log_usage().cut_vnodes, 1);
         data.cluster.heal();
         refill(data, &[LOST])
     });
@@ -94,11 +94,11 @@ fn an_owner_catches_up_with_missed_batches_in_linear_time() {
 }
 
 /// Returns small pages, and no scrub, whose work depends on time and not on the job.
-fn config() -> ReplicaConfig {
-    let mut config = ReplicaConfig {
+fn config() -> VnodeManagerConfig {
+    let mut config = VnodeManagerConfig {
         verify_rows: 0,
         scrub_rows: 0,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     config.limits.rows_per_page = 32;
     config.limits.events_per_pull = 512;
@@ -110,7 +110,7 @@ fn zone(region: &str) -> Zone {
 }
 
 /// Returns three owners with data, and three nodes without a role.
-fn load(keys: usize, config: ReplicaConfig) -> MixedData {
+fn load(keys: usize, config: VnodeManagerConfig) -> MixedData {
     let zones = std::iter::repeat_n(zone("east"), 3);
     let ring = of_zones(ClusterId(1), zones, QBits::new(0).unwrap(), N);
     let cluster = StepCluster::with_strong_keys(6, ring, config);

@@ -34,7 +34,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     for ((operation, key), entries) in aliases.iter().filter(|(_, entries)| entries.len() > 1) {
         for resting in *nodes {
             let subject = ledger.subject_of(&key.prefix());
-            let Some(vnode) = subject.and_then(|subject| resting.replica.vnode(subject.vnode))
+            let Some(vnode) = subject.and_then(|subject| resting.manager.vnode(subject.vnode))
             else {
                 continue;
             };

@@ -48,7 +48,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             for resting in *nodes {
                 for key in &rows {
                     let subject = ledger.subject_of(&key.prefix());
-                    let vnode = subject.and_then(|subject| resting.replica.vnode(subject.vnode));
+                    let vnode = subject.and_then(|subject| resting.manager.vnode(subject.vnode));
                     let Some(vnode) = vnode else { continue };
                     let is_known = |dot, row: &Row| is_known(dot, row, vnode.clock(), ledger);
                     check_row(key, vnode, resting.source, ledger, is_known)

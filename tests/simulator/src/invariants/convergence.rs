@@ -40,7 +40,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 pub(crate) fn is_converged(nodes: &[RestingNode<'_>], ledger: &Ledger) -> Result<(), String> {
     let mut first: BTreeMap<VnodeId, &RestingNode<'_>> = BTreeMap::new();
     for resting in nodes {
-        for vnode in resting.replica.vnodes() {
+        for vnode in resting.manager.vnodes() {
             let id = vnode.id();
             let Some(other) = first.get(&id) else {
                 first.insert(id, resting);
@@ -48,11 +48,11 @@ pub(crate) fn is_converged(nodes: &[RestingNode<'_>], ledger: &Ledger) -> Result
             };
             let a = other.node;
             let b = resting.node;
-            let theirs = other.replica.vnode(id).map(|vnode| vnode.clock().clone());
+            let theirs = other.manager.vnode(id).map(|vnode| vnode.clock().clone());
             if theirs.as_ref() != Some(vnode.clock()) {
                 return Err(format!("the clocks of {id:?} at nodes {a} and {b} differ"));
             }
-            let vnodes: Vec<&Vnode> = other.replica.vnode(id).into_iter().chain([vnode]).collect();
+            let vnodes: Vec<&Vnode> = other.manager.vnode(id).into_iter().chain([vnode]).collect();
             let mine = rows(resting, id, &vnodes, ledger)?;
             let theirs = rows(other, id, &vnodes, ledger)?;
             for key in mine.keys().chain(theirs.keys()) {
@@ -78,7 +78,7 @@ fn rows(
     ledger: &Ledger,
 ) -> Result<BTreeMap<Vec<u8>, Row>, String> {
     let mut rows = BTreeMap::new();
-    let Some(vnode) = resting.replica.vnode(id) else {
+    let Some(vnode) = resting.manager.vnode(id) else {
         return Ok(rows);
     };
     for (key, stored) in entries(resting, Table::Data, &data_range(id, bits()))? {
@@ -188,7 +188,7 @@ pub(crate) fn is_settled(
             "node {node} did not trim {left} dotlog entries of {id:?}"
         ));
     }
-    let vnode = resting.replica.vnode(id).expect("a vnode of this node");
+    let vnode = resting.manager.vnode(id).expect("a vnode of this node");
     // A clear that covers lost events stays, in case they arrive after all.
     let mut clears = vnode.clears().iter();
     if let Some((key, _)) = clears.find(|(_, removed)| vnode.clock().dots().covers(removed)) {

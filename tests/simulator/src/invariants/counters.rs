@@ -38,7 +38,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         let path = &path;
         let counter = Counter { subject, path };
         for resting in nodes.iter().filter(|_| !at.is_dropped) {
-            let Some(vnode) = resting.replica.vnode(at.vnode) else {
+            let Some(vnode) = resting.manager.vnode(at.vnode) else {
                 continue;
             };
             let value = value(&at.prefix, path, resting.source)?;

@@ -20,7 +20,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     match observation {
         Observation::Recovered {
             node,
-            replica,
+            manager,
             counts,
         } => {
             for (dot, level) in ledger.promised_by(*node) {
@@ -29,8 +29,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 };
                 let subject = ledger.subject_of(&entry.event.row.prefix());
                 let holds = subject.is_none_or(|subject| {
-                    let vnode = replica.vnode(subject.vnode);
-                    let mut hints = replica.hints();
+                    let vnode = manager.vnode(subject.vnode);
+                    let mut hints = manager.hints();
                     // A node that could not store a bucket opens its vnodes when a peer has told it
                     // of the bucket again.
                     let is_unopened = vnode.is_none() && !counts.contains(&subject.vnode.n);
@@ -59,7 +59,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                     continue;
                 };
                 for resting in *nodes {
-                    let vnode = resting.replica.vnode(subject.vnode);
+                    let vnode = resting.manager.vnode(subject.vnode);
                     if vnode.is_some_and(|vnode| !vnode.clock().contains(dot)) {
                         let node = resting.node;
                         return Err(format!(

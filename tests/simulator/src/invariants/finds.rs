@@ -23,7 +23,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             durable_since,
         } => check_hits(find, writes, durable_since, ledger),
         Observation::Converged(nodes) => nodes.iter().try_for_each(|resting| {
-            let rebuilds = resting.replica.statistics(Time::default()).index_rebuilds;
+            let rebuilds = resting.manager.statistics(Time::default()).index_rebuilds;
             match (
                 differing_entries(resting).map_err(|error| error.to_string())?,
                 rebuilds,

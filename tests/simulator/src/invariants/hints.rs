@@ -22,7 +22,7 @@ pub(super) fn check(observation: &Observation<'_>, _: &Ledger) -> Result<(), Str
         Observation::Converged(nodes) => {
             let mut kept = nodes
                 .iter()
-                .filter(|resting| !resting.replica.hints().all(Hints::is_empty));
+                .filter(|resting| !resting.manager.hints().all(Hints::is_empty));
             kept.next().map_or(Ok(()), |resting| {
                 let node = resting.node;
                 Err(format!("at rest, node {node} still stores hints"))

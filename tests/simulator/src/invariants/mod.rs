@@ -100,10 +100,10 @@ use crate::sim::finds::{DocumentWrite, Find};
 use crate::sim::ledger::{Acked, Ledger, SimOperation, TestKey};
 use crate::sim::probes::Probe;
 use crate::sim::queue::Instant;
-use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
 use crate::sim::snapshots::Shown;
 use crate::sim::strong_clients::StrongValues;
+use crate::sim::vnode_managers::VnodeManagers;
 use crdt::Dot;
 use crdt::dots::DotSet;
 use protocol::cluster::{ClusterState, Decisions};
@@ -124,7 +124,7 @@ pub(crate) enum Observation<'a> {
     /// A node started and recovered its vnodes.
     Recovered {
         node: usize,
-        replica: &'a Replicas,
+        manager: &'a VnodeManagers,
         /// The n of the buckets in its `cluster.state`.
         counts: &'a [ReplicaCount],
     },
@@ -361,7 +361,7 @@ pub(crate) struct ReadQuorum {
 /// A node after the cluster has converged.
 pub(crate) struct RestingNode<'a> {
     pub(crate) node: usize,
-    pub(crate) replica: &'a Replicas,
+    pub(crate) manager: &'a VnodeManagers,
     pub(crate) source: &'a dyn Source,
     pub(crate) state: &'a ClusterState,
 }

@@ -27,7 +27,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         for dot in ledger.dots_of(index).filter(|_| !is_dropped) {
             let mut vnodes = nodes
                 .iter()
-                .filter_map(|resting| resting.replica.vnode(vnode));
+                .filter_map(|resting| resting.manager.vnode(vnode));
             if vnodes.any(|vnode| vnode.clock().contains(dot)) {
                 let id = operation.id;
                 return Err(format!(

@@ -8,13 +8,13 @@ use super::Observation;
 use crate::sim::ledger::Ledger;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
-    let Observation::Recovered { node, replica, .. } = observation else {
+    let Observation::Recovered { node, manager, .. } = observation else {
         return Ok(());
     };
     if ledger.has_cuts || ledger.new_disks.contains(node) {
         return Ok(());
     }
-    for vnode in replica.vnodes() {
+    for vnode in manager.vnodes() {
         let mut trimmed = ledger.trimmed_of(vnode.id());
         if let Some(dot) = trimmed.find(|&dot| !vnode.clock().contains(dot)) {
             return Err(format!(

@@ -147,7 +147,7 @@ impl Simulation {
             };
             let dropped = state.buckets.dropped();
             let mut rows = 0;
-            for vnode in process.replica.vnodes().filter(|_| !dropped.is_empty()) {
+            for vnode in process.manager.vnodes().filter(|_| !dropped.is_empty()) {
                 let (from, to) = data_range(vnode.id(), bits());
                 let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {
                     // A clear goes by its own rules, and stays if it waits for lost events.

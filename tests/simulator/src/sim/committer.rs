@@ -8,10 +8,10 @@ use super::node::InFlight;
 use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation, Step};
 use protocol::messages::Refusal;
-use protocol::replica::{Commit, Input, Output};
 use protocol::server::RowsWithClock;
 use protocol::storage::Stage;
 use protocol::vnode::{Limits, Vnode};
+use protocol::vnode_manager::{Commit, Input, Output};
 use store::{Engine, StoreError};
 use wire::Durability;
 
@@ -69,9 +69,9 @@ impl Simulation {
             .any(|input| matches!(input, Input::Topology { .. }));
         self.trace
             .note(now, format_args!("n{node} takes {} inputs", inputs.len()));
-        let expired = process.replica.expired();
-        let actors: Vec<_> = process.replica.vnodes().map(Vnode::actor).collect();
-        let handled = process.replica.handle_batch(moment, inputs, &here.engine);
+        let expired = process.manager.expired();
+        let actors: Vec<_> = process.manager.vnodes().map(Vnode::actor).collect();
+        let handled = process.manager.handle_batch(moment, inputs, &here.engine);
         let commit = match handled {
             Ok(commit) => commit,
             Err(_unreadable) => {
@@ -115,14 +115,14 @@ impl Simulation {
         let process = self.nodes[node].process.iter();
         let inbox = process.flat_map(|process| {
             let inbox = process.inbox.iter();
-            inbox.map(move |input| (&process.replica, input))
+            inbox.map(move |input| (&process.manager, input))
         });
-        let known = inbox.filter_map(|(replica, input)| {
+        let known = inbox.filter_map(|(manager, input)| {
             let Input::Write { ticket, vnode, .. } = input else {
                 return None;
             };
             let operation = self.attempts.get(ticket)?.operation;
-            let clock = replica.vnode(*vnode)?.clock();
+            let clock = manager.vnode(*vnode)?.clock();
             let mut dots = self.ledger.dots_of(operation);
             dots.any(|dot| clock.contains(dot)).then_some(*ticket)
         });
@@ -172,7 +172,7 @@ impl Simulation {
         let Some(batch) = process.batch.take() else {
             return;
         };
-        process.replica.handle_committed(moment.time, batch.barrier);
+        process.manager.handle_committed(moment.time, batch.barrier);
         let rows = batch.rows.len();
         let events = batch.events.len();
         self.trace.note(
@@ -213,7 +213,7 @@ impl Simulation {
 
     fn finish_sync(&mut self, node: usize, synced: Result<(), StoreError>) {
         if let Some(process) = &mut self.nodes[node].process {
-            process.replica.handle_sync(synced.is_ok());
+            process.manager.handle_sync(synced.is_ok());
         }
         match synced {
             Ok(()) => self.schedule_timeout(node),
@@ -237,11 +237,11 @@ impl Simulation {
             return;
         };
         process.batch = None;
-        let outputs = process.replica.handle_failure(refusal, &here.engine);
+        let outputs = process.manager.handle_failure(refusal, &here.engine);
         let state = process.stack.control().state();
         let counts = state.map_or_else(Vec::new, |state| state.buckets.counts());
         let owned = self.rings[node].ring.vnodes_of(here.id, &counts).len();
-        let known = process.replica.owned();
+        let known = process.manager.owned();
         self.record_quarantines(node);
         if known < owned {
             // The layout was not applied, so the node has to restart.
@@ -299,7 +299,7 @@ impl Simulation {
         if (process.batch.iter()).any(|batch| batch.touched.contains(&read.vnode)) {
             return None;
         }
-        let vnode = process.replica.vnode(read.vnode)?;
+        let vnode = process.manager.vnode(read.vnode)?;
         Some(vnode.read(read, &Limits::default(), &Stage::new(&here.engine)))
     }
 
@@ -318,7 +318,7 @@ impl Simulation {
         let now = self.queue.now();
         let here = &mut self.nodes[node];
         let Some(process) = &here.process else { return };
-        let tick = process.replica.poll_timeout().filter(|_| !process.has_tick);
+        let tick = process.manager.poll_timeout().filter(|_| !process.has_tick);
         let timeouts = [
             tick,
             process.stack.server.poll_timeout(here.moment(now).time),
@@ -351,7 +351,7 @@ impl Simulation {
             process.wake_at = None;
         }
         let is_due = process
-            .replica
+            .manager
             .poll_timeout()
             .is_some_and(|at| at <= moment.time);
         let ticks = is_due && !process.has_tick && process.has_recovered;

@@ -125,7 +125,7 @@ impl Simulation {
             let vnodes = node
                 .process
                 .iter()
-                .flat_map(|process| process.replica.vnodes());
+                .flat_map(|process| process.manager.vnodes());
             for vnode in vnodes {
                 let catching_up = vnode.is_catching_up();
                 trace.note(0, format_args!("{:?} {catching_up}", vnode.clock()));
@@ -153,17 +153,17 @@ impl Simulation {
         }
         if resting
             .iter()
-            .any(|r| !r.replica.hints().all(Hints::is_empty))
+            .any(|r| !r.manager.hints().all(Hints::is_empty))
         {
             return Err("a stand-in still stores hints".to_owned());
         }
         for resting in &resting {
-            if let Some((id, damaged)) = resting.replica.quarantined().next() {
+            if let Some((id, damaged)) = resting.manager.quarantined().next() {
                 let node = resting.node;
                 return Err(format!("node {node} still quarantines {id:?}: {damaged:?}"));
             }
         }
-        if let Some(unread) = resting.iter().find_map(|r| r.replica.unreadable().next()) {
+        if let Some(unread) = resting.iter().find_map(|r| r.manager.unreadable().next()) {
             let (id, unreadable) = unread;
             return Err(format!("{id:?} could not be read: {}", unreadable.reason()));
         }
@@ -171,7 +171,7 @@ impl Simulation {
         self.are_dropped_rows_gone()?;
         if self.plan.has(Feature::Expiry) && !self.plan.has_wrong_clocks() {
             for resting in &resting {
-                for vnode in resting.replica.vnodes() {
+                for vnode in resting.manager.vnodes() {
                     no_expired_versions(resting, vnode.id())?;
                 }
             }
@@ -183,7 +183,7 @@ impl Simulation {
             resting.iter().try_for_each(no_tombstones)?;
         }
         for resting in &resting {
-            for vnode in resting.replica.vnodes() {
+            for vnode in resting.manager.vnodes() {
                 is_settled(resting, vnode.id(), &self.ledger)?;
             }
         }
@@ -201,7 +201,7 @@ impl Simulation {
                 .filter(|process| process.batch.is_none())?;
             Some(RestingNode {
                 node,
-                replica: &process.replica,
+                manager: &process.manager,
                 source: &here.engine,
                 state: process.stack.control().state()?,
             })

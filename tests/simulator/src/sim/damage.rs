@@ -7,9 +7,9 @@ use super::simulation::Simulation;
 use crdt::kinds::Leaf;
 use crdt::{Clock, Dot};
 use protocol::keys::{RowKey, checkpoint_key, damaged_key, data_range, vnode_end, vnode_prefix};
-use protocol::replica::ScrubCounts;
 use protocol::storage::{Source, Table, WriteBatch, decode_row};
 use protocol::vnode::Vnode;
+use protocol::vnode_manager::ScrubCounts;
 use ring::VnodeId;
 use store::Engine;
 
@@ -64,9 +64,9 @@ impl Simulation {
     fn is_damaged(&self, node: usize) -> bool {
         let here = &self.nodes[node];
         here.flipped.is_some_and(|id| {
-            let mut replicas = here.process.iter().map(|process| &process.replica);
+            let mut replicas = here.process.iter().map(|process| &process.manager);
             let mut rows = self.rows_of(node, id).into_iter();
-            replicas.any(|replica| replica.quarantined().count() > 0)
+            replicas.any(|manager| manager.quarantined().count() > 0)
                 || !matches!(here.engine.get(Table::Meta, &damaged_key(id)), Ok(None))
                 || rows.any(|(key, row)| decode_row(&key, &row).is_err())
         })
@@ -79,15 +79,15 @@ impl Simulation {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
-        if process.replica.take_read_error().is_some() {
+        if process.manager.take_read_error().is_some() {
             self.coverage.count("a vnode could not be read");
         }
-        let replica = &process.replica;
-        let damaged: Vec<VnodeId> = replica.quarantined().map(|(id, _)| id).collect();
+        let manager = &process.manager;
+        let damaged: Vec<VnodeId> = manager.quarantined().map(|(id, _)| id).collect();
         let quarantined = damaged.len();
-        let has_new = replica.quarantines() > process.quarantines;
+        let has_new = manager.quarantines() > process.quarantines;
         let has_fewer = quarantined < process.quarantined;
-        process.quarantines = replica.quarantines();
+        process.quarantines = manager.quarantines();
         process.quarantined = quarantined;
         if has_new {
             self.coverage.count("a vnode went into quarantine");
@@ -186,7 +186,7 @@ impl Simulation {
             (lost.versions.len() as u64, standing.count() as u64)
         });
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        let counts = processes.flat_map(|process| process.replica.scrub_counts());
+        let counts = processes.flat_map(|process| process.manager.scrub_counts());
         let counts: Vec<ScrubCounts> = counts.collect();
         let restored: u64 = counts.iter().map(|counts| counts.restored).sum();
         let alarms: u64 = counts.iter().map(|counts| counts.alarms).sum();
@@ -199,7 +199,7 @@ impl Simulation {
 
     fn vnodes_of(&self, node: usize) -> Vec<VnodeId> {
         let process = self.nodes[node].process.iter();
-        let vnodes = process.flat_map(|process| process.replica.vnodes());
+        let vnodes = process.flat_map(|process| process.manager.vnodes());
         vnodes.map(Vnode::id).collect()
     }
 
@@ -235,7 +235,7 @@ impl Simulation {
         let mut others = owners.filter(|&other| other != node);
         others.all(|other| {
             let process = self.nodes[other].process.as_ref();
-            let vnode = process.and_then(|process| process.replica.vnode(id));
+            let vnode = process.and_then(|process| process.manager.vnode(id));
             vnode.is_some_and(|vnode| !vnode.is_catching_up() && vnode.clock().covers(&settled))
         })
     }

@@ -7,7 +7,7 @@ use super::queue::Instant;
 use super::simulation::Simulation;
 use crate::invariants::Observation;
 use protocol::messages::PeerReply;
-use protocol::replica::Output;
+use protocol::vnode_manager::Output;
 
 impl Simulation {
     /// Records how long the caller of a request will wait.
@@ -21,7 +21,7 @@ impl Simulation {
     /// Returns how many expired requests a node has refused.
     pub(crate) fn expired(&self, node: usize) -> u64 {
         let process = self.nodes[node].process.as_ref();
-        process.map_or(0, |process| process.replica.expired())
+        process.map_or(0, |process| process.manager.expired())
     }
 
     /// Compares the work of a batch with the deadlines of its callers.

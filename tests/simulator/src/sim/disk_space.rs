@@ -6,8 +6,8 @@ use super::queue::{Instant, SECOND};
 use super::simulation::{SimEvent, Simulation};
 use crate::invariants::Observation;
 use protocol::disk_space::RoomGauge;
-use protocol::replica::{Input, Output, WriteError};
 use protocol::vnode::{Action, Rejected, Sending};
+use protocol::vnode_manager::{Input, Output, WriteError};
 
 /// The bytes that a node wants to keep free.
 pub(crate) const RESERVE: u64 = RoomGauge::LEAST;
@@ -50,7 +50,7 @@ impl Simulation {
                 .any(|feature| self.plan.has(feature))
         {
             process.gauge.handle_free(here.free_bytes);
-            process.replica.set_space(here.free_bytes, &process.gauge);
+            process.manager.set_space(here.free_bytes, &process.gauge);
         }
     }
 
@@ -59,7 +59,7 @@ impl Simulation {
     pub(crate) fn measure_idle_disks(&mut self) {
         for node in 0..self.nodes.len() {
             let process = self.nodes[node].process.as_ref();
-            if process.is_some_and(|process| process.replica.vnodes().next().is_none()) {
+            if process.is_some_and(|process| process.manager.vnodes().next().is_none()) {
                 self.measure_disk(node);
             }
         }
@@ -81,7 +81,7 @@ impl Simulation {
                 return None;
             };
             let heard = &command.heard.as_ref()?.by_any;
-            let clock = process.replica.vnode(*vnode)?.clock();
+            let clock = process.manager.vnode(*vnode)?.clock();
             (!clock.dots().covers(heard)).then_some(*ticket)
         };
         process.inbox.iter().filter_map(lacks_events).collect()

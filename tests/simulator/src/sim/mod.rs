@@ -21,7 +21,7 @@
 //! | `features`, `plan` | everything that a seed decides before the first event |
 //! | `queue`, `simulation` | virtual time, and the event loop |
 //! | `node`, `disk` | a node: clocks, process, disk |
-//! | `replicas`, `committer` | a replica for each shard, and its way from inputs to outputs |
+//! | `vnode_managers`, `committer` | a replica for each shard, and its way from inputs to outputs |
 //! | `server` | the effects of a node's server |
 //! | `control`, `state_file`, `formings` | messages of control machines, their file, new clusters |
 //! | `network`, `wire` | messages, with loss, delay and cuts; the same over real connections |
@@ -81,7 +81,6 @@ pub(crate) mod probes;
 pub(crate) mod queue;
 mod record;
 pub(crate) mod regions;
-pub(crate) mod replicas;
 mod requests;
 mod restarts;
 pub(crate) mod restores;
@@ -101,6 +100,7 @@ mod summaries;
 mod trace;
 mod trims;
 mod turns;
+pub(crate) mod vnode_managers;
 mod voters;
 mod watchers;
 mod wire;

@@ -9,8 +9,8 @@ use super::regions::{nodes_in, region_of};
 use super::simulation::{SimEvent, Simulation};
 use crdt::Clock;
 use protocol::quorum::majority;
-use protocol::replica::Past;
 use protocol::vnode::{Vnode, forget_votes, mark_all_catching_up, mark_all_restored};
+use protocol::vnode_manager::Past;
 use store::{Engine, Fault, MemoryEngine};
 use wire::Durability;
 
@@ -164,7 +164,7 @@ impl Simulation {
             let vnodes = here
                 .process
                 .iter()
-                .flat_map(|process| process.replica.vnodes());
+                .flat_map(|process| process.manager.vnodes());
             vnodes.map(move |vnode| (node, vnode))
         });
         let vnodes: Vec<(usize, &Vnode)> = vnodes.collect();
@@ -348,7 +348,7 @@ impl Simulation {
     /// Starts a process. Data in the page cache is synced first, as a real node does.
     pub(crate) fn start(&mut self, node: usize, has_lost_data: bool) {
         let now = self.queue.now();
-        let replica = self.config();
+        let manager = self.config();
         let seed = self.random.u64(..);
         let engine = &self.nodes[node].engine;
         let is_marked = !has_lost_data || mark_incomplete(engine).is_some();
@@ -358,7 +358,7 @@ impl Simulation {
         let shards = self.next_shards(node);
         self.nodes[node].started_at = now;
         let stack = self.new_stack(node);
-        self.nodes[node].start(now, (&replica, shards), stack, has_lost_data, seed);
+        self.nodes[node].start(now, (&manager, shards), stack, has_lost_data, seed);
         if let Some(wire) = &mut self.wire {
             wire.start(node);
         }

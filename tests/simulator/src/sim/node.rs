@@ -7,16 +7,16 @@ use super::disk::Image;
 use super::disk_space::{AMPLE, RESERVE};
 use super::monotonic::DurableRead;
 use super::queue::Instant;
-use super::replicas::Replicas;
 use super::server::Stack;
+use super::vnode_managers::VnodeManagers;
 use crdt::Dot;
 use protocol::control::StoredState;
 use protocol::disk_space::RoomGauge;
 use protocol::event::Event;
 use protocol::keys::RowKey;
-use protocol::replica::{Certainty, Input, Output, Past, ReplicaConfig};
 use protocol::storage::WriteBatch;
 use protocol::time::{Moment, Time};
+use protocol::vnode_manager::{Certainty, Input, Output, Past, VnodeManagerConfig};
 use ring::{NodeId, VnodeId};
 use store::{MemoryEngine, StoreError};
 use wire::Durability;
@@ -69,7 +69,7 @@ pub(crate) struct DiskCopy {
 /// The running process of a node.
 #[derive(Debug)]
 pub(crate) struct SimProcess {
-    pub(crate) replica: Replicas,
+    pub(crate) manager: VnodeManagers,
     pub(crate) stack: Stack,
     pub(crate) gauge: RoomGauge,
     /// Inputs that wait for the committer.
@@ -144,7 +144,7 @@ impl SimNode {
     pub(crate) fn start(
         &mut self,
         now: Instant,
-        (replica, shards): (&ReplicaConfig, usize),
+        (manager, shards): (&VnodeManagerConfig, usize),
         stack: Stack,
         has_lost_data: bool,
         seed: u64,
@@ -152,7 +152,7 @@ impl SimNode {
         self.incarnation += 1;
         self.paused_until = now;
         self.process = Some(SimProcess {
-            replica: Replicas::new(self.id, shards, replica, has_lost_data, seed, self.past),
+            manager: VnodeManagers::new(self.id, shards, manager, has_lost_data, seed, self.past),
             stack,
             gauge: RoomGauge::new(RESERVE),
             inbox: Vec::new(),
@@ -187,7 +187,7 @@ impl SimNode {
     /// Returns the latest state of the clock that a process of this node has known.
     pub(crate) fn known_past(&self) -> Past {
         self.process.as_ref().map_or(self.past, |process| {
-            let past = process.replica.past();
+            let past = process.manager.past();
             let stamp = self.past.stamp.max(past.stamp);
             Past { stamp, ..past }
         })
@@ -209,11 +209,11 @@ impl SimNode {
         } = self.moment(now);
         let process = self.process.as_ref();
         let corrected = process.and_then(|process| {
-            let ahead_ms = self.batch_wall_ahead - process.replica.timekeeper().wall_ahead_ms();
+            let ahead_ms = self.batch_wall_ahead - process.manager.timekeeper().wall_ahead_ms();
             let wall_ms = wall_ms(now).saturating_add_signed(ahead_ms);
             process
                 .has_topology
-                .then(|| (wall_ms, process.replica.timekeeper().certainty()))
+                .then(|| (wall_ms, process.manager.timekeeper().certainty()))
         });
         let (wall_ms, certainty) = corrected.unwrap_or((own_ms, Certainty::Unknown));
         (Moment { time, wall_ms }, certainty)

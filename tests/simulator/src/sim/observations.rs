@@ -8,7 +8,7 @@ use crate::invariants::{AnsweredRead, Committed, Observation, ReadQuorum, quorum
 use protocol::coordinator::ReadDone;
 use protocol::event::Event;
 use protocol::keys::RowKey;
-use protocol::replica::Output;
+use protocol::vnode_manager::Output;
 use ring::VnodeId;
 
 impl Simulation {
@@ -53,7 +53,7 @@ impl Simulation {
             return;
         };
         let source = &here.engine;
-        for vnode in process.replica.vnodes() {
+        for vnode in process.manager.vnodes() {
             let id = vnode.id();
             let events = events.get(&id).map_or(&[][..], Vec::as_slice);
             let rows = rows.get(&id).map_or(&[][..], Vec::as_slice);
@@ -82,9 +82,9 @@ impl Simulation {
             return;
         }
         // Data that is unreadable now is checked when it can be read.
-        let replica = &process.replica;
-        let unread = replica.unreadable().next();
-        let is_hidden = replica
+        let manager = &process.manager;
+        let unread = manager.unreadable().next();
+        let is_hidden = manager
             .hints()
             .any(|hints| hints.list_error().is_some() || hints.unreadable().next().is_some());
         if is_hidden || unread.is_some() || std::mem::replace(&mut process.is_checked, true) {
@@ -94,7 +94,7 @@ impl Simulation {
         let counts = stored.map_or_else(Vec::new, |stored| stored.state.buckets.counts());
         self.ledger.check(&Observation::Recovered {
             node,
-            replica,
+            manager,
             counts: &counts,
         });
     }

@@ -91,7 +91,7 @@ impl Simulation {
             // The others may trim without this node before it knows that it has left.
             self.ledger.new_disks.insert(node);
             let process = self.nodes[node].process.as_ref();
-            let clock = process.and_then(|process| process.replica.vnode(vnode));
+            let clock = process.and_then(|process| process.manager.vnode(vnode));
             let Some(clock) = clock.map(|vnode| vnode.clock().clone()) else {
                 continue;
             };

@@ -17,9 +17,9 @@ use protocol::event::{Effect, Event};
 use protocol::keys::{RowKey, StrongRow, dot_of_event_key};
 use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote, codec};
 use protocol::repair::hints::kept_dot;
-use protocol::replica::Output;
 use protocol::storage::{Table, WriteBatch, decode_row};
 use protocol::vnode::{FieldEdit, Sending, Vnode, Written};
+use protocol::vnode_manager::Output;
 use ring::{ReplicaCount, VnodeId};
 use wire::Durability;
 
@@ -99,7 +99,7 @@ impl Simulation {
         batch: &WriteBatch,
     ) {
         let process = self.nodes[node].process.as_ref();
-        let vnode = process.and_then(|process| process.replica.vnode(id));
+        let vnode = process.and_then(|process| process.manager.vnode(id));
         let is_new = self.ledger.entry(event.dot).is_none();
         let is_lone = |vnode: &&Vnode| {
             // After a failed read, a vnode restarts under a new actor in the middle of a batch.
@@ -471,7 +471,7 @@ impl Simulation {
             let Some(process) = there.process.as_ref().filter(|_| !is_new_disk) else {
                 continue;
             };
-            let clock = process.replica.vnode(vnode).map(Vnode::clock);
+            let clock = process.manager.vnode(vnode).map(Vnode::clock);
             let Some(clock) = clock else {
                 // The owner has not loaded its vnode yet, or cannot read it.
                 continue;

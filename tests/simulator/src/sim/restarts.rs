@@ -39,7 +39,7 @@ impl Simulation {
 
     fn has_vnodes(&self, node: usize) -> bool {
         let process = self.nodes[node].process.as_ref();
-        process.is_some_and(|process| process.replica.owned() > 0)
+        process.is_some_and(|process| process.manager.owned() > 0)
     }
 
     /// Ends a process that has stopped.
@@ -54,7 +54,7 @@ impl Simulation {
         let mut missed = Vec::new();
         for (peer, there) in self.nodes.iter().enumerate() {
             let process = there.process.iter().filter(|_| peer != node);
-            let vnodes = process.flat_map(|process| process.replica.vnodes());
+            let vnodes = process.flat_map(|process| process.manager.vnodes());
             let vnodes = vnodes.filter(|_| self.plan.has(Feature::RollingRestarts));
             missed.extend(vnodes.map(|vnode| Missed {
                 peer,
@@ -96,7 +96,7 @@ impl Simulation {
             self.nodes[node]
                 .process
                 .as_ref()?
-                .replica
+                .manager
                 .vnode(missed.vnode)
         };
         // A vnode that was rebuilt after damage may have reported its clock without these

@@ -15,10 +15,10 @@ use super::state_file::StateWriter;
 use protocol::cluster::{ClusterState, Hello};
 use protocol::control::{self, Control, ControlSetup, LayoutJob, Update};
 use protocol::keys::DroppedBuckets;
-use protocol::replica::Input;
 use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice, Server, ServerSetup};
 use protocol::shards::Shard;
 use protocol::time::Moment;
+use protocol::vnode_manager::Input;
 use ring::change::Phase;
 use ring::{MemberState, NodeId};
 
@@ -204,9 +204,9 @@ impl Simulation {
 
     /// Returns what the runtime would measure of a running node.
     pub(crate) fn measure(&self, node: usize) -> Option<Measurements> {
-        let replica = &self.nodes[node].process.as_ref()?.replica;
+        let manager = &self.nodes[node].process.as_ref()?.manager;
         Some(Measurements {
-            statistics: Arc::new(replica.statistics(self.moment_at(node).time)),
+            statistics: Arc::new(manager.statistics(self.moment_at(node).time)),
             ..Measurements::default()
         })
     }

@@ -35,9 +35,9 @@ use super::{Report, RunFailure, RunResult, bits};
 use crate::invariants::{Observation, Violation};
 use crate::rings::of_zones;
 use protocol::coordinator::CoordinatorConfig;
-use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
 use protocol::vnode::Conditions;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{ClusterId, NodeId};
 use wire::{AcceptedHarm, Response};
 
@@ -308,10 +308,10 @@ impl Simulation {
             let waiting = process.stack.control().waiting_for();
             let what = format_args!("n{node} reaches {peers:?}, and waits for {waiting:?}");
             self.trace.say(now, what);
-            for vnode in process.replica.vnodes() {
+            for vnode in process.manager.vnodes() {
                 self.trace.say(now, format_args!("n{node} has {vnode:?}"));
             }
-            for damaged in process.replica.quarantined() {
+            for damaged in process.manager.quarantined() {
                 self.trace.say(now, format_args!("n{node} has {damaged:?}"));
             }
         }
@@ -474,13 +474,13 @@ impl Simulation {
     }
 
     /// Returns the configuration of the replicas of this run.
-    pub(crate) fn config(&self) -> ReplicaConfig {
-        let mut config = ReplicaConfig {
+    pub(crate) fn config(&self) -> VnodeManagerConfig {
+        let mut config = VnodeManagerConfig {
             call_timeout: 2 * Duration::from_micros(self.plan.call_timeout),
             scrub_pause: Duration::ZERO,
             far_behind: 4,
             initial_conditions: Conditions::at_start(),
-            ..ReplicaConfig::default()
+            ..VnodeManagerConfig::default()
         };
         let limits = &mut config.limits;
         let has = |feature| self.plan.has(feature);

@@ -71,7 +71,7 @@ impl Simulation {
     fn size_at(&self, node: usize) -> Option<u64> {
         let here = &self.nodes[node];
         let generation = self.generation_at(node, BUCKET);
-        let vnodes = here.process.as_ref()?.replica.vnodes();
+        let vnodes = here.process.as_ref()?.manager.vnodes();
         let (mut bytes, mut count) = (0, 0);
         for vnode in vnodes.filter(|vnode| vnode.id().n == self.plan.n && !vnode.is_catching_up()) {
             count += 1;

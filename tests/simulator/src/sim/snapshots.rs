@@ -109,7 +109,7 @@ impl Simulation {
     ) -> Option<Response> {
         let here = &self.nodes[node];
         let api = self.stack(node)?.server.api();
-        let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
+        let vnode = here.process.as_ref()?.manager.vnode(subject.vnode);
         let is_known = self.generation_at(node, &subject.bucket) == Some(subject.generation);
         let vnode = vnode
             .filter(|vnode| vnode.clock().dots() == clock && is_known && !subject.is_dropped)?;

@@ -151,19 +151,19 @@ impl Simulation {
     fn counts_for(&self, probe: &Probe, owner: usize) -> bool {
         let knows_bucket = self.generation_at(owner, probe.bucket).is_some();
         let process = self.nodes[owner].process.as_ref();
-        let Some(replica) = process
-            .map(|process| &process.replica)
+        let Some(manager) = process
+            .map(|process| &process.manager)
             .filter(|_| knows_bucket)
         else {
             return false;
         };
         // The vnodes of a new n have nothing to catch up on, unless their node has lost its disk.
         let is_new = probe.bucket == NEW_BUCKET && !self.ledger.new_disks.contains(&owner);
-        let vnode = replica.vnode(probe.vnode);
+        let vnode = manager.vnode(probe.vnode);
         let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
         self.reaches(probe.node, owner)
             && vnode.is_some_and(|vnode| is_new || !vnode.is_catching_up())
-            && !(is_strong && replica.recovering_votes().any(|vnode| vnode == probe.vnode))
+            && !(is_strong && manager.recovering_votes().any(|vnode| vnode == probe.vnode))
     }
 
     fn reaches(&self, node: usize, other: usize) -> bool {

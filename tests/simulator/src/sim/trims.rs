@@ -14,11 +14,11 @@ impl Simulation {
         let entry = self.ledger.entry(dot);
         let vnode = entry.and_then(|entry| vnode_of(&entry.event.row));
         let process = self.nodes[node].process.as_ref();
-        let clock_of = |id| Some(process?.replica.vnode(id)?.clock());
+        let clock_of = |id| Some(process?.manager.vnode(id)?.clock());
         let has_seen = |&id: &VnodeId| clock_of(id).is_some_and(|clock| clock.contains(dot));
         if let Some(vnode) = vnode.filter(has_seen) {
             let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-            let owners = processes.filter_map(|process| process.replica.vnode(vnode));
+            let owners = processes.filter_map(|process| process.manager.vnode(vnode));
             let holders = owners.filter(|owner| owner.clock().contains(dot));
             if self.ledger.has_cuts && holders.count() == 1 {
                 let key = entry.map(|entry| entry.event.row.prefix());
@@ -34,7 +34,7 @@ impl Simulation {
     /// Records whether a node has cut a log. From then on, any owner may need a full sync.
     pub(super) fn record_cuts(&mut self, node: usize) {
         let process = self.nodes[node].process.as_ref();
-        if !self.ledger.has_cuts && process.is_some_and(|process| process.replica.has_cut_a_log()) {
+        if !self.ledger.has_cuts && process.is_some_and(|process| process.manager.has_cut_a_log()) {
             self.coverage.count("an event log was cut");
             self.trace
                 .say(self.queue.now(), format_args!("n{node} cuts a log"));
@@ -45,7 +45,7 @@ impl Simulation {
     /// Notes whether a node has freed a record early.
     pub(super) fn record_freed(&mut self, node: usize) {
         let process = self.nodes[node].process.as_ref();
-        let has_freed = process.is_some_and(|process| process.replica.freed_records() > 0);
+        let has_freed = process.is_some_and(|process| process.manager.freed_records() > 0);
         if has_freed && !std::mem::replace(&mut self.ledger.has_freed_records, true) {
             self.coverage.count("a record was freed early");
         }

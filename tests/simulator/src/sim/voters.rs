@@ -39,7 +39,7 @@ impl Simulation {
         };
         let rings = self.rings.iter().map(|used| &used.ring);
         let mut owned = rings.flat_map(|ring| ring.vnodes_of(here.id, &[self.plan.n]));
-        owned.all(|id| process.replica.vnode(id).is_some_and(Vnode::is_voter))
+        owned.all(|id| process.manager.vnode(id).is_some_and(Vnode::is_voter))
             && here.engine.barrier(Durability::Synced).is_ok()
     }
 }

@@ -99,21 +99,21 @@ impl StepCluster {
     /// Returns the clock of a node's vnode, unless the vnode is out of service.
     #[must_use]
     pub fn clock(&self, node: NodeId) -> Option<Clock> {
-        let vnode = self.replica(node).vnode(self.vnode());
+        let vnode = self.manager(node).vnode(self.vnode());
         vnode.map(|vnode| vnode.clock().clone())
     }
 
     /// Returns whether the vnode of a node has seen this dot.
     #[must_use]
     pub fn has_seen(&self, node: NodeId, dot: Dot) -> bool {
-        let vnode = self.replica(node).vnode(self.vnode());
+        let vnode = self.manager(node).vnode(self.vnode());
         vnode.is_some_and(|vnode| vnode.clock().contains(dot))
     }
 
     /// Returns whether a stand-in keeps a hint with this dot.
     #[must_use]
     pub fn has_hint(&self, node: NodeId, dot: Dot) -> bool {
-        let hints = self.replica(node).hints();
+        let hints = self.manager(node).hints();
         hints.holds(self.vnode(), std::iter::once(dot))
     }
 }

@@ -6,9 +6,9 @@ use std::mem::discriminant;
 use super::costs::CountedSource;
 use super::{FIRST_TICKET, StepCluster, StepNode};
 use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
-use protocol::replica::{Input, Output};
 use protocol::server::{Caller, Effect, NodeReply, NodeRequest, PeerCall, Queued};
 use protocol::time::{Moment, Time};
+use protocol::vnode_manager::{Input, Output};
 use ring::NodeId;
 use store::Engine;
 use wire::Durability;
@@ -134,7 +134,7 @@ impl StepCluster {
         let now = self.local_time(at);
         let StepNode {
             engine,
-            replica,
+            manager,
             is_disk_stuck,
             ..
         } = self.nodes.get_mut(&at).expect("the node exists");
@@ -142,8 +142,8 @@ impl StepCluster {
             source: &*engine,
             reads: 0.into(),
         };
-        let Ok(commit) = replica.handle_batch(now, vec![input], &source) else {
-            let outputs = replica.handle_failure(Refusal::Storage, &*engine);
+        let Ok(commit) = manager.handle_batch(now, vec![input], &source) else {
+            let outputs = manager.handle_failure(Refusal::Storage, &*engine);
             self.failures += 1;
             return outputs;
         };
@@ -153,12 +153,12 @@ impl StepCluster {
         engine
             .barrier(commit.barrier)
             .expect("no fault is injected");
-        replica.handle_committed(now.time, commit.barrier);
+        manager.handle_committed(now.time, commit.barrier);
         if commit.sync && !*is_disk_stuck {
             engine
                 .barrier(Durability::Synced)
                 .expect("no fault is injected");
-            replica.handle_sync(true);
+            manager.handle_sync(true);
         }
         commit.outputs
     }

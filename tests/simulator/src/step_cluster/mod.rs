@@ -33,10 +33,10 @@ use protocol::control::Update;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::disk_space::Room;
 use protocol::messages::{PeerReply, PollAnswer, Refusal};
-use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use protocol::server::{Server, ServerSetup};
 use protocol::shards::Shard;
 use protocol::time::{Moment, Time};
+use protocol::vnode_manager::{Input, Output, Past, VnodeManager, VnodeManagerConfig};
 use ring::change::Phase;
 use ring::{
     Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, Ring, Token, VnodeId, Zone,
@@ -62,7 +62,7 @@ pub struct StepCluster {
     counts: Vec<ReplicaCount>,
     bits: QBits,
     ring: Ring,
-    config: ReplicaConfig,
+    config: VnodeManagerConfig,
     nodes: BTreeMap<NodeId, StepNode>,
     disconnected: BTreeSet<NodeId>,
     cuts: BTreeSet<(NodeId, NodeId)>,
@@ -94,7 +94,7 @@ pub struct StepCluster {
 #[derive(Debug)]
 struct StepNode {
     engine: MemoryEngine,
-    replica: Replica,
+    manager: VnodeManager,
     server: Server<StepClient, StepPeer>,
     starts: u64,
     room: Room,
@@ -110,7 +110,7 @@ impl StepCluster {
     /// # Panics
     /// If there are fewer nodes than replicas.
     #[must_use]
-    pub fn new(nodes: u64, n: u8, config: ReplicaConfig) -> Self {
+    pub fn new(nodes: u64, n: u8, config: VnodeManagerConfig) -> Self {
         Self::with_rows(nodes, n, config, 0)
     }
 
@@ -119,7 +119,7 @@ impl StepCluster {
     /// # Panics
     /// If there are fewer nodes than replicas.
     #[must_use]
-    pub fn with_rows(nodes: u64, n: u8, config: ReplicaConfig, rows: u64) -> Self {
+    pub fn with_rows(nodes: u64, n: u8, config: VnodeManagerConfig, rows: u64) -> Self {
         let n = ReplicaCount::new(n).expect("a valid number of replicas");
         // Stand-ins are taken from the owners of other partitions, so there must be some.
         let partition_bits = if nodes > u64::from(u8::from(n)) { 3 } else { 0 };
@@ -131,7 +131,7 @@ impl StepCluster {
     /// Creates nodes with vnodes for each n in `counts`. Those that `ring` lacks own nothing.
     #[must_use]
     pub fn on_ring(nodes: u64, ring: Ring, counts: Vec<ReplicaCount>) -> Self {
-        Self::start_all(nodes, ring, counts, ReplicaConfig::default(), 0)
+        Self::start_all(nodes, ring, counts, VnodeManagerConfig::default(), 0)
     }
 
     /// Creates three nodes with one partition that serve requests. `prepare` adds buckets and rules
@@ -173,7 +173,7 @@ impl StepCluster {
         nodes: u64,
         ring: Ring,
         counts: Vec<ReplicaCount>,
-        config: ReplicaConfig,
+        config: VnodeManagerConfig,
         rows: u64,
     ) -> Self {
         let mut cluster = Self {
@@ -204,7 +204,13 @@ impl StepCluster {
             cluster.fill(&engine, rows);
             let node = StepNode {
                 engine,
-                replica: Replica::new(id, cluster.config.clone(), false, id.0, Past::default()),
+                manager: VnodeManager::new(
+                    id,
+                    cluster.config.clone(),
+                    false,
+                    id.0,
+                    Past::default(),
+                ),
                 server: cluster.new_server(id, nodes),
                 starts: 1,
                 room: Room::Ample,
@@ -345,7 +351,7 @@ impl StepCluster {
 
     /// Kills a node and starts it again.
     pub fn restart(&mut self, id: NodeId) {
-        let past = self.node_mut(id).replica.past();
+        let past = self.node_mut(id).manager.past();
         self.start(id, false, past);
     }
 
@@ -363,8 +369,9 @@ impl StepCluster {
         node.engine.crash_process();
         node.starts += 1;
         node.is_disk_stuck = false;
-        node.replica = Replica::new(id, config, may_lack_writes, 100 * node.starts + id.0, past);
-        node.replica.set_room(node.room);
+        node.manager =
+            VnodeManager::new(id, config, may_lack_writes, 100 * node.starts + id.0, past);
+        node.manager.set_room(node.room);
         self.set_topology(id);
     }
 
@@ -372,12 +379,12 @@ impl StepCluster {
     pub fn set_room(&mut self, id: NodeId, room: Room) {
         let node = self.node_mut(id);
         node.room = room;
-        node.replica.set_room(room);
+        node.manager.set_room(room);
     }
 
     /// Tells a running node whether its store is behind with compactions.
     pub fn set_compaction_lag(&mut self, id: NodeId, lags: bool) {
-        self.node_mut(id).replica.set_compaction_lag(lags);
+        self.node_mut(id).manager.set_compaction_lag(lags);
     }
 
     /// Disconnects a node from all others; all nodes notice.
@@ -486,8 +493,8 @@ impl StepCluster {
 
     /// Returns a node's replica.
     #[must_use]
-    pub fn replica(&self, id: NodeId) -> &Replica {
-        &self.nodes[&id].replica
+    pub fn manager(&self, id: NodeId) -> &VnodeManager {
+        &self.nodes[&id].manager
     }
 
     /// Returns a node's disk.

@@ -15,10 +15,10 @@ use protocol::coordinator::{
 use protocol::field_index::IndexSearch;
 use protocol::keys::KeyPrefix;
 use protocol::messages::{Poll, PollAnswer, ReadRows, Refusal, Replicate, RowsRead, Selection};
-use protocol::replica::{Certainty, Input, Output, WriteError};
 use protocol::server::ClientRequest;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Policies, Sending, Written};
+use protocol::vnode_manager::{Certainty, Input, Output, WriteError};
 use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
 use wire::{CandidatePage, Durability, Request, Response};
 

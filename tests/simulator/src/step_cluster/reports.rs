@@ -18,10 +18,10 @@ impl StepCluster {
             reachable: other == id || node.server.coordinator().is_reachable(other),
             ..MemberStatus::default()
         };
-        let statistics = Statistics::of(self.now().time, &node.replica);
+        let statistics = Statistics::of(self.now().time, &node.manager);
         let mut health = Health::default();
         health.state.initialised = true;
-        if node.replica.owned() == 0 {
+        if node.manager.owned() == 0 {
             health.state.standing = Standing::Guest;
         }
         let readiness = health.readiness(&statistics, &[]);

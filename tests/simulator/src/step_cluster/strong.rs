@@ -8,8 +8,8 @@ use crate::sim::disk::Image;
 use crdt::OpId;
 use protocol::keys::KeyPrefix;
 use protocol::messages::{PeerRequest, StrongCall, StrongCommand, StrongFailure};
-use protocol::replica::{Input, Output, Past, ReplicaConfig, StrongScope};
 use protocol::vnode::{forget_votes, mark_all_catching_up};
+use protocol::vnode_manager::{Input, Output, Past, StrongScope, VnodeManagerConfig};
 use ring::{BucketId, NodeId, Ring};
 use store::Engine;
 use wire::{StrongAction, StrongResponse};
@@ -53,7 +53,7 @@ impl Strong {
 impl StepCluster {
     /// Creates nodes whose vnodes all vote. Those that `ring` lacks own nothing.
     #[must_use]
-    pub fn with_strong_keys(nodes: u64, ring: Ring, config: ReplicaConfig) -> Self {
+    pub fn with_strong_keys(nodes: u64, ring: Ring, config: VnodeManagerConfig) -> Self {
         let counts = vec![ring.layout().n()];
         let mut cluster = Self::start_all(nodes, ring.clone(), counts.clone(), config, 0);
         cluster.strong.scope.counts = counts;

@@ -104,9 +104,9 @@ pub enum Input {
     Unreadable(VnodeId),
     /// Client reads bypassed the vnode manager at this time. Used to pace background work.
     Served(Time),
-    /// The timer from [`Replica::poll_timeout`] has expired.
+    /// The timer from [`VnodeManager::poll_timeout`] has expired.
     ///
-    /// [`Replica::poll_timeout`]: crate::node::replica::Replica::poll_timeout
+    /// [`VnodeManager::poll_timeout`]: crate::node::vnode_manager::VnodeManager::poll_timeout
     Tick,
     /// Starts a phase of a ring change. Answered by [`Output::PhaseDone`].
     Phase(Phase),
@@ -334,7 +334,7 @@ pub struct Commit {
     /// The vnodes whose rows or clocks the batch changes.
     pub touched: Vec<VnodeId>,
     /// Sync everything written so far in the background, for which no output waits. Then call
-    /// [`Replica::handle_sync`](crate::node::replica::Replica::handle_sync).
+    /// [`VnodeManager::handle_sync`](crate::node::vnode_manager::VnodeManager::handle_sync).
     pub sync: bool,
     /// Ranges that the vnode manager will read soon, for the driver to prefetch.
     pub read_ahead: Vec<ReadAhead>,

@@ -1,5 +1,5 @@
 //! The inputs, outputs and working state of a batch of the
-//! [`Replica`](crate::node::replica::Replica).
+//! [`VnodeManager`](crate::node::vnode_manager::VnodeManager).
 
 mod deadlines;
 mod io;

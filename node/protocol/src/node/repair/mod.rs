@@ -9,7 +9,7 @@
 //! | `surveys` | counters that restarts have left with many shares, by letting vnodes fold them |
 //!
 //! Each module has its own state, and borrows only the necessary parts of the
-//! [`Replica`](crate::node::replica::Replica).
+//! [`VnodeManager`](crate::node::vnode_manager::VnodeManager).
 
 pub(crate) mod anti_entropy;
 pub mod hints;

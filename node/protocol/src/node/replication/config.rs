@@ -7,7 +7,7 @@ use crate::vnode::core::{Conditions, Limits};
 
 /// Intervals, timeouts and limits of the vnode manager's background work.
 #[derive(Debug, Clone)]
-pub struct ReplicaConfig {
+pub struct VnodeManagerConfig {
     /// The share of the node's vnodes to manage. By default all vnodes.
     pub shard: Shard,
     /// Limits of every vnode.
@@ -52,7 +52,7 @@ pub struct ReplicaConfig {
     pub max_drift_ms: u64,
 }
 
-impl ReplicaConfig {
+impl VnodeManagerConfig {
     /// Returns a copy with the row and event limits divided by `parts`, because all writes wait for
     /// each step of background work. Scrub steps run `per_round` times as often.
     pub(super) fn in_parts(&self, parts: u32, per_round: u32) -> Self {
@@ -73,7 +73,7 @@ impl ReplicaConfig {
     }
 }
 
-impl Default for ReplicaConfig {
+impl Default for VnodeManagerConfig {
     fn default() -> Self {
         Self {
             shard: Shard::ONLY,

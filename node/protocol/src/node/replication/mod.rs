@@ -33,7 +33,7 @@ use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-pub use config::{HintConfig, ReplicaConfig};
+pub use config::{HintConfig, VnodeManagerConfig};
 pub(crate) use confirmation::{AnswerTo, WaitingRequest};
 pub(crate) use laggards::agree_on_lag;
 pub(crate) use pace::{Pace, Rest};
@@ -43,7 +43,7 @@ pub(crate) use stamps::Stamps;
 
 /// The parts of the vnode manager that store and send events.
 pub(crate) struct Replication<'a> {
-    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) config: &'a VnodeManagerConfig,
     pub(crate) hlc: &'a mut Stamps,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use crate::node::replication::ReplicaConfig;
+use crate::node::replication::VnodeManagerConfig;
 use common::time::Time;
 
 /// Paces transfers and background work. Without clients and without a limit, nothing waits.
@@ -102,7 +102,7 @@ impl Pace {
     }
 
     /// Returns the maximum number of rate-limited calls in flight.
-    pub(crate) fn at_a_time(&self, config: &ReplicaConfig) -> usize {
+    pub(crate) fn at_a_time(&self, config: &VnodeManagerConfig) -> usize {
         // A reply is charged on arrival, so all calls in flight must fit into one second's budget.
         (self.limit() / config.limits.message_bytes)
             .max(1)
@@ -163,7 +163,7 @@ impl Pace {
     }
 
     /// Returns how much background work one batch may do.
-    pub(crate) fn background(&self, config: &ReplicaConfig, now: Time) -> ReplicaConfig {
+    pub(crate) fn background(&self, config: &VnodeManagerConfig, now: Time) -> VnodeManagerConfig {
         config.in_parts(self.parts(now), self.parts_per_round(now))
     }
 }
@@ -182,7 +182,7 @@ const LONGEST_REST: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Pace, ReplicaConfig, Rest, Time};
+    use super::{Duration, Pace, Rest, Time, VnodeManagerConfig};
 
     const PART: usize = 10_100;
 
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn no_more_parts_are_under_way_than_the_limit_allows_in_a_second() {
         let mut pace = Pace::default();
-        let config = ReplicaConfig::default();
+        let config = VnodeManagerConfig::default();
         for (limit, parts) in [(100_000, 1), (20_000_000, 4), (u64::MAX, 8)] {
             pace.set(limit);
             assert_eq!(pace.at_a_time(&config), parts);

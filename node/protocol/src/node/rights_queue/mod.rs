@@ -19,7 +19,7 @@ use crate::base::messages::{Grant, PeerReply, Refusal};
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending, WriteError};
 use crate::node::lifecycle::Vnodes;
-use crate::node::replication::{Peers, ReplicaConfig, Replication, Stamps, log_rights};
+use crate::node::replication::{Peers, Replication, Stamps, VnodeManagerConfig, log_rights};
 use crate::vnode::core::{Command, Rejected, Vnode, Written};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
@@ -154,7 +154,7 @@ pub(crate) struct RightsHandler<'a> {
     pub(crate) queue: &'a mut RightsQueue,
     /// The requests that are refused if the batch fails.
     pub(crate) pending: &'a mut Vec<Pending>,
-    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) config: &'a VnodeManagerConfig,
     pub(crate) hlc: &'a mut Stamps,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,

@@ -1,8 +1,8 @@
 //! Shards: the equal parts into which a node divides its vnodes, to use more than one core.
 //!
-//! Each shard has a [`Replica`](crate::node::replica::Replica) of its own, and shares nothing with
-//! the others but the store. Only this node knows of its shards: a peer asks about vnodes, and the
-//! [`Dispatcher`] hands each input to the responsible vnode manager.
+//! Each shard has a [`VnodeManager`](crate::node::vnode_manager::VnodeManager) of its own, and
+//! shares nothing with the others but the store. Only this node knows of its shards: a peer asks
+//! about vnodes, and the [`Dispatcher`] hands each input to the responsible vnode manager.
 
 mod dispatcher;
 

@@ -51,7 +51,7 @@ use crate::base::messages::{
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output, Pending};
 use crate::node::lifecycle::Vnodes;
-use crate::node::replication::{Peers, ReplicaConfig, Stamps, StrongPurpose};
+use crate::node::replication::{Peers, Stamps, StrongPurpose, VnodeManagerConfig};
 use common::time::Time;
 use jobs::Origin;
 use partition::{Halt, Owner, Partition};
@@ -75,7 +75,7 @@ pub(crate) struct StrongKeys {
 pub(crate) struct StrongHandler<'a> {
     pub(crate) keys: &'a mut StrongKeys,
     pub(crate) pending: &'a mut Vec<Pending>,
-    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) config: &'a VnodeManagerConfig,
     pub(crate) hlc: &'a mut Stamps,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,

@@ -15,7 +15,9 @@ use crate::base::messages::{PeerReply, PeerRequest, Pull, Refusal, StrongCall};
 use crate::base::storage::{SourceError, Stage};
 use crate::node::batch::{Batch, Pending};
 use crate::node::lifecycle::Vnodes;
-use crate::node::replication::{Peers, Purpose, ReplicaConfig, Replication, Stamps, StrongPurpose};
+use crate::node::replication::{
+    Peers, Purpose, Replication, Stamps, StrongPurpose, VnodeManagerConfig,
+};
 use crate::vnode::core::Vnode;
 use common::time::Time;
 use crdt::{Clock, Hlc};
@@ -60,7 +62,7 @@ pub(super) struct Owner<'a, 'b> {
     pub(super) state: &'a mut Partition,
     pub(super) takeovers: &'a mut u64,
     pub(super) pending: &'a mut Vec<Pending>,
-    pub(super) config: &'a ReplicaConfig,
+    pub(super) config: &'a VnodeManagerConfig,
     pub(super) hlc: &'a mut Stamps,
     pub(super) vnodes: &'a mut Vnodes,
     pub(super) peers: &'a mut Peers,

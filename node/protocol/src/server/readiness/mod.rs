@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::statistics::Statistics;
 use crate::base::disk_space::Room;
-use crate::node::replica::LogUsage;
+use crate::node::vnode_manager::LogUsage;
 use crate::service::control::{OwnState, Standing};
 use common::health::Problem;
 use ring::NodeId;

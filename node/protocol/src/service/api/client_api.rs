@@ -120,7 +120,8 @@ impl ClientApi {
         self.reads = Some(layout);
     }
 
-    /// Takes over the archives of a vnode, from [`Output::Archives`](crate::node::replica::Output).
+    /// Takes over the archives of a vnode, from
+    /// [`Output::Archives`](crate::node::vnode_manager::Output).
     pub fn set_archives(&mut self, vnode: VnodeId, archives: Arc<Archives>) {
         self.archives.insert(vnode, archives);
     }

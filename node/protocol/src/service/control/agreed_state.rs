@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
-use crate::node::replica::{Input, StrongScope};
+use crate::node::vnode_manager::{Input, StrongScope};
 use crate::service::cluster::{BucketRecord, Changed, ClusterReply, ClusterRequest, Event, Vote};
 use crate::vnode::core::Policies;
 use common::gate::{Feature, Gate};
@@ -140,7 +140,7 @@ impl Control {
         self.announce(now.time);
     }
 
-    /// Tells the replica the format of the cluster, if that has changed.
+    /// Tells the vnode manager the format of the cluster, if that has changed.
     pub(super) fn publish_gate(&mut self) {
         let gate = self.state().map_or(Gate::CLOSED, |state| state.gate);
         if std::mem::replace(&mut self.published_gate, gate) != gate {
@@ -148,7 +148,7 @@ impl Control {
         }
     }
 
-    /// Tells the replica its policies, if they have changed.
+    /// Tells the vnode manager its policies, if they have changed.
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
             is_ring_paused: state.plan.transfers().is_paused,
@@ -170,8 +170,8 @@ impl Control {
         }
     }
 
-    /// Tells the replica which vnodes have strong keys, if that has changed. It has to know that
-    /// before it reports vnodes as filled.
+    /// Tells the vnode manager which vnodes have strong keys, if that has changed. It has to know
+    /// that before it reports vnodes as filled.
     pub(super) fn publish_strong_scope(&mut self) {
         let scope = self.state().map(|state| StrongScope {
             counts: state.buckets.strong_counts(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{LayoutJob, OwnState, Reports};
 use crate::coordinator::{Coordinator, PeerHealth};
-use crate::node::replica::Input;
+use crate::node::vnode_manager::Input;
 use crate::service::api::{ClientApi, ServingState};
 use crate::service::cluster::{ClusterReply, ClusterRequest, ClusterState};
 use crate::service::sizes::BucketSizes;
@@ -17,7 +17,7 @@ use wire::Response;
 pub enum Effect {
     /// Hand this to every shard.
     Update(Update),
-    /// Hand this to the replica.
+    /// Hand this to the vnode manager.
     Submit(Input),
     /// Replace the stored state, and call `handle_written`. The driver may skip a state if a later
     /// one is waiting.
@@ -100,14 +100,15 @@ pub enum Update {
         /// The peer's run id.
         instance: u64,
     },
-    /// A process of a peer belongs to this forming. The replicas serve no other process.
+    /// A process of a peer belongs to this forming. The vnode managers serve no other process.
     Admitted {
         /// The peer.
         peer: NodeId,
         /// The peer's run id.
         instance: u64,
     },
-    /// Whether the connections to a peer lead to such a process. The replicas call no other peer.
+    /// Whether the connections to a peer lead to such a process. The vnode managers call no other
+    /// peer.
     Confirmed(NodeId, bool),
     /// Why this node has not formed a cluster yet. `None` if it is not configured to form one.
     Obstacle(Option<String>),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   connections, gossip ──>  ┌─────────────────────────────┐ ──> Update    coordinators and APIs
-//!   requests of peers ─────> │ Exchange      agreed state  │ ──> Submit    the replica
+//!   requests of peers ─────> │ Exchange      agreed state  │ ──> Submit    the vnode manager
 //!   tasks of clients ──────> │ Gossip        who is alive  │ ──> Persist   the disk
 //!   replies, reports ──────> │ RingFollower  ring changes  │ ──> Call, Survey, Gossip    peers
 //!   finished work, time ───> └─────────────────────────────┘ ──> Reply, Respond, Describe
@@ -58,7 +58,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use thiserror::Error;
 
-use crate::node::replica::StrongScope;
+use crate::node::vnode_manager::StrongScope;
 use crate::service::cluster::{
     ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError,
 };
@@ -96,15 +96,15 @@ pub struct Control {
     ballots: Ballots,
     surveys: Surveys,
     serving: Serving,
-    /// The gate that the replica knows.
+    /// The gate that the vnode manager knows.
     published_gate: Gate,
     /// This process found no agreed state on its disk.
     has_started_empty: bool,
     /// The agreed state has this node as a voter, and names no other disk for it.
     is_disk_trusted: bool,
-    /// Those that the replica was told last.
+    /// Those that the vnode manager was told last.
     policies: Policies,
-    /// What the replica was told about strong keys.
+    /// What the vnode manager was told about strong keys.
     strong_scope: StrongScope,
     effects: VecDeque<Effect>,
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{Control, Effect, stored_state};
 use crate::base::keys::DroppedBuckets;
 use crate::mutants::mutant;
-use crate::node::replica::Input;
+use crate::node::vnode_manager::Input;
 use crate::service::cluster::{ClusterRefusal, ClusterReply, Vote};
 use common::time::{Moment, Time};
 
@@ -26,7 +26,7 @@ pub(super) struct Persistence {
     waiting: VecDeque<(u64, Promise)>,
     /// When to write the state, unless a change causes that earlier.
     write_by: Option<Time>,
-    /// The dropped buckets that the replica knows, or will when the state is written.
+    /// The dropped buckets that the vnode manager knows, or will when the state is written.
     dropped: DroppedBuckets,
 }
 
@@ -43,7 +43,7 @@ pub(super) enum Promise {
     Vote { call: u64, vote: Vote },
     /// The members hear how far this node is with a change of the ring.
     Progress,
-    /// The replica deletes the rows of these buckets. Before that, a crash could bring back a
+    /// The vnode manager deletes the rows of these buckets. Before that, a crash could bring back a
     /// bucket without its rows.
     Purge(DroppedBuckets),
 }
@@ -98,7 +98,8 @@ impl Control {
         self.emit(Effect::Persist { number, bytes });
     }
 
-    /// Tells the replica which buckets are dropped in the state that the process started with.
+    /// Tells the vnode manager which buckets are dropped in the state that the process started
+    /// with.
     pub(super) fn publish_stored_drops(&mut self) {
         let dropped = self.state().map(|state| state.buckets.dropped());
         if let Some(dropped) = dropped.filter(|dropped| !dropped.is_empty()) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Control, Effect, Standing, Update};
 use crate::mutants::mutant;
-use crate::node::replica::Input;
+use crate::node::vnode_manager::Input;
 use crate::service::cluster::{ClusterState, RingEffect, RingFollower, RingView, StepSize};
 use common::time::{Moment, Time};
 use ring::change::{Mark, Phase, Progress, Waiting};
@@ -28,9 +28,9 @@ pub(super) struct RingChanges {
     /// The last job of this node, and its layout once that is made.
     next_layout: Option<(LayoutJob, Option<Layout>)>,
     step_size: StepSize,
-    /// The replica's limit for receiving data, in bytes per second. 0 for none.
+    /// The vnode manager's limit for receiving data, in bytes per second. 0 for none.
     transfer_limit: u64,
-    /// Every n for which the replica has vnodes. Empty until it is told.
+    /// Every n for which the vnode manager has vnodes. Empty until it is told.
     counts: Vec<ReplicaCount>,
 }
 
@@ -107,7 +107,7 @@ impl Control {
         }
     }
 
-    /// Handles the replica's report that it has done the work of a phase.
+    /// Handles the vnode manager's report that it has done the work of a phase.
     pub fn handle_phase_done(&mut self, now: Moment, phase: Phase) {
         self.ring.follower.handle_done(phase);
         self.follow_ring(now);
@@ -268,8 +268,8 @@ impl Control {
         }
     }
 
-    /// Tells the replica which vnodes this node owns, and who else does. A removed node keeps its
-    /// disk as it is.
+    /// Tells the vnode manager which vnodes this node owns, and who else does. A removed node keeps
+    /// its disk as it is.
     pub(super) fn publish_topology(&mut self) {
         let ring = self.ring.used.as_ref();
         let ring = ring.filter(|ring| !ring.is_removed(self.here.node));
@@ -294,7 +294,7 @@ impl Control {
         }
     }
 
-    /// Tells the replica how fast it may receive data, if that has changed.
+    /// Tells the vnode manager how fast it may receive data, if that has changed.
     pub(super) fn publish_transfer_limit(&mut self) {
         let transfers = self.state().map(|state| state.plan.transfers());
         let limit = transfers.unwrap_or_default().bytes_per_second;

@@ -3,7 +3,7 @@
 use super::buckets::BucketTask;
 use super::surveys::Purpose;
 use super::{Control, Effect, Subject};
-use crate::node::replica::Input;
+use crate::node::vnode_manager::Input;
 use crate::service::access::Requester;
 use crate::service::api::NodeTask;
 use common::time::Moment;

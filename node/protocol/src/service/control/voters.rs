@@ -65,8 +65,8 @@ impl Control {
         })
     }
 
-    /// Tells the replica if this node has mistaken its disk for its first. An empty node cannot
-    /// tell a new cluster from a peer that has been cut off since the cluster was formed.
+    /// Tells the vnode manager if this node has mistaken its disk for its first. An empty node
+    /// cannot tell a new cluster from a peer that has been cut off since the cluster was formed.
     pub(super) fn publish_disk_loss(&mut self) {
         let Some(state) = self.state_with_ballots() else {
             return;

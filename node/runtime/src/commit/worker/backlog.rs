@@ -46,7 +46,7 @@ impl Worker {
         watch.checked = Some(now);
         watch.backlog = self.parts.store.borrow().backlog();
         self.parts
-            .replica
+            .manager
             .set_compaction_lag(watch.backlog.slows_transfers());
         let pressure = watch.backlog.pressure();
         let Backlog { files, bytes, .. } = watch.backlog;
@@ -54,7 +54,7 @@ impl Worker {
             .compaction_lag
             .store(watch.backlog.lag(), Ordering::Relaxed);
         self.shared.pressure.store(pressure, Ordering::Relaxed);
-        if !self.parts.replica.shard().is_first() {
+        if !self.parts.manager.shard().is_first() {
             return;
         }
         if pressure >= 1_000 && !watch.is_logged {

@@ -1,7 +1,7 @@
 //! How the committer handles a full disk, a failing disk and any other failed batch.
 //!
 //! ```text
-//!   once a second   free space ──> RoomGauge ──> Replica::set_room: growth is refused in time
+//!   once a second   free space ──> RoomGauge ──> VnodeManager::set_room: growth is refused in time
 //!   a failed write  ──> stalled: every write is refused, reads and pulls by other owners go on
 //!   space again, or some seconds later
 //!                   ──> one shard opens the store again and syncs it, and the vnodes of all
@@ -22,10 +22,10 @@ use super::{CHECK_EVERY, Worker};
 use crate::commit::Queued;
 use protocol::disk_space::{Room, RoomGauge};
 use protocol::messages::{PeerReply, Refusal};
-use protocol::replica::{Input, Output, WriteError};
 use protocol::storage::SourceError;
 use protocol::time::Time;
 use protocol::vnode::Rejected;
+use protocol::vnode_manager::{Input, Output, WriteError};
 use store::{FailedSyncNote, StoreError};
 use wire::Durability;
 
@@ -120,7 +120,7 @@ impl Disk {
         }
     }
 
-    /// The free space, as it limits the writes of the replica.
+    /// The free space, as it limits the writes of the vnode manager.
     fn room(&self) -> Room {
         if self.stall.is_some() {
             Room::Spent
@@ -151,7 +151,7 @@ impl Worker {
     /// any more.
     pub(super) fn check_disk(&mut self) -> Vec<Output> {
         let now = self.parts.clock.time();
-        let is_first = self.parts.replica.shard().is_first();
+        let is_first = self.parts.manager.shard().is_first();
         let Some(disk) = &mut self.disk else {
             return Vec::new();
         };
@@ -166,9 +166,9 @@ impl Worker {
             Ok(free) => {
                 disk.free = Some(free);
                 disk.gauge.handle_free(free);
-                self.parts.replica.handle_free(free);
+                self.parts.manager.handle_free(free);
                 self.parts
-                    .replica
+                    .manager
                     .set_room_for_reads(disk.gauge.has_room_for_reads(free));
                 let log_bytes = || self.parts.store.borrow().statistics().log_bytes;
                 has_room = disk.stall.is_some() && disk.gauge.allows_reopening(free, log_bytes());
@@ -199,13 +199,13 @@ impl Worker {
         outputs
     }
 
-    /// Tells the replica how much free space there is.
+    /// Tells the vnode manager how much free space there is.
     pub(super) fn show_room(&mut self) {
         if let Some(disk) = &self.disk {
             // Another shard may have found the disk full up to a second before this one measures
             // it. Once the node reports that, none of its shards may take a write.
             let reported = self.parts.statistics.latest().room;
-            self.parts.replica.set_room(disk.room().max(reported));
+            self.parts.manager.set_room(disk.room().max(reported));
         }
     }
 
@@ -280,7 +280,7 @@ impl Worker {
         }
         let outputs = self.restart_vnodes(Refusal::Storage);
         let now = self.parts.clock.time();
-        self.parts.replica.handle_committed(now, Durability::Synced);
+        self.parts.manager.handle_committed(now, Durability::Synced);
         if let Some(disk) = &mut self.disk {
             disk.stall = None;
             disk.reopened = Some(now);
@@ -318,10 +318,10 @@ impl Worker {
         let engine = store.borrow();
         self.opening = engine.opening().unwrap_or(self.opening);
         let source = &*engine;
-        let before = self.parts.replica.owned();
-        let outputs = self.parts.replica.handle_failure(refusal, source);
-        self.parts.views.replace(&self.parts.replica);
-        self.damaged |= self.parts.replica.owned() < before;
+        let before = self.parts.manager.owned();
+        let outputs = self.parts.manager.handle_failure(refusal, source);
+        self.parts.views.replace(&self.parts.manager);
+        self.damaged |= self.parts.manager.owned() < before;
         self.catching_up = true;
         self.published = None;
         outputs
@@ -353,8 +353,8 @@ pub(super) enum Stall {
 }
 
 impl Stall {
-    /// While the store is stalled, the replica refuses writes as it does on a full disk. Corrects
-    /// the reason if the disk is not full.
+    /// While the store is stalled, the vnode manager refuses writes as it does on a full disk.
+    /// Corrects the reason if the disk is not full.
     pub(super) fn explain(self, outputs: &mut [Output]) {
         if self == Self::Full {
             return;

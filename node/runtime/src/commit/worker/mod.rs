@@ -14,9 +14,9 @@ use std::time::Duration;
 use super::{CommitterParts, Queued, Shared, past_keys};
 use backlog::Watch;
 use disk::{BatchError, Disk};
-use protocol::replica::{Commit, Input, Output, Past};
 use protocol::storage::Table;
 use protocol::time::Time;
+use protocol::vnode_manager::{Commit, Input, Output, Past};
 use queue::Queue;
 use store::{Engine, StoreError};
 use wire::Durability;
@@ -91,7 +91,7 @@ impl Worker {
         self.check_backlog();
         outputs.extend(self.check_sync());
         let now = self.parts.clock.time();
-        let next_tick = self.parts.replica.poll_timeout();
+        let next_tick = self.parts.manager.poll_timeout();
         let tick = next_tick.filter(|time| *time <= now).map(|_| Input::Tick);
         let committed = self.commit(tick);
         outputs.extend(committed.unwrap_or_else(|error| self.recover(error)));
@@ -136,7 +136,7 @@ impl Worker {
         }
         let timeouts = [
             self.queue.poll_timeout(now),
-            self.parts.replica.poll_timeout(),
+            self.parts.manager.poll_timeout(),
             self.disk.as_ref().and_then(Disk::next_check),
             self.watch.next_check(),
             self.syncer.next_check(),
@@ -195,15 +195,15 @@ impl Worker {
         self.count_known(&inputs);
         self.show_room();
         let now = self.parts.clock.own();
-        let expired = self.parts.replica.expired();
-        let handled = self.parts.replica.handle_batch(now, inputs, engine);
-        let expired = self.parts.replica.expired() - expired;
+        let expired = self.parts.manager.expired();
+        let handled = self.parts.manager.handle_batch(now, inputs, engine);
+        let expired = self.parts.manager.expired() - expired;
         self.parts.metrics.expired_requests.inc_by(expired);
         self.log_read_error();
-        if self.parts.replica.shard().is_first() {
-            let ahead_ms = self.parts.replica.wall_ahead_ms();
+        if self.parts.manager.shard().is_first() {
+            let ahead_ms = self.parts.manager.wall_ahead_ms();
             self.parts.clock.correct(now, ahead_ms);
-            self.parts.clock.confirm(self.parts.replica.certainty());
+            self.parts.clock.confirm(self.parts.manager.certainty());
         }
         let mut commit = handled.map_err(|error| BatchError::Read { error, reshapes })?;
         let stall = self.disk.as_ref().and_then(Disk::stall);
@@ -216,7 +216,7 @@ impl Worker {
             .map_err(|error| BatchError::Write { error, reshapes })?;
         self.succeed(count, &commit);
         if commit.sync && stall.is_some() {
-            self.parts.replica.handle_sync(false);
+            self.parts.manager.handle_sync(false);
         } else if commit.sync {
             self.syncer.begin(self.parts.clock.time());
         }
@@ -238,15 +238,15 @@ impl Worker {
         }
     }
 
-    /// Tells the replica how a background sync has ended. If another shard has reopened the
+    /// Tells the vnode manager how a background sync has ended. If another shard has reopened the
     /// store meanwhile, what was written before may not be there.
     fn finish_sync(&mut self, result: &Result<(), StoreError>) {
         let is_same = self.parts.store.borrow().opening() == Some(self.opening);
-        self.parts.replica.handle_sync(result.is_ok() && is_same);
+        self.parts.manager.handle_sync(result.is_ok() && is_same);
     }
 
     fn log_read_error(&mut self) {
-        if let Some(reason) = self.parts.replica.take_read_error() {
+        if let Some(reason) = self.parts.manager.take_read_error() {
             tracing::error!(
                 reason,
                 "stored data could not be read: requests for it are refused, and the read is tried \
@@ -257,7 +257,7 @@ impl Worker {
 
     fn succeed(&mut self, inputs: usize, commit: &Commit) {
         let now = self.parts.clock.time();
-        self.parts.replica.handle_committed(now, commit.barrier);
+        self.parts.manager.handle_committed(now, commit.barrier);
         self.queue.handle_committed(now);
         self.release_topology();
         self.refresh_views();
@@ -275,10 +275,10 @@ impl Worker {
     }
 
     fn write(&mut self, engine: &dyn Engine, commit: &mut Commit) -> Result<(), StoreError> {
-        let CommitterParts { views, replica, .. } = &self.parts;
+        let CommitterParts { views, manager, .. } = &self.parts;
         if !commit.changes.is_empty() {
-            let Past { stamp, passed_ms } = replica.past();
-            let [stamp_key, passed_key] = past_keys(replica.shard());
+            let Past { stamp, passed_ms } = manager.past();
+            let [stamp_key, passed_key] = past_keys(manager.shard());
             let changes = &mut commit.changes;
             changes.put(Table::Meta, stamp_key, stamp.to_bits().to_be_bytes());
             // An earlier time has certainly passed too, so most batches can leave it as it is.
@@ -291,7 +291,7 @@ impl Worker {
             engine.write(&commit.changes)?;
             views.count_batch();
         }
-        for vnode in commit.touched.iter().filter_map(|&id| replica.vnode(id)) {
+        for vnode in commit.touched.iter().filter_map(|&id| manager.vnode(id)) {
             views.publish(vnode);
             self.catching_up |= vnode.is_catching_up();
         }
@@ -303,7 +303,7 @@ impl Worker {
         if self.catching_up {
             let views = &self.parts.views;
             let refresh = |still, vnode| views.refresh(vnode) | still;
-            self.catching_up = self.parts.replica.vnodes().fold(false, refresh);
+            self.catching_up = self.parts.manager.vnodes().fold(false, refresh);
             if !self.catching_up {
                 // `status` must not call a node degraded whose change of the ring has ended.
                 self.published = None;

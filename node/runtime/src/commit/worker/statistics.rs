@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::Worker;
 use protocol::keys::dots_of_event_keys;
 use protocol::messages::PeerReply;
-use protocol::replica::{Commit, Input};
 use protocol::server::Statistics;
 use protocol::storage::Table;
+use protocol::vnode_manager::{Commit, Input};
 
 impl Worker {
     /// Counts pulled events that were already here. The count should stay near zero, or pulls are
@@ -18,7 +18,7 @@ impl Worker {
                 reply: Some(PeerReply::Pulled(pulled)),
                 ..
             } = input
-                && let Some(vnode) = self.parts.replica.vnode(pulled.vnode)
+                && let Some(vnode) = self.parts.manager.vnode(pulled.vnode)
             {
                 let dots = pulled.bundle.events.iter().map(|event| event.dot);
                 let known = dots.filter(|&dot| vnode.clock().contains(dot)).count();
@@ -41,11 +41,11 @@ impl Worker {
     /// Publishes statistics about once a second, and more often while some vnode is catching up.
     pub(in crate::commit) fn publish_statistics(&mut self) {
         let now = self.parts.clock.time();
-        let shard = self.parts.replica.shard().index();
+        let shard = self.parts.manager.shard().index();
         let shown = self.parts.statistics.of_shard(shard);
         let is_starting =
             shown.vnodes == 0 || (!shown.peers_ahead.is_empty() && now.since_start() < USUAL_START);
-        let every = if shown.vnodes == 0 && self.parts.replica.vnodes().next().is_some() {
+        let every = if shown.vnodes == 0 && self.parts.manager.vnodes().next().is_some() {
             // The node is not ready until they are shown, and this thread may sleep for long now.
             Duration::ZERO
         } else if shown.catching_up > 0 || shown.recovering_votes > 0 || is_starting {
@@ -73,7 +73,7 @@ impl Worker {
             unsorted_bytes: backlog.bytes,
             pressure: backlog.pressure(),
             failure: self.failure.clone(),
-            ..Statistics::of(now, &self.parts.replica)
+            ..Statistics::of(now, &self.parts.manager)
         };
         if let Some(disk) = &self.disk {
             statistics.room = disk.shown_room();

@@ -11,8 +11,8 @@
 mod clients;
 mod peers;
 mod record;
-mod replicas;
 mod tracer;
+mod vnode_managers;
 
 use std::sync::Arc;
 
@@ -34,9 +34,9 @@ use protocol::control::Update;
 use protocol::server::{Effect, Notice, Server};
 use protocol::shards::{Dispatcher, Shard};
 use protocol::vnode::Limits;
-use replicas::Probes;
 use ring::NodeId;
 pub(crate) use tracer::Tracer;
+use vnode_managers::Probes;
 
 /// An effect of a node's server.
 pub(crate) type ServerEffect = Effect<Box<ClientCall>, PeerReplyTo>;

@@ -10,7 +10,7 @@ use super::cluster_state::{HERE, STAMP, admin, first_state, run_task};
 use protocol::access::Requester;
 use protocol::api::{Accepted, ClientApi, ServingState, encode_response};
 use protocol::cluster::BucketProperties;
-use protocol::replica::ReplicaConfig;
+use protocol::vnode_manager::VnodeManagerConfig;
 use ring::ReplicaCount;
 pub use seeds::seeds;
 use simulator::step_cluster::StepCluster;
@@ -86,7 +86,7 @@ impl Server {
         api.set_state(ServingState::Serving);
         let ring = state.ring.expect("the cluster has a ring");
         let ring = ring.ring(state.cluster, ring.newest().id());
-        let cluster = StepCluster::with_strong_keys(3, ring, ReplicaConfig::default());
+        let cluster = StepCluster::with_strong_keys(3, ring, VnodeManagerConfig::default());
         Self { api, cluster }
     }
 

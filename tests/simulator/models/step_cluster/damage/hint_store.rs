@@ -10,9 +10,9 @@ use crdt::dots::DotSet;
 use crdt::{Clock, Dot};
 use protocol::messages::{Kept, PeerReply, PeerRequest, Pull, Refusal};
 use protocol::repair::hints::HintConfig;
-use protocol::replica::WriteError;
 use protocol::storage::{KeyRange, Source, Table, WriteBatch};
 use protocol::vnode::Action;
+use protocol::vnode_manager::WriteError;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, StoredEntry, command};
 use store::{Engine, MemoryEngine};
@@ -29,7 +29,7 @@ fn damaged_hints_affect_neither_batches_nor_other_hints() {
     cluster.cut_link(second, third);
     cluster.advance(10);
     assert!(!cluster.has_seen(third, dot));
-    let hints = cluster.replica(stand_in).hints();
+    let hints = cluster.manager(stand_in).hints();
     assert!(hints.is_empty() && hints.damaged().count() == 1);
     assert_eq!(
         stored(cluster.engine(stand_in)),
@@ -59,7 +59,7 @@ fn a_write_to_damaged_hints_is_refused_and_fails_no_batch() {
     let changes = cluster.write(first, 2, put());
     let reply = cluster.ask(first, stand_in, PeerRequest::Keep(Kept::Changes(changes)));
     assert_eq!(reply, Some(PeerReply::Refused(Refusal::Storage)));
-    assert_eq!(cluster.replica(stand_in).hints().damaged().count(), 1);
+    assert_eq!(cluster.manager(stand_in).hints().damaged().count(), 1);
     assert_eq!(cluster.failures(), 0);
 }
 
@@ -73,7 +73,7 @@ fn hints_are_delivered_after_a_temporary_read_error() {
     cluster.engine(stand_in).heal();
     cluster.advance(5);
     assert!(cluster.has_seen(third, dot));
-    assert!(cluster.replica(stand_in).hints().is_empty());
+    assert!(cluster.manager(stand_in).hints().is_empty());
     assert_eq!(cluster.failures(), 0);
 }
 
@@ -152,7 +152,7 @@ fn a_write_that_finds_an_unreadable_hint_makes_the_hints_unavailable_only_tempor
     cluster.heal();
     cluster.advance(5);
     assert!(cluster.has_seen(third, dot));
-    assert!(cluster.replica(stand_in).hints().is_empty());
+    assert!(cluster.manager(stand_in).hints().is_empty());
     assert_eq!(cluster.failures(), 0);
 }
 
@@ -166,14 +166,14 @@ fn a_restarted_node_finds_its_hints_when_they_become_readable() {
         .engine(stand_in)
         .spoil(Table::Hints, &[0], &[u8::MAX]);
     cluster.restart(stand_in);
-    assert!(cluster.replica(stand_in).hints().list_error().is_some());
+    assert!(cluster.manager(stand_in).hints().list_error().is_some());
     let changes = cluster.write(first, 2, put());
     let keep = PeerRequest::Keep(Kept::Changes(changes));
     let reply = cluster.ask(first, stand_in, keep);
     assert_eq!(reply, Some(PeerReply::Refused(Refusal::Storage)));
     cluster.engine(stand_in).heal();
     cluster.advance(1);
-    assert_eq!(cluster.replica(stand_in).hints().list_error(), None);
+    assert_eq!(cluster.manager(stand_in).hints().list_error(), None);
     assert!(cluster.has_hint(stand_in, dot));
     cluster.heal();
     cluster.advance(5);
@@ -190,16 +190,16 @@ fn a_restarted_node_finds_its_hints_after_a_long_read_error() {
         .spoil(Table::Hints, &[0], &[u8::MAX]);
     cluster.restart(stand_in);
     cluster.advance(300);
-    assert!(cluster.replica(stand_in).hints().list_error().is_some());
+    assert!(cluster.manager(stand_in).hints().list_error().is_some());
     cluster.engine(stand_in).heal();
     cluster.advance(65);
-    assert_eq!(cluster.replica(stand_in).hints().list_error(), None);
+    assert_eq!(cluster.manager(stand_in).hints().list_error(), None);
     assert!(cluster.has_hint(stand_in, dot) && !cluster.has_seen(third, dot));
 }
 
 /// Returns how many hint stores are unavailable: damaged ones, and unreadable ones.
 fn unavailable(cluster: &StepCluster, node: NodeId) -> (usize, usize) {
-    let hints = cluster.replica(node).hints();
+    let hints = cluster.manager(node).hints();
     (hints.damaged().count(), hints.unreadable().count())
 }
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::NODES;
-use protocol::replica::{ReplicaConfig, ScrubCounts};
 use protocol::storage::Table;
+use protocol::vnode_manager::{ScrubCounts, VnodeManagerConfig};
 use simulator::step_cluster::StepCluster;
 
 #[test]
@@ -18,14 +18,14 @@ fn a_row_that_one_owner_lost_is_restored() {
     assert_eq!(restored(&cluster), [1, 0, 0]);
     assert_eq!(alarms(&cluster), [0, 0, 0]);
     cluster.advance(10);
-    let agreed = NODES.map(|node| cluster.replica(node).agreed(cluster.vnode()));
+    let agreed = NODES.map(|node| cluster.manager(node).agreed(cluster.vnode()));
     assert!(agreed.iter().all(Option::is_some));
 }
 
 /// The message limit is so small that each answer contains one row.
 #[test]
 fn a_lost_row_is_restored_even_if_a_message_holds_only_one_row() {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.message_bytes = 1;
     let mut cluster = StepCluster::with_rows(3, 3, config, 100);
     cluster.advance(2);
@@ -44,18 +44,18 @@ fn a_row_that_two_of_three_owners_lost_raises_an_alarm_and_is_not_changed() {
     for node in [NODES[0], NODES[1]] {
         cluster.store(node, Table::Data, &whole[4].0, None);
     }
-    let agreed = cluster.replica(NODES[0]).agreed(cluster.vnode());
+    let agreed = cluster.manager(NODES[0]).agreed(cluster.vnode());
     cluster.advance(20);
     assert_eq!(restored(&cluster), [0, 0, 0]);
     assert!(alarms(&cluster).iter().all(|&alarms| alarms > 0));
     assert_eq!(cluster.rows(NODES[0]).len() + 1, whole.len());
     assert_eq!(cluster.rows(NODES[2]), whole);
-    assert_eq!(cluster.replica(NODES[0]).agreed(cluster.vnode()), agreed);
+    assert_eq!(cluster.manager(NODES[0]).agreed(cluster.vnode()), agreed);
 }
 
 #[test]
 fn with_only_two_owners_a_scrub_changes_nothing() {
-    let mut cluster = StepCluster::new(2, 2, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(2, 2, VnodeManagerConfig::default());
     let owners: [_; 2] = cluster.nodes();
     for key in 0..10 {
         assert_eq!(cluster.put(owners[0], &format!("k{key}")), Ok(()));
@@ -67,24 +67,24 @@ fn with_only_two_owners_a_scrub_changes_nothing() {
     cluster.advance(20);
     assert_eq!(cluster.rows(owners[0]).len(), 9);
     assert_eq!(cluster.rows(owners[1]), whole);
-    assert!(cluster.replica(owners[0]).scrub_counts().alarms > 0);
+    assert!(cluster.manager(owners[0]).scrub_counts().alarms > 0);
 }
 
 #[test]
 fn finding_one_lost_row_among_a_hundred_thousand_takes_a_few_kilobytes() {
-    let config = ReplicaConfig {
+    let config = VnodeManagerConfig {
         scrub_rows: 32_768,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     let mut cluster = StepCluster::with_rows(3, 3, config, crate::step_cluster::rows());
     cluster.advance(2);
     let whole = cluster.rows(NODES[0]);
     cluster.store(NODES[0], Table::Data, &whole[54_321].0, None);
     cluster.take_bytes();
-    let walked = cluster.replica(NODES[0]).scrub_counts().walked;
+    let walked = cluster.manager(NODES[0]).scrub_counts().walked;
     while restored(&cluster) != [1, 0, 0] {
         cluster.advance_only(NODES[0], 1);
-        assert!(cluster.replica(NODES[0]).scrub_counts().walked < walked + 3);
+        assert!(cluster.manager(NODES[0]).scrub_counts().walked < walked + 3);
     }
     assert_eq!(cluster.rows(NODES[0]), whole);
     let bytes = cluster.take_bytes();
@@ -95,10 +95,10 @@ fn finding_one_lost_row_among_a_hundred_thousand_takes_a_few_kilobytes() {
 #[test]
 fn a_requested_scrub_starts_immediately() {
     let day = Duration::from_secs(86_400);
-    let config = ReplicaConfig {
+    let config = VnodeManagerConfig {
         scrub_every: day,
         scrub_rows: 4,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     let mut cluster = StepCluster::with_rows(3, 3, config, 100);
     cluster.advance(2);
@@ -113,7 +113,7 @@ fn a_requested_scrub_starts_immediately() {
     assert_eq!(restored(&cluster), [1, 0, 0]);
     assert_eq!(counts(&cluster).map(|counts| counts.walked), [1, 0, 0]);
     // The first pass found a difference, so only the next one reports agreement.
-    let agreed = |cluster: &StepCluster| cluster.replica(NODES[0]).agreed(cluster.vnode());
+    let agreed = |cluster: &StepCluster| cluster.manager(NODES[0]).agreed(cluster.vnode());
     assert_eq!(agreed(&cluster), None);
     cluster.scrub(NODES[0]);
     cluster.advance(100);
@@ -130,5 +130,5 @@ fn alarms(cluster: &StepCluster) -> [u64; 3] {
 }
 
 fn counts(cluster: &StepCluster) -> [ScrubCounts; 3] {
-    NODES.map(|node| cluster.replica(node).scrub_counts())
+    NODES.map(|node| cluster.manager(node).scrub_counts())
 }

@@ -41,7 +41,7 @@ fn a_vnode_damaged_before_it_has_sent_such_rows_is_restored_from_other_owners() 
     cluster.damage(NODES[0], "k3");
     assert_eq!(cluster.read(NODES[0], "k3"), Err(Refusal::Storage));
     cluster.advance(30);
-    assert_eq!(cluster.replica(NODES[0]).quarantined().count(), 0);
+    assert_eq!(cluster.manager(NODES[0]).quarantined().count(), 0);
     assert_eq!(cluster.rows(NODES[0]), cluster.rows(NODES[1]));
     assert_eq!(cluster.clock(NODES[0]), cluster.clock(NODES[1]));
 }
@@ -53,7 +53,7 @@ fn the_missing_causes_of_a_damaged_vnode_are_deleted_with_its_rows() {
     cluster.damage(NODES[0], "k3");
     assert_eq!(cluster.read(NODES[0], "k3"), Err(Refusal::Storage));
     cluster.advance(30);
-    assert_eq!(cluster.replica(NODES[0]).quarantined().count(), 0);
+    assert_eq!(cluster.manager(NODES[0]).quarantined().count(), 0);
     for node in NODES {
         assert_eq!(cluster.clock(node), before, "a vnode has taken a dot");
     }

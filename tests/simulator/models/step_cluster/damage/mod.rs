@@ -10,8 +10,8 @@ mod unreadable_vnodes;
 
 use protocol::keys::checkpoint_key;
 use protocol::messages::Refusal;
-use protocol::replica::{Quarantine, ReplicaConfig, WriteError};
 use protocol::storage::Table;
+use protocol::vnode_manager::{Quarantine, VnodeManagerConfig, WriteError};
 use ring::NodeId;
 use simulator::step_cluster::StepCluster;
 
@@ -44,7 +44,7 @@ fn damage_is_found_without_a_read_request() {
     let mut cluster = filled();
     cluster.damage(NODES[1], "k0");
     cluster.advance(10);
-    assert_eq!(cluster.replica(NODES[1]).quarantines(), 1);
+    assert_eq!(cluster.manager(NODES[1]).quarantines(), 1);
     assert_eq!(quarantined(&cluster), [None, None, None]);
     assert_eq!(cluster.rows(NODES[1]), cluster.rows(NODES[2]));
 }
@@ -98,7 +98,7 @@ fn damaged_data_that_may_be_the_only_copy_is_kept_until_every_owner_has_answered
 
 #[test]
 fn the_only_copy_of_damaged_data_is_never_deleted() {
-    let mut cluster = StepCluster::new(1, 1, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(1, 1, VnodeManagerConfig::default());
     let owner = cluster.nodes::<1>()[0];
     assert_eq!(cluster.put(owner, "k"), Ok(()));
     cluster.damage(owner, "k");
@@ -139,7 +139,7 @@ fn a_damaged_checkpoint_quarantines_one_vnode_but_does_not_stop_the_node() {
 
 /// Returns three owners of the same ten keys, whose dotlogs are already trimmed.
 fn filled() -> StepCluster {
-    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     for key in 0..10 {
         assert_eq!(cluster.put(NODES[key % 3], &format!("k{key}")), Ok(()));
     }
@@ -150,7 +150,7 @@ fn filled() -> StepCluster {
 /// Returns the quarantined vnode of each node, if it has one.
 fn quarantined(cluster: &StepCluster) -> [Option<Quarantine>; 3] {
     NODES.map(|node| {
-        let damaged = cluster.replica(node).quarantined().next();
+        let damaged = cluster.manager(node).quarantined().next();
         damaged.map(|(_, damaged)| damaged.clone())
     })
 }

@@ -43,7 +43,7 @@ fn two_damaged_owners_wait_for_each_other_until_one_disk_is_replaced() {
     // The third owner lacks a write of the two, and damaged owners do not answer.
     for (node, other) in [(NODES[0], NODES[1]), (NODES[1], NODES[0])] {
         let (_, kept) = cluster
-            .replica(node)
+            .manager(node)
             .quarantined()
             .next()
             .expect("the vnode is quarantined");
@@ -54,7 +54,7 @@ fn two_damaged_owners_wait_for_each_other_until_one_disk_is_replaced() {
     cluster.replace_disk(NODES[0]);
     cluster.advance(20);
     for node in NODES {
-        assert_eq!(cluster.replica(node).quarantined().count(), 0);
+        assert_eq!(cluster.manager(node).quarantined().count(), 0);
         assert_eq!(cluster.rows(node), cluster.rows(NODES[2]));
     }
 }
@@ -79,13 +79,13 @@ fn check_is_found(cluster: &mut StepCluster, table: Table, key: &[u8], damaged: 
     cluster.store(NODES[0], table, key, Some(damaged));
     cluster.advance(5);
     assert_eq!(
-        (cluster.failures(), cluster.replica(NODES[0]).quarantines()),
+        (cluster.failures(), cluster.manager(NODES[0]).quarantines()),
         (1, 1)
     );
     cluster.heal();
     cluster.advance(20);
     for node in NODES {
-        assert_eq!(cluster.replica(node).quarantined().count(), 0);
+        assert_eq!(cluster.manager(node).quarantined().count(), 0);
         assert_eq!(cluster.rows(node), cluster.rows(NODES[2]));
     }
 }

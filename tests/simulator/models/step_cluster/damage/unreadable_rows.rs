@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 
 use super::NODES;
 use protocol::messages::Refusal;
-use protocol::replica::ReplicaConfig;
 use protocol::storage::{KeyRange, Source, Table};
 use protocol::vnode::Vnode;
+use protocol::vnode_manager::VnodeManagerConfig;
 use simulator::step_cluster::StepCluster;
 
 #[test]
@@ -14,16 +14,16 @@ fn a_temporary_read_error_fails_no_batch_and_quarantines_no_vnode() {
     let mut cluster = unreadable();
     cluster.advance(5);
     assert_eq!(
-        (cluster.failures(), cluster.replica(NODES[1]).quarantines()),
+        (cluster.failures(), cluster.manager(NODES[1]).quarantines()),
         (0, 0)
     );
     cluster.engine(NODES[1]).heal();
     cluster.advance(30);
     assert_eq!(
-        (cluster.failures(), cluster.replica(NODES[1]).quarantines()),
+        (cluster.failures(), cluster.manager(NODES[1]).quarantines()),
         (0, 0)
     );
-    let agreed = NODES.map(|node| cluster.replica(node).agreed(cluster.vnode()));
+    let agreed = NODES.map(|node| cluster.manager(node).agreed(cluster.vnode()));
     assert!(agreed.iter().all(Option::is_some));
 }
 
@@ -33,14 +33,14 @@ fn a_permanent_read_error_quarantines_the_vnode_after_one_failed_batch() {
     let mut cluster = unreadable();
     cluster.advance(120);
     assert_eq!(
-        (cluster.failures(), cluster.replica(NODES[1]).quarantines()),
+        (cluster.failures(), cluster.manager(NODES[1]).quarantines()),
         (1, 1)
     );
     let [others @ .., damaged] = [NODES[0], NODES[2], NODES[1]];
     for node in others {
-        assert_eq!(cluster.replica(node).quarantined().count(), 0);
+        assert_eq!(cluster.manager(node).quarantined().count(), 0);
     }
-    let damaged = cluster.replica(damaged).quarantined().next();
+    let damaged = cluster.manager(damaged).quarantined().next();
     let (_, damaged) = damaged.expect("an unreadable vnode cannot be emptied");
     assert!(
         damaged.stuck().is_some(),
@@ -50,7 +50,7 @@ fn a_permanent_read_error_quarantines_the_vnode_after_one_failed_batch() {
     cluster.engine(NODES[1]).heal();
     cluster.restart(NODES[1]);
     cluster.advance(10);
-    assert_eq!(cluster.replica(NODES[1]).quarantined().count(), 0);
+    assert_eq!(cluster.manager(NODES[1]).quarantined().count(), 0);
     assert_eq!(cluster.rows(NODES[1]), cluster.rows(NODES[0]));
     assert_eq!(cluster.failures(), 1);
 }
@@ -64,7 +64,7 @@ fn a_temporary_read_error_does_not_count_as_damage_however_often_it_occurs() {
     let before = logged(&cluster);
     cluster.advance_in_steps(40, 20);
     assert_eq!(
-        (cluster.failures(), cluster.replica(NODES[1]).quarantines()),
+        (cluster.failures(), cluster.manager(NODES[1]).quarantines()),
         (0, 0)
     );
     let trimmed = before - logged(&cluster);
@@ -76,18 +76,18 @@ fn a_temporary_read_error_does_not_count_as_damage_however_often_it_occurs() {
     cluster.advance(30);
     assert!(cluster.read(NODES[1], "k5").is_ok());
     assert_eq!(
-        (cluster.failures(), cluster.replica(NODES[1]).quarantines()),
+        (cluster.failures(), cluster.manager(NODES[1]).quarantines()),
         (0, 0)
     );
 }
 
 #[test]
 fn occasional_read_errors_of_one_vnode_do_not_stop_the_scrub_pass_of_others() {
-    let config = ReplicaConfig {
+    let config = VnodeManagerConfig {
         verify_rows: 1,
         // Nothing else reads the rows.
         scrub_rows: 0,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     let mut cluster = StepCluster::new(5, 3, config);
     let [owner, _, _, _, _] = cluster.nodes();
@@ -97,7 +97,7 @@ fn occasional_read_errors_of_one_vnode_do_not_stop_the_scrub_pass_of_others() {
     cluster.advance(10);
     cluster.damage(owner, "k9");
     let other = {
-        let mut vnodes = cluster.replica(owner).vnodes().map(Vnode::id);
+        let mut vnodes = cluster.manager(owner).vnodes().map(Vnode::id);
         let other = vnodes.find(|id| *id != cluster.vnode());
         other.expect("the node owns other vnodes")
     };
@@ -106,14 +106,14 @@ fn occasional_read_errors_of_one_vnode_do_not_stop_the_scrub_pass_of_others() {
         cluster.advance(1);
     }
     assert_eq!(
-        (cluster.failures(), cluster.replica(owner).quarantines()),
+        (cluster.failures(), cluster.manager(owner).quarantines()),
         (1, 1)
     );
 }
 
 /// Returns three owners with many events to trim, one in each step.
 fn trimming() -> StepCluster {
-    let mut config = ReplicaConfig::default();
+    let mut config = VnodeManagerConfig::default();
     config.limits.events_per_trim = 1;
     config.limits.events_per_range = u64::MAX;
     let mut cluster = StepCluster::new(3, 3, config);

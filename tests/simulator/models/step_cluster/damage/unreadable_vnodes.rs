@@ -10,9 +10,9 @@ use crdt::{Actor, Context, OpId};
 use protocol::keys::{checkpoint_key, vnode_end, vnode_prefix};
 use protocol::messages::Refusal;
 use protocol::repair::hints::HintConfig;
-use protocol::replica::{ReplicaConfig, WriteError};
 use protocol::storage::Table;
 use protocol::vnode::{Action, Command};
+use protocol::vnode_manager::{VnodeManagerConfig, WriteError};
 use ring::{NodeId, VnodeId};
 use simulator::step_cluster::StepCluster;
 
@@ -81,7 +81,7 @@ fn a_vnode_recovers_after_a_temporary_read_error_in_its_dotlog() {
     cluster.advance(8);
     assert_eq!(cluster.put(first, "k6"), REFUSED, "the vnode was recovered");
     let unreadable: Vec<VnodeId> = cluster
-        .replica(first)
+        .manager(first)
         .unreadable()
         .map(|(id, _)| id)
         .collect();
@@ -92,7 +92,7 @@ fn a_vnode_recovers_after_a_temporary_read_error_in_its_dotlog() {
     );
     cluster.engine(first).heal();
     cluster.advance(10);
-    assert_eq!(cluster.replica(first).unreadable().count(), 0);
+    assert_eq!(cluster.manager(first).unreadable().count(), 0);
     assert_eq!(cluster.put(first, "k6"), Ok(()));
     cluster.advance(10);
     check_equal(&cluster);
@@ -146,7 +146,7 @@ fn a_permanent_read_error_in_a_checkpoint_quarantines_a_vnode_that_was_in_use() 
     make_unreadable(&cluster, first, Table::Meta, &key);
     cluster.advance(5);
     let unreadable: Vec<VnodeId> = cluster
-        .replica(first)
+        .manager(first)
         .unreadable()
         .map(|(id, _)| id)
         .collect();
@@ -164,10 +164,10 @@ fn a_permanent_read_error_in_a_checkpoint_quarantines_a_vnode_that_was_in_use() 
 
 #[test]
 fn a_vnode_with_repeated_read_errors_restarts_less_and_less_often() {
-    let config = ReplicaConfig {
+    let config = VnodeManagerConfig {
         // Without a scrub pass the vnode is never quarantined.
         verify_rows: 0,
-        ..ReplicaConfig::default()
+        ..VnodeManagerConfig::default()
     };
     let mut cluster = StepCluster::new(5, 3, config);
     let [first, _, _, _, _] = cluster.nodes();
@@ -177,7 +177,7 @@ fn a_vnode_with_repeated_read_errors_restarts_less_and_less_often() {
     let mut actors = BTreeSet::new();
     for _ in 0..240 {
         assert_eq!(cluster.put(first, "k5"), REFUSED);
-        let vnode = cluster.replica(first).vnode(cluster.vnode());
+        let vnode = cluster.manager(first).vnode(cluster.vnode());
         actors.extend(vnode.map(|vnode| vnode.actor()));
         cluster.advance_in_steps(1, 500);
     }
@@ -201,15 +201,15 @@ fn a_node_starts_without_a_vnode_whose_checkpoint_is_unreadable() {
     let (mut cluster, first) = filled();
     let key = checkpoint_key(cluster.vnode());
     make_unreadable(&cluster, first, Table::Meta, &key);
-    let owned = cluster.replica(first).vnodes().count();
+    let owned = cluster.manager(first).vnodes().count();
     cluster.restart(first);
     cluster.advance(120);
-    assert_eq!(cluster.replica(first).vnodes().count(), owned - 1);
+    assert_eq!(cluster.manager(first).vnodes().count(), owned - 1);
     assert_eq!(cluster.read(first, "k6"), Err(Refusal::Storage));
     cluster.engine(first).heal();
     // The node retries about once a minute by now.
     cluster.advance(70);
-    assert_eq!(cluster.replica(first).vnodes().count(), owned);
+    assert_eq!(cluster.manager(first).vnodes().count(), owned);
     assert!(cluster.read(first, "k6").is_ok());
     check_equal(&cluster);
     assert_eq!(failures(&cluster, first), (0, 0));
@@ -281,7 +281,7 @@ fn make_table_unreadable(cluster: &StepCluster, node: NodeId, table: Table) {
 
 /// Returns the actor of each vnode of a node. It changes when a vnode restarts.
 fn actors(cluster: &StepCluster, node: NodeId) -> Vec<(VnodeId, Actor)> {
-    let vnodes = cluster.replica(node).vnodes();
+    let vnodes = cluster.manager(node).vnodes();
     vnodes.map(|vnode| (vnode.id(), vnode.actor())).collect()
 }
 
@@ -294,7 +294,7 @@ fn others(mut actors: Vec<(VnodeId, Actor)>, cluster: &StepCluster) -> Vec<(Vnod
 /// Returns the number of failed batches at all nodes, and how many vnodes this node has
 /// quarantined.
 fn failures(cluster: &StepCluster, node: NodeId) -> (usize, u64) {
-    (cluster.failures(), cluster.replica(node).quarantines())
+    (cluster.failures(), cluster.manager(node).quarantines())
 }
 
 /// Checks that all owners hold the same data.

@@ -124,7 +124,7 @@ impl Simulation {
             let mut vnodes = node
                 .process
                 .iter()
-                .flat_map(|process| process.replica.vnodes());
+                .flat_map(|process| process.manager.vnodes());
             node.disk_since > 0
                 && (now < node.disk_since + 7 * SECOND || vnodes.any(Vnode::is_catching_up))
         };

@@ -36,7 +36,7 @@ use crate::node::batch::{Batch, Output, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::repair::ring_change::RingWork;
 use crate::node::replication::{
-    Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Rest, Stamps, Unanswered,
+    Call, Pace, Peers, Purpose, Replication, Rest, Stamps, Unanswered, VnodeManagerConfig,
 };
 use crate::vnode::core::Vnode;
 use crate::vnode::owners::PeerView;
@@ -105,7 +105,7 @@ pub(crate) struct AntiEntropy<'a> {
     pub(crate) pulls: &'a mut Pulls,
     pub(crate) pace: &'a mut Pace,
     pub(crate) ring_work: &'a mut RingWork,
-    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) config: &'a VnodeManagerConfig,
     pub(crate) hlc: &'a mut Stamps,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,
@@ -460,7 +460,7 @@ impl AntiEntropy<'_> {
     /// that is merely slow gets `long_patience`, because a busy peer is especially likely to hold
     /// the only copy of some event.
     pub(crate) fn handle_no_comparison(&mut self, peer: NodeId, unanswered: Unanswered, now: Time) {
-        let ReplicaConfig {
+        let VnodeManagerConfig {
             patience,
             long_patience,
             ..

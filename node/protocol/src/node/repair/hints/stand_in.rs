@@ -8,7 +8,7 @@ use crate::node::repair::hints::Hints;
 use crate::node::repair::hints::keep::KeepResult;
 use crate::node::repair::hints::store::StoreSetup;
 use crate::node::replication::{
-    AnswerTo, HintCall, Peers, Purpose, ReplicaConfig, Replication, Stamps, WaitingRequest,
+    AnswerTo, HintCall, Peers, Purpose, Replication, Stamps, VnodeManagerConfig, WaitingRequest,
 };
 use crate::vnode::core::{Command, Written};
 use crdt::dots::DotSet;
@@ -18,7 +18,7 @@ use wire::Durability;
 /// The parts of the vnode manager that store and deliver hints.
 pub(crate) struct StandIn<'a> {
     pub(crate) hints: &'a mut Hints,
-    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) config: &'a VnodeManagerConfig,
     pub(crate) hlc: &'a mut Stamps,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,

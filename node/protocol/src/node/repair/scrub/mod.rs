@@ -31,7 +31,7 @@ use crate::base::messages::{Examine, MAX_BOUNDS, PeerReply, PeerRequest, Refusal
 use crate::base::storage::{ReadAhead, SourceError};
 use crate::node::batch::Batch;
 use crate::node::lifecycle::Vnodes;
-use crate::node::replication::{ComparisonId, Pace, Peers, Purpose, ReplicaConfig};
+use crate::node::replication::{ComparisonId, Pace, Peers, Purpose, VnodeManagerConfig};
 use crate::vnode::core::Vnode;
 use common::time::Time;
 use comparison::{Comparison, Question, Task};
@@ -80,7 +80,7 @@ impl Scrub {
     }
 
     /// Returns when to compare the next range; `None` while the other owners are being asked.
-    pub(crate) fn poll_timeout(&self, config: &ReplicaConfig, peers: &Peers) -> Option<Time> {
+    pub(crate) fn poll_timeout(&self, config: &VnodeManagerConfig, peers: &Peers) -> Option<Time> {
         let may_compare = config.scrub_rows > 0 && peers.iter().next().is_some();
         let current = self.current.as_ref();
         let is_asking = current.is_some_and(|comparison| comparison.question.is_some());
@@ -110,7 +110,7 @@ impl Scrub {
     /// for the other owners.
     fn next_question(
         &mut self,
-        config: &ReplicaConfig,
+        config: &VnodeManagerConfig,
         reachable: &BTreeSet<NodeId>,
         vnodes: &mut Vnodes,
         batch: &Batch<'_>,
@@ -177,7 +177,7 @@ impl Scrub {
 
     /// Returns the pause after this range. A failed task always gets the full pause, because
     /// differing clocks need time to converge.
-    fn pause(&self, config: &ReplicaConfig) -> Duration {
+    fn pause(&self, config: &VnodeManagerConfig) -> Duration {
         let is_urgent = |comparison: &Comparison| {
             comparison.failures == 0 && self.schedule.is_requested(comparison.id.vnode)
         };
@@ -219,7 +219,7 @@ impl Scrub {
     /// request if a difference has to be narrowed down.
     fn conclude(
         &mut self,
-        config: &ReplicaConfig,
+        config: &VnodeManagerConfig,
         vnodes: &mut Vnodes,
         batch: &mut Batch<'_>,
     ) -> Result<Option<NextRequest>, SourceError> {
@@ -264,7 +264,7 @@ impl Scrub {
         &mut self,
         id: VnodeId,
         question: &Question,
-        config: &ReplicaConfig,
+        config: &VnodeManagerConfig,
         vnodes: &mut Vnodes,
         batch: &mut Batch<'_>,
     ) -> Result<Option<Vec<Task>>, SourceError> {
@@ -307,7 +307,7 @@ fn compared<'a>(comparison: &Comparison, vnodes: &'a Vnodes) -> Option<&'a Vnode
 /// The parts of the vnode manager that compare rows with the other owners.
 pub(crate) struct Scrubber<'a> {
     pub(crate) scrub: &'a mut Scrub,
-    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) config: &'a VnodeManagerConfig,
     pub(crate) pace: &'a Pace,
     pub(crate) vnodes: &'a mut Vnodes,
     pub(crate) peers: &'a mut Peers,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::{
     Call, Control, ControlSetup, Effect, LayoutJob, Notice, OwnState, StoredState, Update,
 };
-use crate::node::replica::Input;
+use crate::node::vnode_manager::Input;
 use crate::service::access::Requester;
 use crate::service::api::{NodeReport, NodeTask, ServingState};
 use crate::service::cluster::{
@@ -59,7 +59,7 @@ struct TestNode {
     keeps_hints: bool,
     /// Its replica was told to delete rows.
     purges: bool,
-    /// The n for which its replica was told that its vnodes need not catch up.
+    /// The n for which its vnode manager was told that its vnodes need not catch up.
     new_counts: Vec<ReplicaCount>,
     noticed_losses: usize,
     /// The newest format that it reports.

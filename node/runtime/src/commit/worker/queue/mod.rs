@@ -24,8 +24,8 @@ use std::time::Duration;
 use crate::commit::Queued;
 use protocol::cost::Cost;
 use protocol::messages::{PeerReply, PeerRequest};
-use protocol::replica::Input;
 use protocol::time::Time;
+use protocol::vnode_manager::Input;
 use ring::Token;
 use wire::Durability;
 

@@ -1,10 +1,10 @@
 //! The vnode manager: the state machine that holds all vnodes of a shard, driven by the committer.
 //!
-//! The committer takes every [`Input`] that waits, calls [`Replica::handle_batch`] once, writes the
-//! returned changes as one atomic batch, raises the requested [`Commit::barrier`], calls
-//! [`Replica::handle_committed`], and only then sends the [`Output`]s. If the batch cannot be
-//! written, [`Replica::handle_failure`] returns the answers instead, and every vnode restarts from
-//! the store.
+//! The committer takes every [`Input`] that waits, calls [`VnodeManager::handle_batch`] once,
+//! writes the returned changes as one atomic batch, raises the requested [`Commit::barrier`], calls
+//! [`VnodeManager::handle_committed`], and only then sends the [`Output`]s. If the batch cannot be
+//! written, [`VnodeManager::handle_failure`] returns the answers instead, and every vnode restarts
+//! from the store.
 //!
 //! The manager owns all state and routes each input to a handler, which borrows only the fields
 //! that it needs (`handlers`).
@@ -51,15 +51,15 @@ pub use crate::base::storage::ReadAhead;
 pub use crate::node::batch::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub use crate::node::lifecycle::{Quarantine, Unreadable};
 pub use crate::node::repair::scrub::ScrubCounts;
-pub use crate::node::replication::{Past, ReplicaConfig};
+pub use crate::node::replication::{Past, VnodeManagerConfig};
 pub use crate::vnode::owners::Lag;
 pub use cap::LogUsage;
 pub use report::WatchCounts;
 
 /// Manages all vnodes of a [`Shard`](crate::node::shards::Shard).
 #[derive(Debug)]
-pub struct Replica {
-    config: ReplicaConfig,
+pub struct VnodeManager {
+    config: VnodeManagerConfig,
     hlc: Stamps,
     vnodes: Vnodes,
     peers: Peers,
@@ -94,7 +94,7 @@ pub struct Replica {
     expired: u64,
 }
 
-impl Replica {
+impl VnodeManager {
     /// Creates an empty vnode manager. [`Input::Topology`] starts the vnodes.
     ///
     /// `may_lack_writes` says that the last shutdown may have lost acknowledged writes, because the
@@ -103,7 +103,7 @@ impl Replica {
     #[must_use]
     pub fn new(
         node: NodeId,
-        config: ReplicaConfig,
+        config: VnodeManagerConfig,
         may_lack_writes: bool,
         seed: u64,
         past: Past,
@@ -147,7 +147,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store cannot be read. Nothing of the batch may be written; call
-    /// [`Replica::handle_failure`].
+    /// [`VnodeManager::handle_failure`].
     pub fn handle_batch(
         &mut self,
         now: Moment,
@@ -476,3 +476,7 @@ impl Replica {
         }
     }
 }
+
+/// The names in earlier releases.
+#[doc(hidden)]
+pub use self::{VnodeManager as Replica, VnodeManagerConfig as ReplicaConfig};

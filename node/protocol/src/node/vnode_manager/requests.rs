@@ -6,13 +6,13 @@ use crate::base::messages::{
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
-use crate::node::replica::Replica;
+use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use common::time::Time;
 use ring::NodeId;
 
-impl Replica {
+impl VnodeManager {
     /// Handles a peer's request. The answer is deferred if something must be fetched first.
     pub(super) fn handle_request(
         &mut self,

@@ -4,13 +4,13 @@ use crate::node::repair::anti_entropy::AntiEntropy;
 use crate::node::repair::hints::StandIn;
 use crate::node::repair::scrub::Scrubber;
 use crate::node::repair::surveys::Surveyor;
-use crate::node::replica::Replica;
 use crate::node::replication::Replication;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::strong::StrongHandler;
+use crate::node::vnode_manager::VnodeManager;
 use crate::node::watches::WatchHandler;
 
-impl Replica {
+impl VnodeManager {
     pub(super) fn replication(&mut self) -> Replication<'_> {
         Replication {
             config: &self.config,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::base::storage::{SourceError, WriteBatch};
 use crate::node::batch::Batch;
-use crate::node::replica::Replica;
 use crate::node::replication::{Purpose, Unanswered};
+use crate::node::vnode_manager::VnodeManager;
 use common::time::Time;
 
 /// Schedules background syncs for batches that were written without a sync.
@@ -76,8 +76,8 @@ impl Syncs {
     }
 }
 
-impl Replica {
-    /// Returns when to hand in [`Input::Tick`](crate::node::replica::Input::Tick).
+impl VnodeManager {
+    /// Returns when to hand in [`Input::Tick`](crate::node::vnode_manager::Input::Tick).
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let pulls = self.pulls.may_be_due() && self.vnodes.takes_growth();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
-use crate::node::replica::Replica;
+use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use common::time::Time;
@@ -24,7 +24,7 @@ pub struct LogUsage {
     pub cut_vnodes: u64,
 }
 
-impl Replica {
+impl VnodeManager {
     /// Returns how much of their cap the event logs take.
     #[must_use]
     pub fn log_usage(&self) -> LogUsage {

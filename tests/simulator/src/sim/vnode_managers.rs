@@ -1,24 +1,25 @@
-//! The replicas of a simulated node: one, or one for each of its shards. They are used like a
+//! The vnode managers of a simulated node: one, or one for each of its shards. They are used like a
 //! single one, and write their batches together.
 
 use protocol::disk_space::RoomGauge;
 use protocol::messages::Refusal;
 use protocol::repair::hints::Hints;
-use protocol::replica::{
-    Commit, Input, Output, Past, Quarantine, Replica, ReplicaConfig, ScrubCounts, Unreadable,
-};
 use protocol::server::Statistics;
 use protocol::shards::{Dispatcher, Shard};
 use protocol::storage::{Source, SourceError, WriteBatch};
 use protocol::time::{Moment, Time};
 use protocol::vnode::Vnode;
+use protocol::vnode_manager::{
+    Commit, Input, Output, Past, Quarantine, ScrubCounts, Unreadable, VnodeManager,
+    VnodeManagerConfig,
+};
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// All replicas of one process.
+/// All vnode managers of one process.
 #[derive(Debug)]
-pub(crate) struct Replicas {
-    shards: Vec<Replica>,
+pub(crate) struct VnodeManagers {
+    shards: Vec<VnodeManager>,
     dispatcher: Dispatcher,
     /// The shards that ask for a sync in the background with the current batch.
     asking: Vec<usize>,
@@ -26,25 +27,25 @@ pub(crate) struct Replicas {
     syncing: Vec<usize>,
 }
 
-impl Replicas {
+impl VnodeManagers {
     pub(crate) fn new(
         node: NodeId,
         shards: usize,
-        config: &ReplicaConfig,
+        config: &VnodeManagerConfig,
         has_lost_data: bool,
         seed: u64,
         past: Past,
     ) -> Self {
-        let replica = |shard: Shard| {
-            let config = ReplicaConfig {
+        let manager = |shard: Shard| {
+            let config = VnodeManagerConfig {
                 shard,
                 ..config.clone()
             };
             let seed = seed.wrapping_add(u64::try_from(shard.index()).unwrap_or(0));
-            Replica::new(node, config, has_lost_data, seed, past)
+            VnodeManager::new(node, config, has_lost_data, seed, past)
         };
         Self {
-            shards: Shard::all(shards).map(replica).collect(),
+            shards: Shard::all(shards).map(manager).collect(),
             dispatcher: Dispatcher::new(shards),
             asking: Vec::new(),
             syncing: Vec::new(),
@@ -105,8 +106,8 @@ impl Replicas {
     }
 
     pub(crate) fn handle_committed(&mut self, now: Time, barrier: Durability) {
-        for replica in &mut self.shards {
-            replica.handle_committed(now, barrier);
+        for manager in &mut self.shards {
+            manager.handle_committed(now, barrier);
         }
         let asking = std::mem::take(&mut self.asking);
         if self.syncing.is_empty() {
@@ -128,39 +129,42 @@ impl Replicas {
     pub(crate) fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.asking.clear();
-        for (shard, replica) in self.shards.iter_mut().enumerate() {
-            let answers = replica.handle_failure(refusal, source).into_iter();
+        for (shard, manager) in self.shards.iter_mut().enumerate() {
+            let answers = manager.handle_failure(refusal, source).into_iter();
             outputs.extend(answers.filter_map(|output| self.dispatcher.collect(shard, output)));
         }
         outputs
     }
 
     pub(crate) fn set_space(&mut self, free_bytes: u64, gauge: &RoomGauge) {
-        for replica in &mut self.shards {
-            replica.handle_free(free_bytes);
-            replica.set_room(gauge.room());
-            replica.set_room_for_reads(gauge.has_room_for_reads(free_bytes));
+        for manager in &mut self.shards {
+            manager.handle_free(free_bytes);
+            manager.set_room(gauge.room());
+            manager.set_room_for_reads(gauge.has_room_for_reads(free_bytes));
         }
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
-        self.shards.iter().filter_map(Replica::poll_timeout).min()
+        self.shards
+            .iter()
+            .filter_map(VnodeManager::poll_timeout)
+            .min()
     }
 
     pub(crate) fn vnode(&self, id: VnodeId) -> Option<&Vnode> {
-        self.shards.iter().find_map(|replica| replica.vnode(id))
+        self.shards.iter().find_map(|manager| manager.vnode(id))
     }
 
     pub(crate) fn vnodes(&self) -> impl Iterator<Item = &Vnode> {
-        self.shards.iter().flat_map(Replica::vnodes)
+        self.shards.iter().flat_map(VnodeManager::vnodes)
     }
 
     /// Returns the vnodes that do not vote on strong keys yet.
     pub(crate) fn recovering_votes(&self) -> impl Iterator<Item = VnodeId> {
-        self.shards.iter().flat_map(|replica| {
-            let recovering = replica
+        self.shards.iter().flat_map(|manager| {
+            let recovering = manager
                 .vnodes()
-                .filter(|vnode| replica.recovers_votes(vnode));
+                .filter(|vnode| manager.recovers_votes(vnode));
             recovering.map(Vnode::id)
         })
     }
@@ -172,57 +176,57 @@ impl Replicas {
     }
 
     pub(crate) fn owned(&self) -> usize {
-        self.shards.iter().map(Replica::owned).sum()
+        self.shards.iter().map(VnodeManager::owned).sum()
     }
 
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
-        self.shards.iter().flat_map(Replica::unreadable)
+        self.shards.iter().flat_map(VnodeManager::unreadable)
     }
 
     pub(crate) fn quarantined(&self) -> impl Iterator<Item = (VnodeId, &Quarantine)> {
-        self.shards.iter().flat_map(Replica::quarantined)
+        self.shards.iter().flat_map(VnodeManager::quarantined)
     }
 
     pub(crate) fn freed_records(&self) -> u64 {
-        self.shards.iter().map(Replica::freed_records).sum()
+        self.shards.iter().map(VnodeManager::freed_records).sum()
     }
 
     pub(crate) fn quarantines(&self) -> u64 {
-        self.shards.iter().map(Replica::quarantines).sum()
+        self.shards.iter().map(VnodeManager::quarantines).sum()
     }
 
     pub(crate) fn expired(&self) -> u64 {
-        self.shards.iter().map(Replica::expired).sum()
+        self.shards.iter().map(VnodeManager::expired).sum()
     }
 
     pub(crate) fn hints(&self) -> impl Iterator<Item = &Hints> {
-        self.shards.iter().map(Replica::hints)
+        self.shards.iter().map(VnodeManager::hints)
     }
 
     pub(crate) fn scrub_counts(&self) -> impl Iterator<Item = ScrubCounts> {
-        self.shards.iter().map(Replica::scrub_counts)
+        self.shards.iter().map(VnodeManager::scrub_counts)
     }
 
     pub(crate) fn take_read_error(&mut self) -> Option<String> {
-        let errors = self.shards.iter_mut().map(Replica::take_read_error);
+        let errors = self.shards.iter_mut().map(VnodeManager::take_read_error);
         errors.fold(None, Option::or)
     }
 
     pub(crate) fn statistics(&self, now: Time) -> Statistics {
         let mut all = Statistics::of(now, &self.shards[0]);
-        for replica in &self.shards[1..] {
-            all.add(&Statistics::of(now, replica));
+        for manager in &self.shards[1..] {
+            all.add(&Statistics::of(now, manager));
         }
         all
     }
 
-    /// Returns the replica that keeps the time of the node.
-    pub(crate) fn timekeeper(&self) -> &Replica {
+    /// Returns the vnode manager that keeps the time of the node.
+    pub(crate) fn timekeeper(&self) -> &VnodeManager {
         &self.shards[0]
     }
 
     pub(crate) fn past(&self) -> Past {
-        let pasts = self.shards.iter().map(Replica::past);
+        let pasts = self.shards.iter().map(VnodeManager::past);
         pasts.fold(Past::default(), |one, other| Past {
             stamp: one.stamp.max(other.stamp),
             passed_ms: one.passed_ms.max(other.passed_ms),

@@ -18,8 +18,8 @@ use std::time::Duration;
 use crate::base::disk_space::Allowance;
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
-use crate::node::replica::Replica;
-use crate::node::replication::{ReplicaConfig, log_rights};
+use crate::node::replication::{VnodeManagerConfig, log_rights};
+use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::{Limits, Round, Vnode};
 use common::time::Time;
 use ring::{NodeId, VnodeId};
@@ -93,7 +93,7 @@ impl Housekeeping {
     }
 }
 
-impl Replica {
+impl VnodeManager {
     /// Records the measured free disk space, and renews housekeeping's write allowance.
     pub fn handle_free(&mut self, bytes: u64) {
         self.free_bytes = bytes;
@@ -123,7 +123,7 @@ impl Replica {
 
     fn take_step(
         &mut self,
-        config: &ReplicaConfig,
+        config: &VnodeManagerConfig,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let now = batch.now.time;

@@ -3,12 +3,12 @@
 use crate::base::messages::{PeerReply, Run};
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
-use crate::node::replica::Replica;
 use crate::node::replication::{Call, Purpose, Unanswered};
+use crate::node::vnode_manager::VnodeManager;
 use common::time::Time;
 use ring::NodeId;
 
-impl Replica {
+impl VnodeManager {
     /// Handles the reply to a call; `None` if the peer could not be reached.
     pub(super) fn handle_reply(
         &mut self,

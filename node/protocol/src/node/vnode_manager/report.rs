@@ -9,10 +9,10 @@ use crate::mutants::mutant;
 use crate::node::lifecycle::{Quarantine, Unreadable};
 use crate::node::repair::hints::Hints;
 use crate::node::repair::scrub::ScrubCounts;
-use crate::node::replica::Certainty;
-use crate::node::replica::Replica;
 use crate::node::replication::Past;
 use crate::node::shards::Shard;
+use crate::node::vnode_manager::Certainty;
+use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
 use crate::vnode::journal::Journal;
 use crate::vnode::owners::Lag;
@@ -45,7 +45,7 @@ impl AddAssign for WatchCounts {
     }
 }
 
-impl Replica {
+impl VnodeManager {
     #[must_use]
     pub fn watch_counts(&self) -> WatchCounts {
         let journals = || {

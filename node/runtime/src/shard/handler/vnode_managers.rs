@@ -12,9 +12,9 @@
 use super::{HandlerState, RequestHandler};
 use crate::commit::{FinishedRead, PendingRead, Queued};
 use protocol::messages::Selection;
-use protocol::replica::{Input, Output, ReadAhead};
 use protocol::server::{RowCache, RowsWithClock};
 use protocol::time::{Moment, Time};
+use protocol::vnode_manager::{Input, Output, ReadAhead};
 
 /// Whether it pays to look for uncached rows in the blocks that the store has in memory. A search
 /// that fails costs nearly as much as the read of a reader thread, which repeats it.
@@ -78,7 +78,7 @@ impl RequestHandler {
         }
     }
 
-    /// Handles the outputs of a shard's replica.
+    /// Handles the outputs of a shard's vnode manager.
     pub(super) fn handle_outputs(&mut self, shard: usize, outputs: Vec<Output>) {
         let now = self.clock.now();
         for output in outputs {
@@ -135,7 +135,7 @@ impl RequestHandler {
         self.server.handle_output(now, output);
     }
 
-    /// Queues an input for the replicas that it concerns.
+    /// Queues an input for the vnode managers that it concerns.
     fn queue(&mut self, Queued { input, bytes }: Queued) {
         let HandlerState {
             dispatcher, inputs, ..

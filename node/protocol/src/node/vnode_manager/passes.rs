@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::VnodeManager;
 use crate::base::storage::{Source, Table};
 use crate::node::batch::Batch;
 use common::time::Time;
@@ -30,7 +30,7 @@ struct Bookmarks {
     expiry: Vec<(VnodeId, u64)>,
 }
 
-impl Replica {
+impl VnodeManager {
     /// Reads the bookmarks once, and stores them every minute.
     pub(super) fn update_bookmarks(&mut self, batch: &mut Batch<'_>) {
         let now = batch.now.time;

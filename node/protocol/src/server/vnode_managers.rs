@@ -1,4 +1,4 @@
-//! Routes inputs to this node's replicas, and their outputs back.
+//! Routes inputs to this node's vnode managers, and their outputs back.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use common::time::Moment;
 pub type RowsWithClock = Result<Result<RowsRead, Refusal>, SourceError>;
 
 impl<C: Client, P> Server<C, P> {
-    /// Handles an output of the replicas, once it is combined from all shards.
+    /// Handles an output of the vnode managers, once it is combined from all shards.
     pub fn handle_output(&mut self, now: Moment, output: Output) {
         match output {
             Output::RowsRead { ticket, ref result } => {
@@ -65,9 +65,9 @@ impl<C: Client, P> Server<C, P> {
             Err(error) => {
                 tracing::error!(%error, "a row could not be read; the other owners are asked");
                 match (error, input.as_read()) {
-                    // The replica finds the damage too, and puts the vnode into quarantine.
+                    // The vnode manager finds the damage too, and puts the vnode into quarantine.
                     (SourceError::Corrupt { .. }, _) => return self.queue(input),
-                    // The error may be transient. The replica scrubs this vnode next.
+                    // The error may be transient. The vnode manager scrubs this vnode next.
                     (SourceError::Unreadable { .. }, Some(read)) => {
                         self.queue(Input::Unreadable(read.vnode));
                     }
@@ -79,7 +79,7 @@ impl<C: Client, P> Server<C, P> {
         self.answer_read(now, &input, result);
     }
 
-    /// Hands an input of the coordinator or the control machine to the replicas.
+    /// Hands an input of the coordinator or the control machine to the vnode managers.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others hold no values")]
     pub(super) fn submit(&mut self, now: Moment, input: Input) {
         let values = match &input {
@@ -92,12 +92,12 @@ impl<C: Client, P> Server<C, P> {
         self.emit(Effect::Submit(Queued { input, bytes }));
     }
 
-    /// Hands the request of a peer to the replicas.
+    /// Hands the request of a peer to the vnode managers.
     pub(super) fn submit_request(&mut self, now: Moment, input: Input, bytes: usize) {
         if input.as_read().is_some() {
             return self.begin_read(now, input);
         }
-        // Pages give way to clients, and the replica does not see most reads.
+        // Pages give way to clients, and the vnode manager does not see most reads.
         if let Input::Request {
             request: PeerRequest::Sync(_) | PeerRequest::SyncRun(..),
             ..
@@ -118,7 +118,7 @@ impl<C: Client, P> Server<C, P> {
 
     fn begin_read(&mut self, now: Moment, input: Input) {
         if input.is_overdue(now.time) {
-            // The replica refuses the read, and counts the refusal.
+            // The vnode manager refuses the read, and counts the refusal.
             self.queue(input);
         } else if input.as_read().is_some_and(|read| self.is_dropped(read)) {
             self.answer_read(now, &input, Err(Refusal::Dropped));
@@ -128,7 +128,7 @@ impl<C: Client, P> Server<C, P> {
         }
     }
 
-    /// This node may have confirmed the drop, while a busy replica still shows the rows.
+    /// This node may have confirmed the drop, while a busy vnode manager still shows the rows.
     fn is_dropped(&self, read: &ReadRows) -> bool {
         mutant!(DropAwaitsReplica => return false);
         let bucket = read.selection.bucket();
