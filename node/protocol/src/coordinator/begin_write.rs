@@ -1,7 +1,7 @@
-//! Starts a write, either at once or after a clock query ([`Hearing`]). The local vnode may also
+//! Starts a write, either at once or after a clock query ([`ClockQuery`]). The local vnode may also
 //! hand a write back and demand a clock query.
 
-use crate::coordinator::hearing::Hearing;
+use crate::coordinator::clock_query::ClockQuery;
 use crate::coordinator::in_flight::InFlight;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::Routes;
@@ -23,16 +23,16 @@ impl Coordinator {
         owners: LiveOwners,
     ) -> InFlight {
         self.admission.handle_write_begun();
-        operation.command.can_hear = Hearing::is_possible(&operation, &owners, self.node);
-        if !Hearing::is_needed(&operation, &owners, self.node) {
+        operation.command.can_hear = ClockQuery::is_possible(&operation, &owners, self.node);
+        if !ClockQuery::is_needed(&operation, &owners, self.node) {
             let write = self.write(now, ticket, operation, &reachable, owners);
             return InFlight::Write(Box::new(write));
         }
-        self.hearing(now, ticket, operation, reachable, owners)
+        self.clock_query(now, ticket, operation, reachable, owners)
     }
 
     /// Starts the clock query that the local vnode has demanded for a write.
-    pub(super) fn hear_first(&mut self, now: Time, ticket: u64, command: Command) {
+    pub(super) fn query_clocks_first(&mut self, now: Time, ticket: u64, command: Command) {
         let Some(InFlight::Write(write)) = self.in_flight.remove(&ticket) else {
             return;
         };
@@ -51,11 +51,11 @@ impl Coordinator {
         let reachable = self
             .peers
             .sort_owners(here, vnode, owners.all().into_iter(), rank);
-        let hearing = self.hearing(now, ticket, operation, reachable, owners);
-        self.in_flight.insert(ticket, hearing);
+        let clock_query = self.clock_query(now, ticket, operation, reachable, owners);
+        self.in_flight.insert(ticket, clock_query);
     }
 
-    fn hearing(
+    fn clock_query(
         &mut self,
         now: Time,
         ticket: u64,
@@ -70,14 +70,15 @@ impl Coordinator {
             false => usual.min(out.pace.hedge_delay()),
         };
         let ask_all_at = now.after(patience);
-        let hearing = Hearing::begin(now, ticket, operation, owners, reachable, ask_all_at, out);
-        InFlight::Hearing(Box::new(hearing))
+        let clock_query =
+            ClockQuery::begin(now, ticket, operation, owners, reachable, ask_all_at, out);
+        InFlight::ClockQuery(Box::new(clock_query))
     }
 
     /// Replaces a completed clock query with the write that was waiting for the clocks.
-    pub(super) fn end_hearing(&mut self, now: Time, ticket: u64) {
-        if let Some(InFlight::Hearing(hearing)) = self.in_flight.remove(&ticket) {
-            let (operation, owners, reachable) = hearing.into_write();
+    pub(super) fn end_clock_query(&mut self, now: Time, ticket: u64) {
+        if let Some(InFlight::ClockQuery(clock_query)) = self.in_flight.remove(&ticket) {
+            let (operation, owners, reachable) = clock_query.into_write();
             let write = self.write(now, ticket, operation, &reachable, owners);
             self.in_flight
                 .insert(ticket, InFlight::Write(Box::new(write)));

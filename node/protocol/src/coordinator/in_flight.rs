@@ -4,15 +4,15 @@
 //!   Read ── enough owners have answered ──> the answer
 //!     └──── of a monotonic read ──> Confirmation ── r owners hold the result ──> the answer
 //!
-//!   Hearing ── the clocks of w owners ──> Write ── w owners have it ──> the answer
-//!      ↑────── the vnode needs a query ────┘
+//!   ClockQuery ── the clocks of w owners ──> Write ── w owners have it ──> the answer
+//!      ↑───────── the vnode needs a query ────┘
 //! ```
 
 use std::time::Duration;
 
 use crate::base::messages::{PeerRequest, Refusal, RowsRead};
+use crate::coordinator::clock_query::ClockQuery;
 use crate::coordinator::clocks_first::ClocksFirst;
-use crate::coordinator::hearing::Hearing;
 use crate::coordinator::inspect::Inspect;
 use crate::coordinator::monotonic::Confirmation;
 use crate::coordinator::outbox::Outbox;
@@ -36,7 +36,7 @@ pub(crate) enum InFlight {
     /// A monotonic read, waiting until enough owners hold the result.
     Confirmation(Box<Confirmation>),
     /// A write, waiting for the owners' clocks.
-    Hearing(Box<Hearing>),
+    ClockQuery(Box<ClockQuery>),
     Write(Box<Write>),
     Inspect(Box<Inspect>),
 }
@@ -55,7 +55,7 @@ impl InFlight {
             Self::Read(read) => read.handle_rows(now.time, from, rows),
             Self::Confirmation(confirmation) => confirmation.handle_rows(now, from, rows, out),
             Self::Inspect(inspect) => inspect.handle_rows(from, rows),
-            Self::Hearing(hearing) => hearing.handle_rows(now.time, from, rows, out),
+            Self::ClockQuery(clock_query) => clock_query.handle_rows(now.time, from, rows, out),
             Self::Write(_) => {}
         }
     }
@@ -66,14 +66,14 @@ impl InFlight {
             Self::Write(write) => write.handle_ack(from, acked, out),
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
             Self::Read(read) => read.handle_pulled(acked),
-            Self::ClocksFirst(_) | Self::Hearing(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::ClockQuery(_) | Self::Inspect(_) => {}
         }
     }
 
     /// Records events of other keys, which an owner with a full disk skipped during a pull.
     pub(crate) fn handle_unrelated(&mut self, events: &DotSet) {
         match self {
-            Self::Hearing(hearing) => hearing.handle_unrelated(events),
+            Self::ClockQuery(clock_query) => clock_query.handle_unrelated(events),
             Self::Confirmation(confirmation) => confirmation.handle_unrelated(events),
             Self::Write(_) | Self::Read(_) | Self::ClocksFirst(_) | Self::Inspect(_) => {}
         }
@@ -99,7 +99,7 @@ impl InFlight {
             Self::ClocksFirst(_)
             | Self::Read(_)
             | Self::Confirmation(_)
-            | Self::Hearing(_)
+            | Self::ClockQuery(_)
             | Self::Inspect(_) => false,
         }
     }
@@ -109,7 +109,7 @@ impl InFlight {
         match self {
             Self::Write(write) => write.forget_before(layout),
             Self::Confirmation(confirmation) => confirmation.forget_before(layout),
-            Self::Hearing(hearing) => hearing.forget_before(layout),
+            Self::ClockQuery(clock_query) => clock_query.forget_before(layout),
             Self::Read(read) => read.forget_before(layout),
             Self::ClocksFirst(_) | Self::Inspect(_) => {}
         }
@@ -119,7 +119,7 @@ impl InFlight {
     pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
         match self {
             Self::Write(write) => write.handle_held(now, held, out),
-            Self::Hearing(hearing) => hearing.handle_pulled(out),
+            Self::ClockQuery(clock_query) => clock_query.handle_pulled(out),
             Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
             Self::Read(read) => read.handle_pulled(held.is_held),
             Self::ClocksFirst(_) | Self::Inspect(_) => {}
@@ -147,7 +147,7 @@ impl InFlight {
                 read.handle_timeout(now);
             }
             Self::Confirmation(confirmation) => confirmation.handle_timeout(now, out),
-            Self::Hearing(hearing) => hearing.handle_timeout(now, out),
+            Self::ClockQuery(clock_query) => clock_query.handle_timeout(now, out),
             Self::Write(write) => write.handle_timeout(now, out),
             Self::Inspect(inspect) => inspect.handle_timeout(now),
         }
@@ -195,7 +195,9 @@ impl InFlight {
             Self::Confirmation(confirmation) => {
                 confirmation.poll_result().map(OperationResult::Read)
             }
-            Self::Hearing(hearing) => hearing.failure().map(Err).map(OperationResult::Written),
+            Self::ClockQuery(clock_query) => {
+                clock_query.failure().map(Err).map(OperationResult::Written)
+            }
             Self::Write(write) => write.poll_result().map(OperationResult::Written),
             Self::Inspect(inspect) => inspect.poll_result().map(OperationResult::Inspected),
         }
@@ -207,7 +209,7 @@ impl InFlight {
             Self::ClocksFirst(read) => read.poll_timeout(),
             Self::Read(read) => read.poll_timeout(),
             Self::Confirmation(confirmation) => confirmation.poll_timeout(),
-            Self::Hearing(hearing) => hearing.poll_timeout(),
+            Self::ClockQuery(clock_query) => clock_query.poll_timeout(),
             Self::Write(write) => write.poll_timeout(),
             Self::Inspect(inspect) => inspect.poll_timeout(),
         }

@@ -14,11 +14,11 @@ mod abridged;
 mod admission;
 mod answer;
 mod begin_write;
+mod clock_query;
 mod clocks_first;
 mod conditions;
 mod config;
 mod doubts;
-mod hearing;
 mod in_flight;
 mod inspect;
 mod join;
@@ -384,7 +384,7 @@ impl Coordinator {
                 });
             }
             Output::Unheard { ticket, command } => {
-                self.hear_first(now.time, ticket, *command);
+                self.query_clocks_first(now.time, ticket, *command);
                 self.advance(now, ticket);
             }
             Output::RowsRead { ticket, result } => {
@@ -524,8 +524,8 @@ impl Coordinator {
         let Some(operation) = self.in_flight.get_mut(&ticket) else {
             return;
         };
-        if matches!(operation, InFlight::Hearing(hearing) if hearing.is_over()) {
-            self.end_hearing(now.time, ticket);
+        if matches!(operation, InFlight::ClockQuery(clock_query) if clock_query.is_over()) {
+            self.end_clock_query(now.time, ticket);
             return self.advance(now, ticket);
         }
         operation.advance_read(now, ticket, self.config.repair_after, &mut self.outbox);

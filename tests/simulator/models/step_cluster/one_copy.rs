@@ -14,7 +14,7 @@ use protocol::keys::RowKey;
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::time::Time;
-use protocol::vnode::{Action, Command, Heard, Rejected, TargetExpiry};
+use protocol::vnode::{Action, Command, QuorumClocks, Rejected, TargetExpiry};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command, increment};
@@ -329,11 +329,11 @@ fn the_time_to_live_of_a_first_try_does_not_outlast_a_later_one() {
 }
 
 #[test]
-fn a_pause_after_the_hearing_does_not_prolong_a_time_to_live() {
+fn a_pause_after_the_clock_query_does_not_prolong_a_time_to_live() {
     let mut owners = Owners::new(0);
-    let heard = Heard {
+    let heard = QuorumClocks {
         begun: owners.cluster.now().time,
-        ..Heard::default()
+        ..QuorumClocks::default()
     };
     let mut write = expiring(increment(1), Expiry::After(5_000));
     write.targets[0].expiry.as_mut().unwrap().is_reported = true;
@@ -348,14 +348,14 @@ fn a_pause_after_the_hearing_does_not_prolong_a_time_to_live() {
 }
 
 #[test]
-fn an_attempt_that_was_paused_after_its_hearing_does_not_revive_an_expired_key() {
+fn an_attempt_that_was_paused_after_its_clock_query_does_not_revive_an_expired_key() {
     let mut owners = Owners::new(0);
     owners.write(owners.absent, &expiring(increment(1), Expiry::After(1_000)));
     let mut paused = expiring(increment(2), Expiry::Default);
     paused.can_hear = true;
-    paused.heard = Some(Box::new(Heard {
+    paused.heard = Some(Box::new(QuorumClocks {
         begun: owners.cluster.now().time,
-        ..Heard::default()
+        ..QuorumClocks::default()
     }));
     owners.cluster.cut(owners.absent);
     owners.write(

@@ -45,7 +45,7 @@ pub struct Command {
     /// Whether the quorum includes other owners, so that the vnode can ask for a clock query.
     pub can_hear: bool,
     /// The result of the coordinator's clock query. `None` if there was no query.
-    pub heard: Option<Box<Heard>>,
+    pub heard: Option<Box<QuorumClocks>>,
     /// The client's finished operations. `None` unless the client will also report on this write.
     pub finished: Option<Finished>,
 }
@@ -53,7 +53,7 @@ pub struct Command {
 /// The result of a clock query: a summary of the owners' clocks that a coordinator collected before
 /// a write, including its own clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Heard {
+pub struct QuorumClocks {
     /// The union of the clocks: the events that at least one replying owner has.
     pub by_any: DotSet,
     /// The intersection of the clocks of the owners that count towards the quorum.

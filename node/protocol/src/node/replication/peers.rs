@@ -358,7 +358,7 @@ pub(crate) enum Purpose {
     /// To make an owner confirm the events that polls of this vnode would show.
     Confirm(VnodeId),
     /// To query an owner's clock, for the poll with this ticket.
-    Hear(u64),
+    ClockQuery(u64),
     /// To copy entries of a journal.
     Journal(Box<CopyJournal>),
     /// To learn a node's holdings of a vnode, for the survey that began at this time.
@@ -411,7 +411,7 @@ impl Purpose {
             | Self::Hint(_)
             | Self::Strong(..)
             | Self::Confirm(_)
-            | Self::Hear(_)
+            | Self::ClockQuery(_)
             | Self::Survey(..)
             | Self::Journal(_) => false,
         }

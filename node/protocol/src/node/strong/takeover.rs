@@ -105,7 +105,7 @@ impl Owner<'_, '_> {
 
     /// Records a vote request from `proposer` in a `term` that no known claim supersedes. Steps
     /// down if this node's own term is earlier.
-    pub(super) fn hear(&mut self, proposer: NodeId, term: u32) {
+    pub(super) fn note_proposer(&mut self, proposer: NodeId, term: u32) {
         self.state.heard = Some((proposer, self.now()));
         self.state.suspect.take_if(|suspect| *suspect == proposer);
         if matches!(self.state.role, Role::Proposer(own) if own.claim.term < term) {

@@ -104,7 +104,7 @@ impl Owner<'_, '_> {
             };
             return Ok(Some(StrongReply::Outvoted(proposer)));
         }
-        self.hear(from, vote.term);
+        self.note_proposer(from, vote.term);
         // Report a refusal only now, so that a deposed proposer learns of the greater claim first.
         stored?;
         self.observe_vote(vote)?;

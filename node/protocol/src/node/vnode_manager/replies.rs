@@ -44,7 +44,7 @@ impl VnodeManager {
             self.watches()
                 .handle_confirmation(id, from, reply.as_ref(), batch);
             return Ok(());
-        } else if let Purpose::Hear(ticket) = call.purpose {
+        } else if let Purpose::ClockQuery(ticket) = call.purpose {
             self.watches().handle_clock(ticket, reply);
             return Ok(());
         } else if let Purpose::Journal(asked) = call.purpose {
@@ -106,7 +106,7 @@ impl VnodeManager {
                 | Purpose::Scrub(_)
                 | Purpose::Strong(..)
                 | Purpose::Confirm(_)
-                | Purpose::Hear(_)
+                | Purpose::ClockQuery(_)
                 | Purpose::Survey(..)
                 | Purpose::Journal(_),
                 _,
@@ -137,7 +137,7 @@ impl VnodeManager {
             | Purpose::Sync(_)
             | Purpose::Strong(..)
             | Purpose::Confirm(_)
-            | Purpose::Hear(_)
+            | Purpose::ClockQuery(_)
             | Purpose::Survey(..)
             | Purpose::Journal(_) => {}
         }

@@ -22,7 +22,7 @@ use ring::VnodeId;
 /// The clock queries of polls, by ticket.
 #[derive(Debug, Default)]
 pub(super) struct Freshness {
-    hearings: BTreeMap<u64, Hearing>,
+    clock_queries: BTreeMap<u64, ClockQuery>,
     /// The ready polls that skipped their clock query, because their vnode was not serving polls.
     unheard: BTreeSet<u64>,
     next_look: Time,
@@ -30,7 +30,7 @@ pub(super) struct Freshness {
 }
 
 #[derive(Debug)]
-struct Hearing {
+struct ClockQuery {
     poll: Box<Poll>,
     /// The clocks received from other owners. This vnode must cover `required` of these clocks.
     clocks: Vec<Clock>,
@@ -40,13 +40,13 @@ struct Hearing {
 
 impl Freshness {
     pub(super) fn poll_timeout(&self) -> Option<Time> {
-        (!self.hearings.is_empty()).then_some(self.next_look)
+        (!self.clock_queries.is_empty()).then_some(self.next_look)
     }
 
     /// Drops all polls, and returns their tickets.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = u64> {
         self.unheard.clear();
-        std::mem::take(&mut self.hearings).into_keys()
+        std::mem::take(&mut self.clock_queries).into_keys()
     }
 }
 
@@ -69,22 +69,25 @@ impl WatchHandler<'_> {
                 required -= 1;
             } else {
                 let request = PeerRequest::Read(clock_of(poll.vnode));
-                peers.call(owner, Purpose::Hear(ticket), request, batch);
+                peers.call(owner, Purpose::ClockQuery(ticket), request, batch);
             }
         }
-        let hearing = Hearing {
+        let clock_query = ClockQuery {
             until: batch.now.time.after(poll.patience.min(TOLERATED_LAG)),
             poll,
             clocks: Vec::new(),
             required,
         };
-        self.watches.freshness.hearings.insert(ticket, hearing);
-        self.serve_if_heard(ticket);
+        self.watches
+            .freshness
+            .clock_queries
+            .insert(ticket, clock_query);
+        self.serve_if_queried(ticket);
     }
 
     /// Returns true if the poll skipped its clock query, and its vnode has since begun serving
     /// polls. Clears the poll's mark.
-    pub(super) fn needs_late_hearing(&mut self, ticket: u64, poll: &Poll) -> bool {
+    pub(super) fn needs_late_clock_query(&mut self, ticket: u64, poll: &Poll) -> bool {
         self.watches.freshness.unheard.remove(&ticket) && self.is_served(poll)
     }
 
@@ -95,35 +98,35 @@ impl WatchHandler<'_> {
 
     /// Handles the end of a call that asked an owner for its clock.
     pub(crate) fn handle_clock(&mut self, ticket: u64, reply: Option<PeerReply>) {
-        if let Some(hearing) = self.watches.freshness.hearings.get_mut(&ticket)
+        if let Some(clock_query) = self.watches.freshness.clock_queries.get_mut(&ticket)
             && let Some(PeerReply::Rows(read)) = reply
             && !read.catching_up
         {
-            hearing.clocks.push(read.clock);
-            self.serve_if_heard(ticket);
+            clock_query.clocks.push(read.clock);
+            self.serve_if_queried(ticket);
         }
     }
 
     /// Moves a poll to the ready queue if its vnode covers enough of the queried clocks.
-    fn serve_if_heard(&mut self, ticket: u64) {
+    fn serve_if_queried(&mut self, ticket: u64) {
         let vnodes = &self.replication.vnodes;
-        let is_heard = |_: &u64, hearing: &mut Hearing| {
-            vnodes.get(&hearing.poll.vnode).is_some_and(|vnode| {
-                let covered = hearing
+        let is_heard = |_: &u64, clock_query: &mut ClockQuery| {
+            vnodes.get(&clock_query.poll.vnode).is_some_and(|vnode| {
+                let covered = clock_query
                     .clocks
                     .iter()
                     .filter(|clock| vnode.clock().covers(clock));
-                covered.count() >= hearing.required
+                covered.count() >= clock_query.required
             })
         };
         let heard = self
             .watches
             .freshness
-            .hearings
+            .clock_queries
             .extract_if(ticket..=ticket, is_heard);
         self.watches
             .ready
-            .extend(heard.map(|(ticket, hearing)| (ticket, hearing.poll)));
+            .extend(heard.map(|(ticket, clock_query)| (ticket, clock_query.poll)));
     }
 
     /// Ends the clock queries that are complete, overdue or at a lagging vnode. Once a second, also
@@ -137,13 +140,13 @@ impl WatchHandler<'_> {
             .is_some_and(|next| next <= now)
         {
             self.watches.freshness.next_look = now.after(LOOK_EVERY);
-            for ticket in Vec::from_iter(self.watches.freshness.hearings.keys().copied()) {
-                self.serve_if_heard(ticket);
-                let hearing = self.watches.freshness.hearings.get(&ticket);
-                if hearing
+            for ticket in Vec::from_iter(self.watches.freshness.clock_queries.keys().copied()) {
+                self.serve_if_queried(ticket);
+                let clock_query = self.watches.freshness.clock_queries.get(&ticket);
+                if clock_query
                     .is_some_and(|it| it.until <= now || self.lags(it.poll.vnode, it.poll.r, now))
                 {
-                    self.watches.freshness.hearings.remove(&ticket);
+                    self.watches.freshness.clock_queries.remove(&ticket);
                     self.answer(ticket, Ok(PollAnswer::Lagging), batch);
                 }
             }

@@ -154,7 +154,7 @@ impl WatchHandler<'_> {
         mut poll: Box<Poll>,
         batch: &mut Batch<'_>,
     ) -> Result<usize, SourceError> {
-        if self.needs_late_hearing(ticket, &poll) {
+        if self.needs_late_clock_query(ticket, &poll) {
             self.handle_poll(ticket, poll, batch);
             return Ok(0);
         }

@@ -104,7 +104,7 @@ impl Vnode {
         let clock = difference.clock.clone();
         let owners = &mut self.state.owners;
         if owners.handle_difference(now, peer, difference, &self.state.clock) {
-            self.hear(peer, incarnation, Some(&clock));
+            self.record_owner_clock(peer, incarnation, Some(&clock));
             self.full_sync
                 .resume(peer, &self.state.owners, &self.state.clock);
         }
@@ -113,7 +113,7 @@ impl Vnode {
     /// Handles the answer that the clock of a peer is equal.
     pub fn handle_equal(&mut self, peer: NodeId) {
         if let Some(incarnation) = self.state.owners.handle_equal(peer, &self.state.clock) {
-            self.hear(peer, incarnation, None);
+            self.record_owner_clock(peer, incarnation, None);
             self.full_sync
                 .resume(peer, &self.state.owners, &self.state.clock);
         }
@@ -199,13 +199,13 @@ impl Vnode {
     /// Passes an owner's reported clock to each tracker that waits for the owners: since startup,
     /// since the first owner changed, and since filling began. `clock` is `None` if equal to the
     /// local clock.
-    fn hear(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
+    fn record_owner_clock(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
         let first_clocks = &mut self.state.counters.first_clocks;
-        first_clocks.hear(owner, incarnation, clock, &self.state.clock);
+        first_clocks.record_clock(owner, incarnation, clock, &self.state.clock);
         let heard = &mut self.state.counters.heard_as_first_owner;
-        heard.hear(owner, incarnation, clock, &self.state.clock);
+        heard.record_clock(owner, incarnation, clock, &self.state.clock);
         if let Some(filling) = &mut self.filling {
-            filling.hear(owner, incarnation, clock, &self.state.clock);
+            filling.record_clock(owner, incarnation, clock, &self.state.clock);
         }
     }
 

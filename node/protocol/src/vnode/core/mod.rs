@@ -55,7 +55,7 @@ mod write;
 pub(crate) mod wrong;
 
 pub use crate::base::command::{
-    Action, Command, FieldEdit, Heard, PartUpdate, Rejected, Sending, Target, Written,
+    Action, Command, FieldEdit, PartUpdate, QuorumClocks, Rejected, Sending, Target, Written,
 };
 pub use crate::base::command::{Fingerprint, Requirement, TargetExpiry};
 use crate::base::messages::{Page, Pull, PullKey, Pulled, Sync};

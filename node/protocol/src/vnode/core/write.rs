@@ -1,7 +1,7 @@
 //! Applies a client's write at the coordinator's vnode: assigns dots, stages the rows, and returns
 //! the deltas for the other owners.
 
-use crate::base::command::{Action, Command, FieldEdit, Heard, Rejected, Sending, Written};
+use crate::base::command::{Action, Command, FieldEdit, QuorumClocks, Rejected, Sending, Written};
 use crate::base::event::{Event, Operation};
 use crate::base::keys::RowKey;
 use crate::base::messages::{Change, KeyedRow, ReadRows, RowsRead};
@@ -184,7 +184,7 @@ impl Writer<'_> {
         };
         if !earlier.dots.is_empty() {
             // The answer would show a state that lacks an acknowledged write.
-            let is_behind = |heard: &Heard| !self.state.clock.dots().covers(&heard.by_any);
+            let is_behind = |heard: &QuorumClocks| !self.state.clock.dots().covers(&heard.by_any);
             if command.needs_recent_state() && command.heard.as_deref().is_some_and(is_behind) {
                 return Ok(Err(Rejected::OwnersDiffer));
             }

@@ -32,7 +32,7 @@ impl Filling {
 
     /// Records an owner's clock, where `None` means equal to `seen`. Ignored until the owner has
     /// been asked, since the reply would belong to an earlier request.
-    pub(crate) fn hear(
+    pub(crate) fn record_clock(
         &mut self,
         owner: NodeId,
         incarnation: u64,
@@ -40,7 +40,7 @@ impl Filling {
         seen: &Clock,
     ) {
         if self.asked.contains(&owner) {
-            self.clocks.hear(owner, incarnation, clock, seen);
+            self.clocks.record_clock(owner, incarnation, clock, seen);
         }
     }
 

@@ -51,7 +51,7 @@ impl FirstClocks {
     }
 
     /// Records an owner's clock, where `None` means equal to `seen`, this vnode's clock.
-    pub(crate) fn hear(
+    pub(crate) fn record_clock(
         &mut self,
         owner: NodeId,
         incarnation: u64,
@@ -106,8 +106,8 @@ mod tests {
     fn a_vnode_waits_only_for_the_first_clock_of_an_owner() {
         let mut clocks = FirstClocks::default();
         assert_eq!(awaited(&clocks, 9), Some(OWNER), "it was not heard");
-        clocks.hear(OWNER, 1, Some(&seen(2)), &seen(0));
-        clocks.hear(OWNER, 1, Some(&seen(5)), &seen(1));
+        clocks.record_clock(OWNER, 1, Some(&seen(2)), &seen(0));
+        clocks.record_clock(OWNER, 1, Some(&seen(5)), &seen(1));
         assert_eq!(awaited(&clocks, 1), Some(OWNER));
         assert_eq!(awaited(&clocks, 2), None);
     }
@@ -115,11 +115,11 @@ mod tests {
     #[test]
     fn a_restart_replaces_the_first_clock_unless_already_covered() {
         let mut clocks = FirstClocks::default();
-        clocks.hear(OWNER, 1, Some(&seen(2)), &seen(0));
-        clocks.hear(OWNER, 2, Some(&seen(5)), &seen(0));
+        clocks.record_clock(OWNER, 1, Some(&seen(2)), &seen(0));
+        clocks.record_clock(OWNER, 2, Some(&seen(5)), &seen(0));
         assert_eq!(awaited(&clocks, 2), Some(OWNER));
-        clocks.hear(OWNER, 2, None, &seen(5));
-        clocks.hear(OWNER, 3, Some(&seen(9)), &seen(5));
+        clocks.record_clock(OWNER, 2, None, &seen(5));
+        clocks.record_clock(OWNER, 3, Some(&seen(9)), &seen(5));
         assert_eq!(awaited(&clocks, 5), None);
     }
 }

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use super::Seen;
-use crate::base::command::{Action, Heard, Rejected, Target};
+use crate::base::command::{Action, QuorumClocks, Rejected, Target};
 use crate::base::event::{Effect, Event};
 use crate::base::keys::{Bounds, RowKey};
 use crate::base::marks::in_maps;
@@ -143,7 +143,7 @@ impl Planner<'_> {
 
     /// Returns true if certainly no owner has any of the `lacking` events, or there are none.
     fn are_lost(&self, lacking: &DotSet) -> bool {
-        let is_unknown = |heard: &Heard| heard.by_any.intersection(lacking).is_empty();
+        let is_unknown = |heard: &QuorumClocks| heard.by_any.intersection(lacking).is_empty();
         lacking.is_empty()
             || self
                 .heard

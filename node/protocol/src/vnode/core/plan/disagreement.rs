@@ -9,7 +9,7 @@
 //!
 //! Usually the clocks are equal, and a removal names exactly the local versions.
 
-use crate::base::command::{Command, Heard};
+use crate::base::command::{Command, QuorumClocks};
 use crate::vnode::core::event_log::LogSearch;
 use crdt::dots::DotSet;
 use crdt::{Clock, Context, Row};
@@ -17,7 +17,7 @@ use crdt::{Clock, Context, Row};
 /// The difference between this vnode's clock and the replies to a clock query.
 #[derive(Debug)]
 pub(super) struct Disagreement<'a> {
-    heard: &'a Heard,
+    heard: &'a QuorumClocks,
     /// The events that some owner has and this vnode lacks.
     pub(super) lacking_here: DotSet,
     /// The events that this vnode has and some owner lacks.

@@ -73,7 +73,7 @@ impl Planner<'_> {
     /// Asks for another clock query if the key has expired since the last query began. Meanwhile a
     /// retry may have written into the lifetime that has ended, and this attempt would repeat the
     /// write in the next lifetime (*single effect*).
-    pub(super) fn check_expiry_since_hearing(
+    pub(super) fn check_expiry_since_clock_query(
         &self,
         command: &Command,
         target: &Target,

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::base::command::{Action, Command, FieldEdit, Heard, PENDING, Rejected, Target};
+use crate::base::command::{Action, Command, FieldEdit, PENDING, QuorumClocks, Rejected, Target};
 use crate::base::event::Effect;
 use crate::base::keys::RowKey;
 use crate::base::storage::{Source, SourceError, Stage, versions_of};
@@ -95,7 +95,7 @@ pub(crate) struct Planner<'a> {
     stage: &'a Stage<'a>,
     /// `None` for a first try.
     retry: Option<Retry>,
-    heard: Option<&'a Heard>,
+    heard: Option<&'a QuorumClocks>,
     /// Whether the coordinator can query the clocks, and has not done so yet.
     is_unheard: bool,
     /// The events that the first clock query has shown not to follow this write. If set, a blind
@@ -245,7 +245,7 @@ impl<'a> Planner<'a> {
                 if self.windows.may_have_been_extended(command, expiry, now_ms) {
                     return Ok(Err(Rejected::ExpiredSinceFirstTry));
                 }
-                if let Err(rejected) = self.check_expiry_since_hearing(command, target) {
+                if let Err(rejected) = self.check_expiry_since_clock_query(command, target) {
                     return Ok(Err(rejected));
                 }
             }

@@ -1,7 +1,7 @@
 //! An operation of several rows that two coordinators applied counts once, as soon as an owner has
 //! both. No owner gets a cancellation without the increment that counts.
 
-use crate::base::command::Heard;
+use crate::base::command::QuorumClocks;
 use crate::base::messages::Selection;
 use crate::vnode::core::tests::{
     NODES, Owner, batch, changes, command, edit, exchange_clocks, key, key_of, path, pull_all,
@@ -127,9 +127,9 @@ fn a_repeated_write_reads_back_only_after_pulling_the_events_of_its_clock_query(
     let [mut first, second, _] = applied_twice();
     let mut repeated = command(1, vec![edit(&[], Action::Increment(5))]);
     repeated.read_back = Some(Box::new(Selection::Key(key())));
-    repeated.heard = Some(Box::new(Heard {
+    repeated.heard = Some(Box::new(QuorumClocks {
         by_any: second.vnode.clock().dots().clone(),
-        ..Heard::default()
+        ..QuorumClocks::default()
     }));
     assert_eq!(first.run(&repeated), Err(Rejected::OwnersDiffer));
     first.pull(&second);

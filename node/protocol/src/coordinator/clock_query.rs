@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::command::{Heard, Rejected};
+use crate::base::command::{QuorumClocks, Rejected};
 use crate::base::keys::bucket_of;
 use crate::base::messages::{ReadRows, RowsRead, Selection};
 use crate::coordinator::node_set::NodeSet;
@@ -33,7 +33,7 @@ use ring::{LayoutId, NodeId};
 
 /// The clock query that precedes a write.
 #[derive(Debug)]
-pub(crate) struct Hearing {
+pub(crate) struct ClockQuery {
     ticket: u64,
     here: NodeId,
     begun: Time,
@@ -61,7 +61,7 @@ pub(crate) struct Hearing {
     failed: Option<OperationError>,
 }
 
-impl Hearing {
+impl ClockQuery {
     /// Returns true if `here` is an owner and the write's quorum needs other owners as well, so
     /// that there are clocks to query.
     pub(super) fn is_possible(
@@ -106,7 +106,7 @@ impl Hearing {
         let required = required(&operation);
         let possible = owners.count(Quorum::Write(required), |node| reachable.contains(&node));
         let halfway = now.after(operation.deadline.since(now) / 2);
-        let mut hearing = Self {
+        let mut clock_query = Self {
             ticket,
             here: out.node(),
             begun: now,
@@ -127,10 +127,10 @@ impl Hearing {
                 required,
             }),
         };
-        if hearing.failed.is_none() {
-            hearing.ask_quorum(now, out);
+        if clock_query.failed.is_none() {
+            clock_query.ask_quorum(now, out);
         }
-        hearing
+        clock_query
     }
 
     fn ask_quorum(&mut self, now: Time, out: &mut Outbox) {
@@ -202,7 +202,7 @@ impl Hearing {
             Err(error) if from == self.here => return self.fail(error),
             Err(_) => {}
         }
-        if self.has_heard_enough() {
+        if self.has_enough_replies() {
             return self.end_round(out);
         }
         if self.outstanding.is_empty() {
@@ -220,7 +220,7 @@ impl Hearing {
         }
     }
 
-    fn has_heard_enough(&self) -> bool {
+    fn has_enough_replies(&self) -> bool {
         let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
         has_quorum && self.sought.is_empty() && self.replies.contains_key(&self.here)
     }
@@ -265,7 +265,7 @@ impl Hearing {
         self.pull(out);
     }
 
-    /// Handles the expiry of the timer from [`Hearing::poll_timeout`].
+    /// Handles the expiry of the timer from [`ClockQuery::poll_timeout`].
     pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         if now >= self.operation.deadline {
             self.fail(
@@ -276,7 +276,7 @@ impl Hearing {
             );
         } else if self.sought_until.take_if(|until| *until <= now).is_some() {
             self.sought = DotSet::default();
-            if self.has_heard_enough() {
+            if self.has_enough_replies() {
                 self.end_round(out);
             }
         } else if self.ask_all_at.is_some_and(|at| at <= now) {
@@ -289,7 +289,7 @@ impl Hearing {
         self.owners.forget_before(layout);
     }
 
-    /// Returns when to call [`Hearing::handle_timeout`].
+    /// Returns when to call [`ClockQuery::handle_timeout`].
     pub(super) fn poll_timeout(&self) -> Time {
         let earlier = [self.ask_all_at, self.sought_until].into_iter().flatten();
         earlier.fold(self.operation.deadline, Time::min)
@@ -308,12 +308,12 @@ impl Hearing {
     /// Returns the write with the owners' clocks, all owners, and the reachable owners.
     pub(super) fn into_write(mut self) -> (WriteOperation, LiveOwners, Vec<NodeId>) {
         debug_assert!(self.is_over(), "the write begins after the last pull");
-        self.operation.command.heard = Some(Box::new(self.heard()));
+        self.operation.command.heard = Some(Box::new(self.quorum_clocks()));
         (self.operation, self.owners, self.reachable)
     }
 
     /// Summarises the replies for the vnode that will plan the write.
-    fn heard(&self) -> Heard {
+    fn quorum_clocks(&self) -> QuorumClocks {
         let mut by_any = DotSet::default();
         for reply in self.replies.values() {
             by_any.join(reply.clock.dots());
@@ -333,7 +333,7 @@ impl Hearing {
             |owner: &NodeId| self.replies.contains_key(owner) || self.owners.is_removed(*owner);
         let first = self.operation.command.heard.as_ref();
         let begun = first.map_or(self.begun, |first| first.begun);
-        Heard {
+        QuorumClocks {
             earlier: self.earlier(&by_any),
             is_second: first.is_some(),
             begun,
