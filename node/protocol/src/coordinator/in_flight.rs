@@ -170,7 +170,7 @@ impl InFlight {
         let Self::Read(read) = self else {
             return;
         };
-        let is_answered = read.is_answered() && read.resolve_doubts(now, ticket, out);
+        let is_answered = read.is_answered() && read.confirm_versions(now, ticket, out);
         while let Some(owner) = read.poll_transmit() {
             out.values_fetched += u64::from(read.is_asked_for_values(owner));
             let request = read.request(owner);

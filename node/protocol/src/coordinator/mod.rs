@@ -18,7 +18,6 @@ mod clock_query;
 mod clocks_first;
 mod conditions;
 mod config;
-mod doubts;
 mod in_flight;
 mod inspect;
 mod join;
@@ -41,6 +40,7 @@ mod strong;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod unconfirmed;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};

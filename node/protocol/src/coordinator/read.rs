@@ -11,7 +11,7 @@
 //! cache alone, if the clocks of the others show nothing new (`clocks_first.rs`).
 //!
 //! If the rows differ, the answer may have to wait until the owners have compared them
-//! (`doubts.rs`).
+//! (`unconfirmed.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -21,12 +21,12 @@ use super::abridged;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{ReadRows, RowsRead};
 use crate::coordinator::answer::answer;
-use crate::coordinator::doubts::{Doubts, doubtful};
 use crate::coordinator::monotonic::Unconfirmed;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read_repair::{Stale, repairs};
 use crate::coordinator::session::MissingEvents;
+use crate::coordinator::unconfirmed::{VersionCheck, unconfirmed_versions};
 use crate::coordinator::{OperationError, ReadDone, ReadOperation, large_values};
 use crate::mutants::mutant;
 use common::quorum::{LiveOwners, Quorum};
@@ -72,7 +72,7 @@ pub(crate) struct Read {
     /// `None` for other reads.
     confirmed_by: Option<Vec<NodeId>>,
     /// Set while unconfirmed versions hold back the answer.
-    doubts: Option<Box<Doubts>>,
+    version_check: Option<Box<VersionCheck>>,
     refused: Option<OperationError>,
     timed_out: bool,
 }
@@ -157,7 +157,7 @@ impl Read {
             wants_all_values: false,
             asked_for_values: BTreeSet::new(),
             confirmed_by,
-            doubts: None,
+            version_check: None,
             refused,
             timed_out: false,
         }
@@ -273,9 +273,9 @@ impl Read {
 
     /// Handles the expiry of the timer from [`Read::poll_timeout`].
     pub(crate) fn handle_timeout(&mut self, now: Time) {
-        self.doubts
+        self.version_check
             .iter_mut()
-            .for_each(|doubts| doubts.handle_timeout(now));
+            .for_each(|version_check| version_check.handle_timeout(now));
         if now >= self.operation.deadline {
             self.timed_out = true;
         } else if self.session.as_mut().is_some_and(|s| s.handle_timeout(now)) {
@@ -358,44 +358,47 @@ impl Read {
 
     /// Makes the owners exchange unconfirmed versions, alternating between pulls and reads. Returns
     /// true if the answer may be sent: no such version is left, or the pulls keep failing.
-    pub(crate) fn resolve_doubts(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
+    pub(crate) fn confirm_versions(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
         // Regions always lag behind each other, so a difference says nothing about a late attempt.
         if self.live.spans_regions() {
             return true;
         }
-        let doubtful = doubtful(&self.operation, &self.replies, now.wall_ms);
-        let is_hopeless = self.doubts.as_deref().is_some_and(Doubts::is_hopeless);
+        let unconfirmed = unconfirmed_versions(&self.operation, &self.replies, now.wall_ms);
+        let is_hopeless = self
+            .version_check
+            .as_deref()
+            .is_some_and(VersionCheck::is_hopeless);
         if is_hopeless {
-            self.leave_out(&doubtful.keys().copied().collect());
+            self.leave_out(&unconfirmed.keys().copied().collect());
         }
-        if doubtful.is_empty() || is_hopeless {
-            self.doubts = None;
+        if unconfirmed.is_empty() || is_hopeless {
+            self.version_check = None;
             return true;
         }
-        if self.doubts.is_none() {
+        if self.version_check.is_none() {
             // Any further owner may confirm the version, or hold the write that removed it.
             (self.asked..self.owners.len()).for_each(|_| self.ask_next());
         }
         let patience = self.ask_next_after;
-        let doubts = self
-            .doubts
-            .get_or_insert_with(|| Box::new(Doubts::new(now.time, patience)));
-        if self.timed_out || doubts.is_waiting(!self.outstanding.is_empty()) {
+        let version_check = self
+            .version_check
+            .get_or_insert_with(|| Box::new(VersionCheck::new(now.time, patience)));
+        if self.timed_out || version_check.is_waiting(!self.outstanding.is_empty()) {
             return false;
         }
         // A failure does not say whether the call was a read or a pull, so the two must not
         // overlap.
         out.ignore_replies(ticket);
-        if doubts.is_pulling() {
-            doubts.wait_for_rows(now.time);
+        if version_check.is_pulling() {
+            version_check.wait_for_rows(now.time);
             self.to_ask = self.owners.iter().copied().collect();
         } else {
             self.to_ask.clear();
-            doubts.pull(
+            version_check.pull(
                 now.time,
                 ticket,
                 &self.operation,
-                (doubtful, &self.replies),
+                (unconfirmed, &self.replies),
                 out,
             );
         }
@@ -405,9 +408,9 @@ impl Read {
 
     /// Handles the end of a pull of unconfirmed versions.
     pub(crate) fn handle_pulled(&mut self, has_succeeded: bool) {
-        self.doubts
+        self.version_check
             .iter_mut()
-            .for_each(|doubts| doubts.handle_pulled(has_succeeded));
+            .for_each(|version_check| version_check.handle_pulled(has_succeeded));
     }
 
     fn has_session_events(&self) -> bool {
@@ -437,7 +440,7 @@ impl Read {
         let answered = self.counted;
         let required = self.operation.r;
         match self.is_answered() {
-            true if self.doubts.is_none() => return Some(Ok(self.join_replies(answered))),
+            true if self.version_check.is_none() => return Some(Ok(self.join_replies(answered))),
             true if !self.timed_out => return None,
             true | false => {}
         }
@@ -470,11 +473,11 @@ impl Read {
                 .unwrap_or(self.ask_next_at)
                 .min(self.ask_next_at)
         });
-        let doubts_at = self
-            .doubts
+        let version_check_at = self
+            .version_check
             .as_ref()
-            .and_then(|doubts| doubts.poll_timeout());
-        let earlier = [next_round_at, next_owner_at, doubts_at]
+            .and_then(|version_check| version_check.poll_timeout());
+        let earlier = [next_round_at, next_owner_at, version_check_at]
             .into_iter()
             .flatten();
         earlier.fold(self.operation.deadline, Time::min)

@@ -40,7 +40,7 @@ struct SharedKey {
     history: History,
     contexts: Vec<(Vec<u8>, View)>,
     /// The last write, if its id may be used again for another change.
-    twin: Option<(OperationId, Vec<Edit>)>,
+    reusable_id: Option<(OperationId, Vec<Edit>)>,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ struct Current {
     began: Instant,
     /// The request needs a majority of the first region. Otherwise any one owner is enough.
     has_majority: bool,
-    is_twin: bool,
+    reuses_id: bool,
     /// The attempts that may have been applied, without the present one.
     unanswered: u32,
 }
@@ -113,7 +113,7 @@ impl Simulation {
             client: (8, rival as u64),
             sequence: self.next_number(),
         };
-        let mut is_twin = false;
+        let mut reuses_id = false;
         let key = self.rivals.keys.len() - 1;
         let mut has_majority = self.chance(0.7) || self.rivals.keys[key].is_careful;
         let (shared, random) = (&mut self.rivals.keys[key], &mut self.random);
@@ -123,12 +123,12 @@ impl Simulation {
         } else {
             let edits = shared.shape.draw(random);
             if let Some((id, _)) = shared
-                .twin
+                .reusable_id
                 .take()
-                .filter(|(_, other)| are_twins(other, &edits))
+                .filter(|(_, other)| may_share_id(other, &edits))
             {
                 operation = id;
-                is_twin = true;
+                reuses_id = true;
                 has_majority = false;
             }
             let context = random
@@ -168,7 +168,7 @@ impl Simulation {
             call,
             began,
             has_majority,
-            is_twin,
+            reuses_id,
             unanswered: 0,
         }
     }
@@ -191,7 +191,7 @@ impl Simulation {
             is_careful: self.random.u32(..3) == 0,
             history: History::default(),
             contexts: Vec::new(),
-            twin: None,
+            reusable_id: None,
         });
     }
 
@@ -222,7 +222,7 @@ impl Simulation {
                     call.own_view.none_after = now;
                 }
                 // Before format 7, the context of a write may forget an increment.
-                if !current.is_twin && !self.plan.has(Feature::Upgrade) {
+                if !current.reuses_id && !self.plan.has(Feature::Upgrade) {
                     let view = View {
                         all_before: call.context.map_or(0, |given| given.all_before),
                         none_after: now,
@@ -230,8 +230,8 @@ impl Simulation {
                     };
                     shared.contexts.push((written.contexts[0].to_vec(), view));
                 }
-                if !current.is_twin && !current.has_majority {
-                    shared.twin = Some((write.operation, call.edits.clone()));
+                if !current.reuses_id && !current.has_majority {
+                    shared.reusable_id = Some((write.operation, call.edits.clone()));
                 }
             }
             (Request::Write(_), Some(Response::Failed(failure)))
@@ -314,7 +314,7 @@ fn view(began: Instant, ended: Instant, has_majority: bool) -> View {
 }
 
 /// Do two writes differ, and count both if they have one id? Of two values, only one would.
-fn are_twins(one: &[Edit], other: &[Edit]) -> bool {
+fn may_share_id(one: &[Edit], other: &[Edit]) -> bool {
     let adds = |edit: &Edit| matches!(edit.mutation, Mutation::Increment(_) | Mutation::Add(_));
     one != other && one.iter().chain(other).all(adds)
 }

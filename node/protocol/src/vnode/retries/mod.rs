@@ -55,7 +55,7 @@
 //! | `increments` | cancels duplicate increments | 2 to 5 |
 //! | `aliases` | removes the remaining copies of a removed version | 3 to 5 |
 //! | `siblings` | the versions that a retry must not overwrite | 4 |
-//! | `twins` | different requests under the same id | 4 |
+//! | `reused_ids` | different requests under the same id | 4 |
 //! | `plan/late_attempts` | attempts that run after their client has moved on | 1, 4 |
 
 mod ages;
@@ -69,8 +69,8 @@ mod newest;
 mod record;
 mod records;
 mod reports;
+mod reused_ids;
 mod siblings;
-mod twins;
 mod window;
 
 pub(crate) use aliases::{RowChange, has_aliases};

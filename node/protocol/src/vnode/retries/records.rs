@@ -302,7 +302,7 @@ impl Records {
                 let known = self.get(id, stage)?;
                 let own = known
                     .as_ref()
-                    .map(|known| known.without_twins(self.vnode, events, stage))
+                    .map(|known| known.without_reused_ids(self.vnode, events, stage))
                     .transpose()?;
                 let events = own.as_deref().unwrap_or(events);
                 duplicates.extend(self.enter_in(known, id, events, stage));
@@ -368,7 +368,7 @@ impl Records {
             let joined = match self.get(id, stage)? {
                 // In a full sync, most records have already arrived with a row. For a reused id,
                 // the local record stays.
-                Some(ours) if ours == theirs || ours.is_twin_of(theirs.digest) => continue,
+                Some(ours) if ours == theirs || ours.has_id_reused_by(theirs.digest) => continue,
                 Some(mut ours) => {
                     ours.join(theirs);
                     ours

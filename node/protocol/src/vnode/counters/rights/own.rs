@@ -146,7 +146,8 @@ impl<'a> OwnRights<'a> {
         }
         let record = records.get(operation.id, self.stage)?;
         // After a refill, the record may belong to another request with a reused id. Both count.
-        let Some(record) = record.filter(|record| !record.is_twin_of(operation.digest)) else {
+        let Some(record) = record.filter(|record| !record.has_id_reused_by(operation.digest))
+        else {
             return Ok(true);
         };
         let place = event.dot.counter - event.first;

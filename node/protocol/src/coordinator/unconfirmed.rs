@@ -30,12 +30,12 @@ use wire::Durability;
 type Replies = BTreeMap<NodeId, RowsRead>;
 
 /// Unconfirmed versions, keyed by the owner that returned them.
-type Doubtful = BTreeMap<NodeId, DotSet>;
+type UnconfirmedVersions = BTreeMap<NodeId, DotSet>;
 
 /// A read's progress in resolving unconfirmed versions. The read alternates between waiting for
 /// rows and waiting for pulls.
 #[derive(Debug)]
-pub(super) struct Doubts {
+pub(super) struct VersionCheck {
     /// The pulls that have not ended. `None` while the read waits for rows.
     pulls: Option<usize>,
     /// When the current wait ends. `None` once that time has passed.
@@ -47,7 +47,7 @@ pub(super) struct Doubts {
     outlasts_refusals: bool,
 }
 
-impl Doubts {
+impl VersionCheck {
     /// Begins with a wait for the rows of more owners.
     pub(super) fn new(now: Time, patience: Duration) -> Self {
         Self {
@@ -83,13 +83,13 @@ impl Doubts {
         now: Time,
         ticket: u64,
         operation: &ReadOperation,
-        (doubtful, replies): (Doubtful, &Replies),
+        (unconfirmed, replies): (UnconfirmedVersions, &Replies),
         out: &mut Outbox,
     ) {
         debug_assert!(!self.is_pulling(), "a read separates two rounds of pulls");
         let (here, vnode) = (out.node(), operation.vnode);
         let mut pulls = 0;
-        for (holder, dots) in doubtful {
+        for (holder, dots) in unconfirmed {
             let need = Need::of_read(&operation.selection).filter(|_| out.has_narrow_pulls);
             if holder == here {
                 let others = replies.keys().copied().filter(|&node| node != here);
@@ -150,18 +150,24 @@ impl Doubts {
 }
 
 /// Returns the unconfirmed versions in the replies to a read.
-pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64) -> Doubtful {
-    let mut doubtful = Doubtful::new();
-    mutant!(DoubtfulVersionShown => return doubtful);
+pub(super) fn unconfirmed_versions(
+    operation: &ReadOperation,
+    replies: &Replies,
+    now_ms: u64,
+) -> UnconfirmedVersions {
+    let mut unconfirmed = UnconfirmedVersions::new();
+    mutant!(DoubtfulVersionShown => return unconfirmed);
     let reverse = match &operation.selection {
         Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => false,
         Selection::Range(range) => range.reverse,
         // Each owner picks different rows, so the replies cannot be compared.
-        Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => return doubtful,
+        Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => {
+            return unconfirmed;
+        }
     };
     let mut pairs = replies.values().zip(replies.values().skip(1));
     if operation.r < 2 || pairs.all(|(a, b)| dots(a).eq(dots(b))) {
-        return doubtful;
+        return unconfirmed;
     }
     let is_on_page = |keyed: &&KeyedRow| {
         let mut ends = replies.values().filter_map(|reply| reply.until.as_ref());
@@ -175,7 +181,7 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
     for (&holder, reply) in replies {
         for keyed in reply.rows.iter().filter(is_on_page) {
             for alias in aliases_beside_removed(keyed, replies) {
-                doubtful.entry(holder).or_default().insert(alias);
+                unconfirmed.entry(holder).or_default().insert(alias);
             }
             let versions = keyed.row.versions().iter();
             for (dot, version) in versions.clone().filter(|(_, version)| version.op.is_some()) {
@@ -195,9 +201,9 @@ pub(super) fn doubtful(operation: &ReadOperation, replies: &Replies, now_ms: u64
         is_duplicate || register::written_ms(version.hlc).abs_diff(now_ms) > YOUNG_MS
     });
     for (holder, dot, _) in rare {
-        doubtful.entry(holder).or_default().insert(dot);
+        unconfirmed.entry(holder).or_default().insert(dot);
     }
-    doubtful
+    unconfirmed
 }
 
 fn row_in<'a>(reply: &'a RowsRead, key: &RowKey) -> Option<&'a Row> {

@@ -22,7 +22,7 @@ use ring::VnodeId;
 
 impl Record {
     /// Returns true if a request with this digest reuses the id of the recorded request.
-    pub(crate) fn is_twin_of(&self, digest: u32) -> bool {
+    pub(crate) fn has_id_reused_by(&self, digest: u32) -> bool {
         mutant!(TwinsCancel => return false);
         // Of the proposals of a strong write, at most one is chosen.
         self.digest != digest && self.decisions.is_empty()
@@ -30,19 +30,23 @@ impl Record {
 
     /// Filters out the events of a different request that reuses this record's id, unless all of
     /// these events overwrite the same values as the recorded request.
-    pub(super) fn without_twins<'a>(
+    pub(super) fn without_reused_ids<'a>(
         &self,
         vnode: VnodeId,
         events: &[&'a Event],
         stage: &Stage<'_>,
     ) -> Result<Vec<&'a Event>, SourceError> {
-        let is_twin = |event: &Event| event.operation.is_some_and(|it| self.is_twin_of(it.digest));
-        for twin in events.iter().filter(|event| is_twin(event)) {
-            if !self.overwrites_same_value(vnode, twin, stage)? {
+        let reuses_id = |event: &Event| {
+            event
+                .operation
+                .is_some_and(|it| self.has_id_reused_by(it.digest))
+        };
+        for reusing in events.iter().filter(|event| reuses_id(event)) {
+            if !self.overwrites_same_value(vnode, reusing, stage)? {
                 return Ok(events
                     .iter()
                     .copied()
-                    .filter(|event| !is_twin(event))
+                    .filter(|event| !reuses_id(event))
                     .collect());
             }
         }
@@ -54,11 +58,11 @@ impl Record {
     fn overwrites_same_value(
         &self,
         vnode: VnodeId,
-        twin: &Event,
+        reusing: &Event,
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
-        let is_value =
-            matches!(twin.row.leaf(), Leaf::Value | Leaf::Register) && !twin.row.is_in_field();
+        let is_value = matches!(reusing.row.leaf(), Leaf::Value | Leaf::Register)
+            && !reusing.row.is_in_field();
         let writes = |event: &Event| {
             event
                 .operation
@@ -67,9 +71,9 @@ impl Record {
         let as_long = self
             .applied
             .spans()
-            .find(|(first, last)| last - first.counter == twin.last - twin.first);
+            .find(|(first, last)| last - first.counter == reusing.last - reusing.first);
         let Some((first, _)) =
-            as_long.filter(|_| writes(twin) && (is_value || twin.row.window().is_some()))
+            as_long.filter(|_| writes(reusing) && (is_value || reusing.row.window().is_some()))
         else {
             return Ok(false);
         };
@@ -77,13 +81,16 @@ impl Record {
         // the other request's coordinator has only just learnt of it.
         let key = event_key(
             vnode,
-            Dot::new(first.actor, first.counter + (twin.dot.counter - twin.first)),
+            Dot::new(
+                first.actor,
+                first.counter + (reusing.dot.counter - reusing.first),
+            ),
         );
         let logged = stage
             .get(Table::Dotlog, &key)?
             .map(|stored| LogEntry::decode(&key, &stored));
         Ok(logged
             .transpose()?
-            .is_some_and(|entry| entry.event.row == twin.row && writes(&entry.event)))
+            .is_some_and(|entry| entry.event.row == reusing.row && writes(&entry.event)))
     }
 }
