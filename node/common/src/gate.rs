@@ -57,7 +57,7 @@ pub enum Feature {
     IncrementResults,
     /// Cursors of watches that say whether their copy has siblings.
     SiblingsInCursors,
-    /// Strong keys that keep their time to live, or have more than a day. Windows that note when
+    /// Strong keys that keep their time to live, or have more than a day. Lifetimes that note when
     /// they were opened. What nodes tell each other in order to sweep them, and to fold counters.
     LastingExpiry,
     /// Excerpts of maps, and requirements of writes.

@@ -25,8 +25,8 @@ mod service;
 pub mod vnode;
 
 pub use base::{
-    archives, bucket_index, cost, disk_space, event, field_index, keys, marks, messages, proposals,
-    storage, windows,
+    archives, bucket_index, cost, disk_space, event, field_index, keys, lifetimes, marks, messages,
+    proposals, storage,
 };
 pub use common::{health, quorum, time};
 pub use node::{batch, lifecycle, repair, shards, strong, vnode_manager, watches};
@@ -35,4 +35,4 @@ pub use vnode::{journal, retries};
 
 /// The paths in earlier releases.
 #[doc(hidden)]
-pub use self::vnode_manager as replica;
+pub use self::{lifetimes as windows, vnode_manager as replica};

@@ -75,7 +75,7 @@ searches! {
     Node(CancelledTwice) counters 14 [Loss],
     Node(SpentBeyondRights) stock 1 [BoundedCounters],
     Node(ExpiredShown) expiry 128 [Expiry],
-    Node(VersionOutlivesWindow) windows 63 [KeyExpiry -ClockJumps -WrongClocks],
+    Node(VersionOutlivesWindow) lifetimes 63 [KeyExpiry -ClockJumps -WrongClocks],
     Node(UnseenIncrementsReset) merges 1 [],
     Node(DefaultHasRealTimestamp) merges 0 [],
     Node(DefaultReplacesWinner) one_copy 0 [],

@@ -68,8 +68,8 @@ impl Unread {
     }
 
     /// Records whether the open lifetimes among the joined rows end at different times.
-    pub(crate) fn add_windows<'a>(&mut self, rows: impl Iterator<Item = (&'a RowKey, &'a Row)>) {
-        let ends = rows.filter_map(|(key, row)| key.window().and_then(|_| extremum::end(row)));
+    pub(crate) fn add_lifetimes<'a>(&mut self, rows: impl Iterator<Item = (&'a RowKey, &'a Row)>) {
+        let ends = rows.filter_map(|(key, row)| key.lifetime().and_then(|_| extremum::end(row)));
         let open = ends.filter(|end| !end.is_closed());
         let times: BTreeSet<u64> = open.map(|end| end.hidden_from_ms()).collect();
         self.has_several_ends = times.len() > 1;
@@ -115,8 +115,8 @@ impl<'a> Shown<'a> {
                 return false;
             }
         }
-        let windows = row.versions().windows().filter(|_| shows);
-        let ends_ms = windows.map(|(_, window)| window.end.hidden_from_ms());
+        let lifetimes = row.versions().windows().filter(|_| shows);
+        let ends_ms = lifetimes.map(|(_, lifetime)| lifetime.end.hidden_from_ms());
         self.end_ms = self.end_ms.max(ends_ms.max());
         true
     }

@@ -35,7 +35,7 @@ fn may_revive(other: &KeyedRow, reply: &RowsRead, now_ms: u64) -> bool {
         .any(|dot| dot.counter > reply.clock.base(dot.actor));
     let has_ended = |row| extremum::end(row).is_some_and(|end| end.has_passed(now_ms));
     is_news
-        && match other.key.window() {
+        && match other.key.lifetime() {
             // The sender hid the rows of a lifetime that the other owner has extended.
             Some(_) => own.is_some_and(has_ended) && !has_ended(&other.row),
             // The sender may have hidden a reset share that the other owner has added to.

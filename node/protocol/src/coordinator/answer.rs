@@ -68,7 +68,7 @@ pub(crate) fn answer(
         }
         others.into_iter().for_each(|reply| joined.add(reply));
         if excerpt.is_some() {
-            unread.add_windows(joined.rows());
+            unread.add_lifetimes(joined.rows());
         }
         joined.finish()
     };

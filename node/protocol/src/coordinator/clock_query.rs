@@ -70,7 +70,7 @@ impl ClockQuery {
         here: NodeId,
     ) -> bool {
         mutant!(RemovalIgnoresOwners => return false);
-        mutant!(WindowsUnheard => if operation.command.has_windows() { return false });
+        mutant!(WindowsUnheard => if operation.command.has_lifetimes() { return false });
         let required = required(operation);
         owners.count(Quorum::Read(required), |node| node == here) < required
             && owners.read().contains(here)

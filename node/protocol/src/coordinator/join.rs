@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::base::keys::RowKey;
+use crate::base::lifetimes::apply_lifetimes;
 use crate::base::messages::{KeyedRow, RowsRead};
-use crate::base::windows::apply_windows;
 use crate::vnode::core::clears::Clears;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::Rights;
@@ -94,7 +94,7 @@ impl Joined {
         // Compute the context first, so that rows which are dropped below still contribute.
         let context = context_of_reader(&self.seen, &rows);
         rows.retain(|_, row| !row.versions().is_empty());
-        apply_windows(&mut rows);
+        apply_lifetimes(&mut rows);
         JoinedRows {
             rows,
             bases: self.seen,
@@ -147,7 +147,7 @@ pub(crate) fn join_listings(replies: impl Iterator<Item = RowsRead>) -> BTreeMap
             row.join(&keyed.row.only(dot));
         }
     }
-    apply_windows(&mut joined);
+    apply_lifetimes(&mut joined);
     joined
 }
 

@@ -124,7 +124,7 @@ impl Confirmation {
         let is_expired = |expires_ms: Option<u64>| expires_ms.is_some_and(|at| at <= wall_ms);
         let rows_shown = rows.rows.iter();
         let rows_shown = rows_shown
-            .filter(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.window().is_none());
+            .filter(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.lifetime().is_none());
         let excerpt = self.operation.selection.excerpt().zip(self.done.as_ref());
         let rows_shown = rows_shown.filter(|keyed| {
             !excerpt.is_some_and(|(excerpt, done)| done.unread.contains(excerpt, &keyed.key))

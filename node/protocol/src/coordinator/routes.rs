@@ -40,7 +40,7 @@ pub(crate) fn dots_of(sending: &Sending) -> DotSet {
 pub(crate) fn needs_owner(operation: &WriteOperation) -> bool {
     let command = &operation.command;
     command.targets.iter().any(Target::has_condition)
-        || command.has_windows()
+        || command.has_lifetimes()
         || command.targets_of_ranges().next().is_some()
 }
 

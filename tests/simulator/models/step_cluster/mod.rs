@@ -17,6 +17,7 @@ mod hidden_rows;
 mod hints;
 mod housekeeping;
 mod laggards;
+mod lifetimes;
 mod lost_replicas;
 mod one_copy;
 mod passes;
@@ -29,7 +30,6 @@ mod ring_changes;
 mod small_buckets;
 mod wall_clocks;
 mod watches;
-mod windows;
 
 use protocol::repair::hints::HintConfig;
 use protocol::vnode_manager::VnodeManagerConfig;

@@ -142,14 +142,14 @@ pub(crate) fn no_expired_versions(resting: &RestingNode<'_>, id: VnodeId) -> Res
     Ok(())
 }
 
-/// Checks that keys which expire as a whole have left no window, and no version in one.
-pub(crate) fn no_windows(resting: &RestingNode<'_>) -> Result<(), String> {
+/// Checks that keys which expire as a whole have left no lifetime, and no version in one.
+pub(crate) fn no_lifetimes(resting: &RestingNode<'_>) -> Result<(), String> {
     for (key, stored) in entries(resting, Table::Data, &(vec![0], vec![u8::MAX]))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         let key = RowKey::decode(&key).map_err(|error| error.to_string())?;
-        let is_window = key.window().is_some() && !row.versions().is_empty();
+        let is_lifetime = key.lifetime().is_some() && !row.versions().is_empty();
         let may_last = key.bucket() != Some(BucketId::of_name(expiring_clients::BUCKET));
-        if !may_last && (is_window || row.versions().windows().next().is_some()) {
+        if !may_last && (is_lifetime || row.versions().windows().next().is_some()) {
             return Err(format!("node {} still stores {key}: {row:?}", resting.node));
         }
     }

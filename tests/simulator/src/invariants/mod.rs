@@ -43,7 +43,7 @@
 //! | `strong_keys` | the history of a strong key is linearizable | the end of the faults |
 //! | `trimming` | every owner still has what was trimmed, after any crash | every start |
 //! | `watches` | a watcher's copy equals what reads show | every page |
-//! | `windows` | a key lives as long as its clients were told, and no longer | every answer |
+//! | `lifetimes` | a key lives as long as its clients were told, and no longer | every answer |
 //!
 //! Each one catches a deliberate bug: `simulation/mutants.rs` has the pairs.
 
@@ -66,6 +66,7 @@ mod finds;
 mod formings;
 mod hints;
 mod leases;
+mod lifetimes;
 mod marks;
 mod merges;
 pub(crate) mod monotonic_reads;
@@ -88,7 +89,6 @@ mod stock;
 mod strong_keys;
 mod trimming;
 mod watches;
-mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -420,7 +420,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     progress,
     status,
     watches,
-    windows,
+    lifetimes,
     finds
 ];
 

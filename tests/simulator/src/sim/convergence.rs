@@ -6,7 +6,7 @@ use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
 use super::trace::Trace;
 use crate::invariants::convergence::{
-    is_converged, is_settled, no_expired_versions, no_tombstones, no_windows,
+    is_converged, is_settled, no_expired_versions, no_lifetimes, no_tombstones,
 };
 use crate::invariants::{Observation, RestingNode, Violation};
 use protocol::repair::hints::Hints;
@@ -177,7 +177,7 @@ impl Simulation {
             }
         }
         if self.plan.has(Feature::KeyExpiry) && !self.plan.has_wrong_clocks() {
-            resting.iter().try_for_each(no_windows)?;
+            resting.iter().try_for_each(no_lifetimes)?;
         }
         if self.plan.has(Feature::ShortRetryWindow) {
             resting.iter().try_for_each(no_tombstones)?;

@@ -1,5 +1,5 @@
 //! The clients of keys that expire as a whole. The keys are maps with a set and a counter, and each
-//! addition can be recognised in both. The invariant `windows` judges what reads show.
+//! addition can be recognised in both. The invariant `lifetimes` judges what reads show.
 
 use std::collections::BTreeSet;
 

@@ -298,7 +298,7 @@ impl Simulation {
                 _ if moved.is_some() => "a share was folded",
                 _ if folded.is_some() => "the share of a fold was written",
                 _ if change.event.row.subscribed_bucket().is_some() => "a subscription changed",
-                _ if change.event.row.window().is_some() => "the row of a window changed",
+                _ if change.event.row.lifetime().is_some() => "the row of a lifetime changed",
                 _ if strong == Some(StrongRow::Term) => "a term was claimed",
                 (_, true) if strong.is_some() => "a tombstone was purged",
                 _ if strong.is_some() => "a proposal was made",

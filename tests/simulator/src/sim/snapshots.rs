@@ -15,10 +15,10 @@ use crdt::kinds::Leaf;
 use protocol::api::Accepted;
 use protocol::coordinator::Unread;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
+use protocol::lifetimes::apply_lifetimes;
 use protocol::messages::{PollAnswer, ReadRows, Selection};
 use protocol::storage::Stage;
 use protocol::vnode::{Limits, read_rows};
-use protocol::windows::apply_windows;
 use ring::{BucketId, VnodeId};
 use wire::{
     Content, ContentsRequest, Key, Kind, Part, ReadRequest, Request, Response, Scope, State,
@@ -141,15 +141,15 @@ impl Simulation {
             Some(read.ok()?.ok()?.rows.into_iter())
         };
         let whole = Selection::Key(subject.prefix.clone());
-        let windows = match read.with_windows {
+        let lifetimes = match read.with_windows {
             true => select(&whole)?,
             false => Vec::new().into_iter(),
         };
-        let windows = windows.filter(|row| row.key.window().is_some());
-        let rows = select(&read.selection)?.chain(windows);
+        let lifetimes = lifetimes.filter(|row| row.key.lifetime().is_some());
+        let rows = select(&read.selection)?.chain(lifetimes);
         let rows = rows.filter(|row| row.key.leaf() != Leaf::Cleared);
         let mut rows = rows.map(|row| (row.key, row.row)).collect();
-        apply_windows(&mut rows);
+        apply_lifetimes(&mut rows);
         let done = ReadDone {
             rows,
             until: None,

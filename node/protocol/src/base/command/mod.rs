@@ -241,7 +241,7 @@ impl Command {
     }
 
     /// Returns true if the target keys have lifetimes, that is, expire as a whole.
-    pub(crate) fn has_windows(&self) -> bool {
+    pub(crate) fn has_lifetimes(&self) -> bool {
         self.targets.iter().any(|target| target.expiry.is_some())
     }
 
@@ -295,7 +295,7 @@ impl Command {
     /// Returns true if the command increments a field of a map that expires as a whole.
     pub(crate) fn counts_in_expiring_map(&self) -> bool {
         let mut edits = self.targets.iter().flat_map(|target| &target.edits);
-        self.has_windows()
+        self.has_lifetimes()
             && edits.any(|edit| {
                 matches!(edit.action, Action::Increment(_)) && !edit.path.names().is_empty()
             })

@@ -83,7 +83,7 @@ impl Event {
             || self.operation.is_some_and(is_put)
             || is_proposal
             || is_subscription
-            || self.row.window().is_some()
+            || self.row.lifetime().is_some()
     }
 
     /// Returns true if the event grows the store. Removals and housekeeping do not.

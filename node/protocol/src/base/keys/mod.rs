@@ -28,6 +28,7 @@
 
 mod dropped;
 mod journals;
+mod old_names;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,7 @@ use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::kinds::Leaf;
 use crdt::kinds::cleared::ClearScope;
 use crdt::kinds::map::{self, Path};
-use crdt::window::WindowId;
+use crdt::window::WindowId as LifetimeId;
 pub use dropped::DroppedBuckets;
 pub(crate) use journals::{
     entry_key, entry_range, journal_key, journal_range, last_number, subscription_key,
@@ -94,15 +95,15 @@ impl KeyPrefix {
         prefix_of(bytes).map(|prefix| Self(prefix.to_vec()))
     }
 
-    /// The key of a lifetime's row ([`crate::windows`]).
+    /// The key of a lifetime's row ([`crate::lifetimes`]).
     #[must_use]
-    pub fn window(&self, id: WindowId) -> RowKey {
+    pub fn lifetime(&self, id: LifetimeId) -> RowKey {
         self.row(Leaf::Max, &id.get().to_be_bytes())
     }
 
     /// The range of the key's lifetime rows. The row of an ordinary maximum has the same leaf but
     /// an empty part, and so sorts just before the range.
-    pub(crate) fn window_range(&self) -> Bounds {
+    pub(crate) fn lifetime_range(&self) -> Bounds {
         let (maximum, to) = self.leaf_range(&Path::root(), Leaf::Max);
         (successor(&maximum), to)
     }
@@ -347,26 +348,26 @@ impl RowKey {
         }
         let mut decoder = Decoder::new(self.part());
         let actor = Actor::decode(&mut decoder).ok()?;
-        (decoder.rest().is_empty() || self.window_of_share().is_some()).then_some(actor)
+        (decoder.rest().is_empty() || self.lifetime_of_share().is_some()).then_some(actor)
     }
 
     /// The id of the lifetime whose end this row stores; `None` for any other row.
     #[must_use]
-    pub fn window(&self) -> Option<WindowId> {
-        let id = window_in(self.part())?;
+    pub fn lifetime(&self) -> Option<LifetimeId> {
+        let id = lifetime_in(self.part())?;
         (self.leaf() == Leaf::Max && !self.is_in_field()).then_some(id)
     }
 
     /// The lifetime that a counter share belongs to; `None` unless this is a share with a lifetime.
     #[must_use]
-    pub fn window_of_share(&self) -> Option<WindowId> {
-        let id = window_in(self.part().get(Actor::LENGTH..)?)?;
+    pub fn lifetime_of_share(&self) -> Option<LifetimeId> {
+        let id = lifetime_in(self.part().get(Actor::LENGTH..)?)?;
         (self.leaf() == Leaf::Share).then_some(id)
     }
 
     /// Appends the lifetime `id`, if any, to the key of a counter share.
     #[must_use]
-    pub fn in_window(mut self, id: Option<WindowId>) -> Self {
+    pub fn in_lifetime(mut self, id: Option<LifetimeId>) -> Self {
         debug_assert_eq!(
             self.part().len(),
             Actor::LENGTH,
@@ -483,13 +484,13 @@ pub(crate) fn bucket_of(key: &[u8]) -> Option<BucketId> {
 
 /// Returns true if `key` may be a lifetime row. Checks only the suffix, so false positives are
 /// possible.
-pub(crate) fn ends_like_window(key: &[u8]) -> bool {
-    let end = key.last_chunk::<{ 2 + size_of::<WindowId>() }>();
+pub(crate) fn ends_like_lifetime(key: &[u8]) -> bool {
+    let end = key.last_chunk::<{ 2 + size_of::<LifetimeId>() }>();
     end.is_some_and(|end| end.starts_with(&[END_OF_SORT, Leaf::Max.code()]))
 }
 
-fn window_in(bytes: &[u8]) -> Option<WindowId> {
-    WindowId::new(u64::from_be_bytes(bytes.try_into().ok()?))
+fn lifetime_in(bytes: &[u8]) -> Option<LifetimeId> {
+    LifetimeId::new(u64::from_be_bytes(bytes.try_into().ok()?))
 }
 
 fn skip_prefix(decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {

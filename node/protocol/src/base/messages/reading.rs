@@ -133,7 +133,7 @@ pub struct ReadRows {
     /// The name of an archive that the sender has, and that the answer may leave out.
     #[serde(default)]
     pub archive: Option<u64>,
-    /// Also return the key's lifetime rows ([`crate::windows`]). Only sent behind the gate.
+    /// Also return the key's lifetime rows ([`crate::lifetimes`]). Only sent behind the gate.
     #[serde(default)]
     pub with_windows: bool,
     /// Leave out the rows that show nothing at this time. Only sent from format 6 on.
@@ -144,11 +144,11 @@ pub struct ReadRows {
 /// Omits empty trailing fields, which earlier releases do not accept.
 impl Serialize for ReadRows {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_windows = self.with_windows || self.shown_at_ms.is_some();
-        let has_archive = has_windows || self.archive.is_some();
+        let has_lifetimes = self.with_windows || self.shown_at_ms.is_some();
+        let has_archive = has_lifetimes || self.archive.is_some();
         let length = 5
             + usize::from(has_archive)
-            + usize::from(has_windows)
+            + usize::from(has_lifetimes)
             + usize::from(self.shown_at_ms.is_some());
         let mut fields = serializer.serialize_tuple(length)?;
         fields.serialize_element(&self.vnode)?;
@@ -159,7 +159,7 @@ impl Serialize for ReadRows {
         if has_archive {
             fields.serialize_element(&self.archive)?;
         }
-        if has_windows {
+        if has_lifetimes {
             fields.serialize_element(&self.with_windows)?;
         }
         if self.shown_at_ms.is_some() {

@@ -76,7 +76,7 @@ impl Replication<'_> {
             return Ok(Err(WriteError::Refused(Refusal::Overloaded)));
         }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
-        let passed_ms = command.has_windows().then(|| self.hlc.passed_ms());
+        let passed_ms = command.has_lifetimes().then(|| self.hlc.passed_ms());
         let conditions = self.vnodes.conditions.clone();
         let written =
             self.vnodes

@@ -14,8 +14,8 @@ use super::kinds::VisibleRow;
 use crate::base::certainty::depends_on_time;
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::RowKey;
+use crate::base::lifetimes::last_end;
 use crate::base::messages::{KeyUpdate, PollAnswer};
-use crate::base::windows::last_end;
 use crate::coordinator::OperationResult;
 use crate::service::cluster::BucketRecord;
 use crate::vnode::core::TargetExpiry;
@@ -24,12 +24,12 @@ use crdt::window::End;
 use wire::{Content, Edit, Expiry, Failure, KeyExpiry, Kind, MAX_TTL_MS, Mutation, NO_TTL};
 
 /// The times to live that a write gives one key.
-pub(super) struct Lifetimes {
+pub(super) struct Ttls {
     pub(super) of_key: Option<TargetExpiry>,
     pub(super) of_versions_ms: Option<u64>,
 }
 
-impl Lifetimes {
+impl Ttls {
     /// Takes the change of the key's expiry out of the edits. `ttl_ms` is that of the request.
     pub(super) fn take(
         bucket: &BucketRecord,
@@ -172,13 +172,13 @@ pub(super) fn check_time(
     }
 }
 
-/// Returns the end of the key with these rows; `None` if they show nothing in a window.
+/// Returns the end of the key with these rows; `None` if they show nothing in a lifetime.
 fn end_of(rows: &[VisibleRow<'_>]) -> Option<End> {
-    let in_windows = rows.iter().flat_map(|(key, row)| {
-        let windows = row.versions().windows();
-        windows.filter(|_| shows_something(key, row))
+    let in_lifetimes = rows.iter().flat_map(|(key, row)| {
+        let lifetimes = row.versions().windows();
+        lifetimes.filter(|_| shows_something(key, row))
     });
-    last_end(in_windows.map(|(_, window)| window.end))
+    last_end(in_lifetimes.map(|(_, lifetime)| lifetime.end))
 }
 
 /// Returns the milliseconds that the key with these rows has left, if it expires as a whole.

@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 use super::accepted::Accepted;
 use super::client_api::ClientApi;
 use super::edits::edits;
-use super::expiry::Lifetimes;
+use super::expiry::Ttls;
 use super::failure;
 use super::write::{digest_of, op_id};
 use crate::coordinator::ClientOperation;
@@ -59,13 +59,13 @@ impl ClientApi {
                 ));
             }
             self.check_room(location.bucket)?;
-            let lifetimes = Lifetimes::take(
+            let ttls = Ttls::take(
                 location.bucket,
                 own_ms.or(ttl_ms),
                 &mut changes,
                 now.wall_ms,
             )?;
-            if lifetimes.of_versions_ms != own_ms.or(command.ttl_ms) {
+            if ttls.of_versions_ms != own_ms.or(command.ttl_ms) {
                 return Err(failure::mixed_ttls());
             }
             let item = WriteItem {
@@ -87,7 +87,7 @@ impl ClientApi {
                 only_if_current,
                 fingerprint: None,
                 requirements: Vec::new(),
-                expiry: lifetimes.of_key,
+                expiry: ttls.of_key,
                 siblings: location.bucket.siblings,
             });
         }

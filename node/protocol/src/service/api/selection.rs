@@ -161,8 +161,8 @@ pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Ra
     });
     let rows = match (is_one_row(scan.kind), location.bucket.has_key_expiry()) {
         (true, false) => page.limit,
-        // A key usually has one window, and the first key must fit with all of them.
-        (true, true) => 2 * page.limit + WINDOWS_OF_ONE_KEY,
+        // A key usually has one lifetime, and the first key must fit with all of them.
+        (true, true) => 2 * page.limit + LIFETIMES_OF_ONE_KEY,
         (false, _) => ROWS_PER_PAGE,
     };
     rest_of_page(from, to, next, page.reverse, rows)
@@ -212,8 +212,8 @@ const NO_EXCERPT: &str = "only a whole map has excerpts and slices; nothing was 
 const BAD_CURSOR: &str = "the cursor does not belong to a page of fields; nothing was read: start \
                           again with the first page";
 
-/// More windows than the sweep leaves to a key.
-const WINDOWS_OF_ONE_KEY: u32 = 256;
+/// More lifetimes than the sweep leaves to a key.
+const LIFETIMES_OF_ONE_KEY: u32 = 256;
 
 const NAME: u8 = 0;
 const ROW: u8 = 1;

@@ -12,7 +12,7 @@ use super::accepted::{Accepted, Answer};
 use super::client_api::{ClientApi, ClusterView};
 use super::edits::edits;
 use super::excerpt::{excerpt_of, requirements};
-use super::expiry::{Lifetimes, reported_ttl};
+use super::expiry::{Ttls, reported_ttl};
 use super::failure::{self, Work};
 use super::kinds::{StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
@@ -64,9 +64,8 @@ impl ClientApi {
         let mut ttls_ms = BTreeSet::new();
         let mut read_back = None;
         for mut item in write.items {
-            let lifetimes =
-                Lifetimes::take(location.bucket, write.ttl_ms, &mut item.edits, now.wall_ms)?;
-            ttls_ms.insert(lifetimes.of_versions_ms);
+            let ttls = Ttls::take(location.bucket, write.ttl_ms, &mut item.edits, now.wall_ms)?;
+            ttls_ms.insert(ttls.of_versions_ms);
             let (dots, subject) = open_context(&location, &write.partition, &item)?;
             let omitted = dots.omitted.clone();
             let context = self.context_of(&location, dots, &item)?;
@@ -90,7 +89,7 @@ impl ClientApi {
                 only_if_current: item.only_if_current,
                 fingerprint: fingerprint(&location, &item, excerpt)?,
                 requirements: requirements(&location, &item)?,
-                expiry: lifetimes.of_key,
+                expiry: ttls.of_key,
                 siblings: location.bucket.siblings,
                 edits: edits(&location, item, operation)?,
             });

@@ -1,10 +1,10 @@
 //! Which of the stored rows readers see.
 
 use crate::base::fingerprint::shows_something;
+use crate::base::lifetimes::{Lifetimes, is_in_lifetime};
 use crate::base::messages::KeyedRow;
 use crate::base::proposals::{Content, Top};
 use crate::base::storage::{Source, SourceError, decode_keyed};
-use crate::base::windows::{Windows, is_in_window};
 
 /// A row, and the space that it takes.
 #[derive(Debug)]
@@ -29,12 +29,12 @@ impl StoredRow {
         both.is_some_and(|(one, other)| other.key.is_of(&one.key.prefix()))
     }
 
-    fn is_window(&self) -> bool {
+    fn is_lifetime(&self) -> bool {
         let decoded = self.decoded.as_ref();
-        decoded.is_some_and(|keyed| keyed.key.window().is_some())
+        decoded.is_some_and(|keyed| keyed.key.lifetime().is_some())
     }
 
-    fn is_shown(&self, windows: &Windows, now_ms: u64) -> bool {
+    fn is_shown(&self, lifetimes: &Lifetimes, now_ms: u64) -> bool {
         let Some(KeyedRow { key, row }) = &self.decoded else {
             return true;
         };
@@ -43,13 +43,13 @@ impl StoredRow {
             return Top::of(row).is_ok_and(|top| top.is_some_and(is_there));
         }
         let mut row = row.clone();
-        windows.apply(&mut row);
+        lifetimes.apply(&mut row);
         row.hide_expired(now_ms);
-        key.window().is_none() && key.cleared().is_none() && shows_something(key, &row)
+        key.lifetime().is_none() && key.cleared().is_none() && shows_something(key, &row)
     }
 }
 
-/// Returns the rows that show something at `now_ms`, and the windows of their keys.
+/// Returns the rows that show something at `now_ms`, and the lifetimes of their keys.
 pub(super) fn shown<'a>(
     rows: &'a [StoredRow],
     now_ms: u64,
@@ -58,15 +58,15 @@ pub(super) fn shown<'a>(
     let mut shown = Vec::new();
     for of_key in rows.chunk_by(StoredRow::is_of_same_key) {
         let mut decoded = of_key.iter().filter_map(|stored| stored.decoded.as_ref());
-        // The rows of the windows may lie outside of this step.
-        let windows = match decoded.find(|keyed| is_in_window(&keyed.row)) {
-            Some(keyed) => Windows::read(source, &keyed.key.prefix())?,
-            None => Windows::default(),
+        // The rows of the lifetimes may lie outside of this step.
+        let lifetimes = match decoded.find(|keyed| is_in_lifetime(&keyed.row)) {
+            Some(keyed) => Lifetimes::read(source, &keyed.key.prefix())?,
+            None => Lifetimes::default(),
         };
         let before = shown.len();
-        shown.extend(of_key.iter().filter(|row| row.is_shown(&windows, now_ms)));
+        shown.extend(of_key.iter().filter(|row| row.is_shown(&lifetimes, now_ms)));
         if shown.len() > before {
-            shown.extend(of_key.iter().filter(|row| row.is_window()));
+            shown.extend(of_key.iter().filter(|row| row.is_lifetime()));
         }
     }
     Ok(shown)

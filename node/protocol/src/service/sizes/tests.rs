@@ -6,7 +6,7 @@ use super::{SizeGauge, SizeSurvey};
 use crate::base::keys::KeyPrefix;
 use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit, encode_row};
 use crdt::kinds::{Leaf, extremum};
-use crdt::window::{End, Window, WindowId};
+use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
 use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 use ring::{BucketId, QBits, ReplicaCount, Token, VnodeId};
 
@@ -111,14 +111,14 @@ fn only_keys_count_that_have_neither_expired_nor_been_deleted() {
                 Context::default(),
             )
         };
-        let id = WindowId::MIN;
-        let noted = Window {
+        let id = LifetimeId::MIN;
+        let noted = Lifetime {
             id,
             end: End::NEVER,
         };
         let value = value.map(|length| row(vec![0; length].into()).in_window(noted));
         let value = value.map(|row| (key.row(Leaf::Register, &[]), row));
-        let all = [(key.window(id), row(extremum::encode_end(end)))]
+        let all = [(key.lifetime(id), row(extremum::encode_end(end)))]
             .into_iter()
             .chain(value);
         let stored =

@@ -16,14 +16,14 @@
 //! rows may be undiscovered, the sweep visits as many vnodes at a time as its budget allows.
 //!
 //! Keys that expire as a whole are also removed by events, and the sweep only finds these keys
-//! (`windows`). At the first owner, the sweep also finds the counters to fold (`folds`).
+//! (`lifetimes`). At the first owner, the sweep also finds the counters to fold (`folds`).
 
 use std::collections::BTreeSet;
 
-use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_window, token_of};
+use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_lifetime, token_of};
+use crate::base::lifetimes::is_in_lifetime;
 use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{ReadAhead, SourceError, Stage, Table, decode_row};
-use crate::base::windows::is_in_window;
 use crate::mutants::mutant;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::journals::JournalWriter;
@@ -69,7 +69,7 @@ impl Default for ExpirySweep {
 impl ExpirySweep {
     /// Records whether a row that is read or written has versions that expire.
     pub(super) fn observe(&mut self, row: &Row) {
-        if is_in_window(row) || row.versions().values().any(|v| v.expires_ms.is_some()) {
+        if is_in_lifetime(row) || row.versions().values().any(|v| v.expires_ms.is_some()) {
             self.expect_more();
         }
     }
@@ -144,9 +144,9 @@ impl ExpirySweep {
                 }
             }
             if !row.versions().is_empty()
-                && (is_in_window(&row)
+                && (is_in_lifetime(&row)
                     || Contested::may_include(&row)
-                    || ends_like_window(key) && row_key()?.window().is_some())
+                    || ends_like_lifetime(key) && row_key()?.lifetime().is_some())
             {
                 self.expect_more();
                 let key = row_key()?;
@@ -256,7 +256,7 @@ impl Vnode {
         for KeyedRow { key, row } in &found {
             self.state.rows.contested.observe(key, row);
         }
-        changed += self.window_sweeper().inspect(&found, stage)?;
+        changed += self.lifetime_sweeper().inspect(&found, stage)?;
         Ok(changed)
     }
 }

@@ -9,10 +9,10 @@ use crate::vnode::core::clears::purge::Purger;
 use crate::vnode::core::donor::Donor;
 use crate::vnode::core::folds::Folder;
 use crate::vnode::core::journals::JournalWriter;
+use crate::vnode::core::lifetimes::LifetimeSweeper;
 use crate::vnode::core::poll::WatchReader;
 use crate::vnode::core::strong::StrongRows;
 use crate::vnode::core::trim::Trimmer;
-use crate::vnode::core::windows::WindowSweeper;
 use crate::vnode::core::write::Writer;
 
 impl Vnode {
@@ -79,8 +79,8 @@ impl Vnode {
         }
     }
 
-    pub(crate) fn window_sweeper(&mut self) -> WindowSweeper<'_> {
-        WindowSweeper {
+    pub(crate) fn lifetime_sweeper(&mut self) -> LifetimeSweeper<'_> {
+        LifetimeSweeper {
             is_complete: self.may_be_compared(),
             state: &mut self.state,
         }

@@ -83,8 +83,8 @@ const JOBS: &[Job] = &[
         is_idle: |vnode| vnode.state.rows.contested.is_empty(),
     },
     Job {
-        run: sweep_windows,
-        is_idle: |vnode| vnode.state.rows.windows.is_idle(),
+        run: sweep_lifetimes,
+        is_idle: |vnode| vnode.state.rows.lifetimes.is_idle(),
     },
     Job {
         run: sweep_records,
@@ -226,8 +226,8 @@ fn remove_outlasting(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>
     Ok(Cleaned::of_events(made))
 }
 
-fn sweep_windows(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
-    let mut sweeper = vnode.window_sweeper();
+fn sweep_lifetimes(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
+    let mut sweeper = vnode.lifetime_sweeper();
     let swept = sweeper.sweep(round.hlc, round.now, round.passed_ms, round.limits, stage)?;
     Ok(Cleaned {
         has_more: swept.has_more(),

@@ -11,8 +11,8 @@ use super::rows::Rows;
 use crate::base::command::{Requirement, Target};
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::lifetimes::Lifetimes;
 use crate::base::storage::{SourceError, Stage};
-use crate::base::windows::Windows;
 use crdt::Row;
 use crdt::kinds::Leaf;
 
@@ -75,7 +75,7 @@ impl Rows {
         let mut last_counter = Vec::new();
         self.visit_shown(
             key,
-            &Windows::read(stage, key)?,
+            &Lifetimes::read(stage, key)?,
             now_ms,
             stage,
             |key, row| {

@@ -36,6 +36,7 @@ mod handlers;
 mod housekeeping;
 mod journals;
 mod key_sizes;
+mod lifetimes;
 mod limits;
 mod operations;
 mod outlasting;
@@ -49,7 +50,6 @@ mod state;
 mod strong;
 mod summary;
 mod trim;
-mod windows;
 mod write;
 #[cfg(feature = "mutants")]
 pub(crate) mod wrong;
@@ -70,6 +70,7 @@ pub use conditions::{Conditions, Policies};
 use crdt::{Actor, Clock};
 pub(crate) use folds::Barrier;
 pub(crate) use housekeeping::Round;
+pub(crate) use lifetimes::Absence;
 pub use limits::Limits;
 pub use read::{Selected, read_rows, select};
 pub(crate) use recover::Remains;
@@ -80,7 +81,6 @@ pub(crate) use state::State;
 pub use strong::forget_votes;
 use summary::Summarised;
 pub use trim::Trimmed;
-pub(crate) use windows::Absence;
 
 /// The replica of one partition on this node.
 #[derive(Debug)]

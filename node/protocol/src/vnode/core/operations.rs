@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::event::Event;
 use crate::base::keys::{Bounds, RowKey};
+use crate::base::lifetimes::is_hidden;
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
-use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::write::share_of;
@@ -113,7 +113,7 @@ impl Vnode {
         let journals = self.state.journals.iter().map(Journal::next_due_ms);
         journals
             .chain(self.state.rows.expiry.next_expiry_ms())
-            .chain(self.state.rows.windows.next_due_ms())
+            .chain(self.state.rows.lifetimes.next_due_ms())
             .min()
     }
 

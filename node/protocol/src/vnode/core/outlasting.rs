@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use crate::base::keys::RowKey;
+use crate::base::lifetimes::{Lifetimes, is_in_lifetime};
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
-use crate::base::windows::{Windows, is_in_window};
 use crate::vnode::core::{Conditions, State};
 use crate::vnode::retries::RowChange;
 use crdt::dots::DotSet;
@@ -25,7 +25,7 @@ impl Contested {
     pub(super) fn may_include(row: &Row) -> bool {
         let mut versions = row.versions().values();
         row.versions().len() > 1
-            && (is_in_window(row) || versions.any(|version| version.expires_ms.is_some()))
+            && (is_in_lifetime(row) || versions.any(|version| version.expires_ms.is_some()))
     }
 
     /// Remembers `row` if contested. Rows beyond the limit are left to the expiry sweep.
@@ -61,7 +61,7 @@ impl State {
             let before = self.rows.get(&key, &self.clock, stage)?;
             // A value that was already expired on arrival never won for any reader.
             let mut shown = before.clone();
-            Windows::read(stage, &key.prefix())?.apply(&mut shown);
+            Lifetimes::read(stage, &key.prefix())?.apply(&mut shown);
             shown.hide_expired(since_ms);
             let Some(latest) = value::latest(&shown).map(|latest| latest.dot) else {
                 continue;
@@ -94,11 +94,11 @@ impl State {
 /// Returns the versions of other operations that may outlive `latest`.
 fn outlasting(row: &Row, latest: Dot) -> DotSet {
     let versions = row.versions();
-    let window = |dot| {
+    let lifetime = |dot| {
         versions
             .windows()
             .find(|&(of, _)| of == dot)
-            .map(|(_, window)| window.id)
+            .map(|(_, lifetime)| lifetime.id)
     };
     let operation = |dot| versions.get(&dot).and_then(|version| version.op);
     let end_ms = |dot| {
@@ -120,7 +120,7 @@ fn outlasting(row: &Row, latest: Dot) -> DotSet {
     };
     others
         .filter(|&dot| !is_default(dot))
-        .filter(|&dot| window(dot) != window(latest) || end_ms(dot) > end_ms(latest))
+        .filter(|&dot| lifetime(dot) != lifetime(latest) || end_ms(dot) > end_ms(latest))
         .collect()
 }
 

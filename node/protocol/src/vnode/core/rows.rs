@@ -7,18 +7,18 @@ use std::sync::Arc;
 use crate::base::archives::Archives;
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{Bounds, KeyPrefix, RowKey, data_range};
+use crate::base::lifetimes::Lifetimes;
 use crate::base::messages::KeyedRow;
 use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed};
-use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::expiry::ExpirySweep;
 use crate::vnode::core::folds::Folds;
 use crate::vnode::core::key_sizes::KeySizes;
+use crate::vnode::core::lifetimes::LifetimeQueue;
 use crate::vnode::core::outlasting::Contested;
-use crate::vnode::core::windows::WindowQueue;
 use crdt::kinds::Leaf;
-use crdt::window::Window;
+use crdt::window::Window as Lifetime;
 use crdt::{Clock, Row};
 use ring::{QBits, VnodeId};
 
@@ -32,7 +32,7 @@ pub(crate) struct Rows {
     /// The archives have changed since the rest of the node last fetched them.
     pub(super) are_archives_new: bool,
     pub(super) expiry: ExpirySweep,
-    pub(super) windows: WindowQueue,
+    pub(super) lifetimes: LifetimeQueue,
     pub(super) contested: Contested,
     pub(super) folds: Folds,
     pub(super) sizes: KeySizes,
@@ -47,7 +47,7 @@ impl Rows {
             are_archives_new: archives != Archives::default(),
             archives: Arc::new(archives),
             expiry: ExpirySweep::default(),
-            windows: WindowQueue::default(),
+            lifetimes: LifetimeQueue::default(),
             contested: Contested::default(),
             folds: Folds::default(),
             sizes: KeySizes::default(),
@@ -89,30 +89,36 @@ impl Rows {
     pub(super) fn visit_shown(
         &self,
         key: &KeyPrefix,
-        windows: &Windows,
+        lifetimes: &Lifetimes,
         now_ms: u64,
         stage: &Stage<'_>,
         visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
     ) -> Result<(), SourceError> {
-        self.visit_shown_in((key.as_bytes(), &key.end()), windows, now_ms, stage, visit)
+        self.visit_shown_in(
+            (key.as_bytes(), &key.end()),
+            lifetimes,
+            now_ms,
+            stage,
+            visit,
+        )
     }
 
     /// Like `visit_shown`, but for the range `from..to` within a key.
     pub(super) fn visit_shown_in(
         &self,
         (from, to): (&[u8], &[u8]),
-        windows: &Windows,
+        lifetimes: &Lifetimes,
         now_ms: u64,
         stage: &Stage<'_>,
         mut visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
     ) -> Result<(), SourceError> {
         stage.try_scan(Table::Data, from, to, &mut |key, stored| {
             let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
-            if key.leaf() == Leaf::Cleared || key.window().is_some() {
+            if key.leaf() == Leaf::Cleared || key.lifetime().is_some() {
                 return Ok(ControlFlow::Continue(()));
             }
             self.clears.hide(&key, &mut row);
-            windows.apply(&mut row);
+            lifetimes.apply(&mut row);
             row.hide_expired(now_ms);
             Ok(visit(&key, &row))
         })
@@ -120,16 +126,20 @@ impl Rows {
 
     /// Returns the lifetime of the first visible version of `key` that has a lifetime, as of
     /// `now_ms`.
-    pub(super) fn shown_window(
+    pub(super) fn shown_lifetime(
         &self,
         key: &KeyPrefix,
-        windows: &Windows,
+        lifetimes: &Lifetimes,
         now_ms: u64,
         stage: &Stage<'_>,
-    ) -> Result<Option<Window>, SourceError> {
+    ) -> Result<Option<Lifetime>, SourceError> {
         let mut shown = None;
-        self.visit_shown(key, windows, now_ms, stage, |key, row| {
-            let first = row.versions().windows().next().map(|(_, window)| window);
+        self.visit_shown(key, lifetimes, now_ms, stage, |key, row| {
+            let first = row
+                .versions()
+                .windows()
+                .next()
+                .map(|(_, lifetime)| lifetime);
             shown = first.filter(|_| shows_something(key, row));
             shown.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
         })?;

@@ -108,8 +108,8 @@ impl State {
     pub(crate) fn put_row(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
         self.rows.put(key, row, &self.clock, stage);
         self.counters.handle_row(key);
-        if key.window().is_some() {
-            self.expect_window(key, row);
+        if key.lifetime().is_some() {
+            self.expect_lifetime(key, row);
         } else if key.leaf() == Leaf::Share {
             if self.folds_shares() {
                 self.rows.expiry.expect_more();

@@ -13,7 +13,7 @@ use crate::vnode::retries::{Record, RowChange};
 use crdt::dots::DotSet;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::{Leaf, register};
-use crdt::window::Window;
+use crdt::window::Window as Lifetime;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
 impl Vnode {
@@ -66,7 +66,7 @@ impl Vnode {
             durable: None,
             bodies_up_to: None,
             archive: None,
-            with_windows: command.has_windows(),
+            with_windows: command.has_lifetimes(),
             shown_at_ms: None,
         };
         let mut found = self.read(&read, limits, stage).ok()?;
@@ -226,7 +226,7 @@ impl Writer<'_> {
             }
             false => Recording::First,
         };
-        self.state.expect_unused_windows(command, stage)?;
+        self.state.expect_unused_lifetimes(command, stage)?;
         self.carry_out(hlc, command, plans, recording, stage)
             .map(Ok)
     }
@@ -393,7 +393,7 @@ impl Writer<'_> {
                 timestamp,
                 plan.context,
                 ttl_ms,
-                plan.window,
+                plan.lifetime,
             );
             if recording == Recording::Again || self.state.records.may_have_aliases(&event.row) {
                 // The plan does not show cleared versions, but these may have aliases here, too.
@@ -490,12 +490,12 @@ fn delta(
     timestamp: Hlc,
     context: Context,
     ttl_ms: Option<u64>,
-    window: Option<Window>,
+    lifetime: Option<Lifetime>,
 ) -> Row {
     let hlc = event.hlc;
     // A clear or a reset never expires, or the removed data would come back.
     let is_removal = event.row.leaf() == Leaf::Cleared || matches!(body, Body::Reset(_));
-    let may_expire = !is_removal && event.row.window().is_none();
+    let may_expire = !is_removal && event.row.lifetime().is_none();
     let body = match body {
         Body::None => return Row::delete(context),
         Body::Bytes(body) | Body::Reset(body) | Body::Rights(body, _) => body,
@@ -512,8 +512,8 @@ fn delta(
         body,
     };
     let delta = Row::write(event.dot, version, context);
-    match window.filter(|_| may_expire) {
-        Some(window) => delta.in_window(window),
+    match lifetime.filter(|_| may_expire) {
+        Some(lifetime) => delta.in_window(lifetime),
         None => delta,
     }
 }

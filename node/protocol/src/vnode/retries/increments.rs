@@ -15,8 +15,8 @@
 //! In bounded counters, each node takes back its own duplicates instead (`counters/rights`).
 
 use crate::base::keys::RowKey;
+use crate::base::lifetimes::is_hidden;
 use crate::base::storage::{SourceError, Stage};
-use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::vnode::owners::Clocks;
 use crate::vnode::retries::{Increment, Record};
@@ -130,7 +130,7 @@ impl Applied {
             };
             // *No lost writes*: if `other` lies in an expired lifetime and the retry opened the
             // next, the retry is all that readers see of the increment.
-            let is_elsewhere = other.row.window_of_share() != self.row.window_of_share();
+            let is_elsewhere = other.row.lifetime_of_share() != self.row.lifetime_of_share();
             if is_cause && !(is_elsewhere && is_hidden(&other.row, now_ms, stage)?) {
                 return Ok(Some(other));
             }

@@ -22,7 +22,7 @@ use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::{Duplicates, RowLayout};
-use crdt::window::WindowId;
+use crdt::window::WindowId as LifetimeId;
 use crdt::{Applications, Dot, Hlc};
 
 /// The known applications of an operation, and the details needed to make their effects count once.
@@ -106,8 +106,8 @@ impl Record {
             Effect::Removal => {}
             Effect::Proposed(decision) => self.insert_decision(decision),
             Effect::Increment(amount) => {
-                let window = event.row.window_of_share();
-                self.items.extend(window.map(|id| (event.dot, id.get())));
+                let lifetime = event.row.lifetime_of_share();
+                self.items.extend(lifetime.map(|id| (event.dot, id.get())));
                 let place = event.dot.counter - event.first;
                 if let Some(result) = operation.result {
                     self.insert_result(place, result);
@@ -191,8 +191,8 @@ impl Record {
 
     /// Returns the key of the share that the application `dot` of `increment` changed.
     pub(crate) fn share_of(&self, increment: &Increment, dot: Dot) -> RowKey {
-        let window = self.items.get(&dot).copied().and_then(WindowId::new);
-        increment.row.share_of(dot.actor).in_window(window)
+        let lifetime = self.items.get(&dot).copied().and_then(LifetimeId::new);
+        increment.row.share_of(dot.actor).in_lifetime(lifetime)
     }
 
     /// Returns the aliases of the version `dot` in `row`, including `dot`. These are normally the

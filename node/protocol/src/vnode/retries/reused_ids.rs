@@ -73,7 +73,7 @@ impl Record {
             .spans()
             .find(|(first, last)| last - first.counter == reusing.last - reusing.first);
         let Some((first, _)) =
-            as_long.filter(|_| writes(reusing) && (is_value || reusing.row.window().is_some()))
+            as_long.filter(|_| writes(reusing) && (is_value || reusing.row.lifetime().is_some()))
         else {
             return Ok(false);
         };

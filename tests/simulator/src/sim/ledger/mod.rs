@@ -228,7 +228,7 @@ impl LedgerEntry {
                 let range = &from[..]..&to[..];
                 range.contains(&row.as_bytes())
                     && !cleared::is_exempt(row.leaf())
-                    && row.window().is_none()
+                    && row.lifetime().is_none()
             }
         }
     }

@@ -268,10 +268,10 @@ fn show_row(keyed: &KeyedRow, space: &mut usize, cut: &mut bool) -> RowState {
 
 fn show_versions(key: &RowKey, row: &Row, space: &mut usize, cut: &mut bool) -> Vec<VersionState> {
     let shown = row.versions().iter().map(|(&dot, version)| {
-        let end = key.window().and_then(|_| extremum::end(&row.only(dot)));
+        let end = key.lifetime().and_then(|_| extremum::end(&row.only(dot)));
         let mut body = match key.strong() {
             Some(_) => text::proposal(version),
-            None if key.window().is_some() => text::window(end),
+            None if key.lifetime().is_some() => text::lifetime(end),
             None => text::body(key.leaf(), dot, version),
         };
         *cut |= body.len() > *space;

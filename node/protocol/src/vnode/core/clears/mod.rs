@@ -53,7 +53,7 @@ struct Clear {
 
 impl Clear {
     fn covers(&self, key: &RowKey) -> bool {
-        let is_exempt = cleared::is_exempt(key.leaf()) || key.window().is_some();
+        let is_exempt = cleared::is_exempt(key.leaf()) || key.lifetime().is_some();
         (&self.from[..]..&self.to[..]).contains(&key.as_bytes()) && !is_exempt
     }
 }

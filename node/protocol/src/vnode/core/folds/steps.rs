@@ -18,7 +18,7 @@ use crate::vnode::counters::garbage_collection::removal_of;
 use crdt::dots::DotSet;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::{Leaf, extremum};
-use crdt::window::{Window, WindowId};
+use crdt::window::{Window as Lifetime, WindowId as LifetimeId};
 use crdt::{Actor, Dot, Hlc, Row};
 
 /// Folds the counters of a vnode.
@@ -38,7 +38,7 @@ struct Ended {
 }
 
 /// A share to write, and the lifetime that its version belongs to.
-type Planned = (RowKey, Share, Option<Window>);
+type Planned = (RowKey, Share, Option<Lifetime>);
 
 impl Folder<'_> {
     /// Takes the due steps until the read budget `rows_left` is spent. Returns the new events.
@@ -61,8 +61,9 @@ impl Folder<'_> {
             shares.retain(|keyed| !self.state.rows.clears.is_dropped(&keyed.key));
             *rows_left = rows_left.saturating_sub(shares.len().max(1));
             // Shares of different lifetimes expire separately, and so are folded separately.
-            shares.sort_by_key(|keyed| keyed.key.window_of_share());
-            for shares in shares.chunk_by(|a, b| a.key.window_of_share() == b.key.window_of_share())
+            shares.sort_by_key(|keyed| keyed.key.lifetime_of_share());
+            for shares in
+                shares.chunk_by(|a, b| a.key.lifetime_of_share() == b.key.lifetime_of_share())
             {
                 if self.state.needs_step(shares, 1) {
                     self.state.rows.folds.waiting.insert(counter.clone());
@@ -102,7 +103,7 @@ impl Folder<'_> {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         debug_assert!(
-            ended.is_sorted_by(|a, b| a.key.window_of_share() == b.key.window_of_share()),
+            ended.is_sorted_by(|a, b| a.key.lifetime_of_share() == b.key.lifetime_of_share()),
             "shares of different lifetimes are never merged"
         );
         let (reset, others): (Vec<_>, Vec<_>) =
@@ -139,28 +140,28 @@ impl Folder<'_> {
         let sum = i64::try_from(sum.fold(0, i128::saturating_add));
         let mut planned = Vec::new();
         if let ([first, _, ..], Ok(sum)) = (&counting[..], sum) {
-            let id = first.key.window_of_share();
-            let key = first.key.share_of(actor).in_window(id);
-            let window = open_window(&key, id, stage)?;
+            let id = first.key.lifetime_of_share();
+            let key = first.key.share_of(actor).in_lifetime(id);
+            let lifetime = open_lifetime(&key, id, stage)?;
             let mut folded = Share::default();
             folded.add(1, sum);
             let is_announced = !announced.is_empty();
             mutant!(MovedUnannounced => {
                 let moved = counting.iter().map(Ended::reset);
-                return Ok([(key, folded, window)].into_iter().chain(moved).collect());
+                return Ok([(key, folded, lifetime)].into_iter().chain(moved).collect());
             });
-            if window.is_some() != id.is_some() {
+            if lifetime.is_some() != id.is_some() {
                 // The lifetime is closed or gone. The sweep removes all shares of a closed
                 // lifetime.
             } else if is_announced {
                 // Move: the sum starts to count in the same batch that resets the old shares.
-                planned.push((key, folded, window));
+                planned.push((key, folded, lifetime));
                 planned.extend(counting.iter().map(Ended::reset));
                 return Ok(planned);
             } else if stage.row(&key)?.versions().is_empty() {
                 // Announce: write the sum as cancelled, which leaves the counter's value unchanged.
                 folded.cancel(1, sum);
-                return Ok(vec![(key, folded, window)]);
+                return Ok(vec![(key, folded, lifetime)]);
             }
         }
         // Reset void shares only after a second barrier. Such a share may be the announcement of an
@@ -197,7 +198,7 @@ impl Folder<'_> {
         let Dot { counter: first, .. } = self.state.next_dot();
         let last = first + (planned.len() as u64).saturating_sub(1);
         let mut made = Vec::with_capacity(planned.len());
-        for (row, share, window) in planned {
+        for (row, share, lifetime) in planned {
             let dot = self.state.next_dot();
             let before = stage.row(&row)?;
             let delta = Row::write(
@@ -205,7 +206,7 @@ impl Folder<'_> {
                 counter::version(&share, hlc, None),
                 versions_of(&before),
             );
-            let delta = window.into_iter().fold(delta, Row::in_window);
+            let delta = lifetime.into_iter().fold(delta, Row::in_window);
             let event = Event {
                 dot,
                 row,
@@ -244,18 +245,18 @@ fn read_shares(counter: &RowKey, stage: &Stage<'_>) -> Result<Vec<KeyedRow>, Sou
 
 /// Reads lifetime `id` of the client key that `key` belongs to; `None` if the lifetime is closed or
 /// gone.
-fn open_window(
+fn open_lifetime(
     key: &RowKey,
-    id: Option<WindowId>,
+    id: Option<LifetimeId>,
     stage: &Stage<'_>,
-) -> Result<Option<Window>, SourceError> {
+) -> Result<Option<Lifetime>, SourceError> {
     let Some(id) = id else {
         return Ok(None);
     };
-    let end = extremum::end(&stage.row(&key.prefix().window(id))?);
+    let end = extremum::end(&stage.row(&key.prefix().lifetime(id))?);
     Ok(end
         .filter(|end| !end.is_closed())
-        .map(|end| Window { id, end }))
+        .map(|end| Lifetime { id, end }))
 }
 
 /// The most shares that one step changes, so that its events fit into a message.

@@ -229,12 +229,12 @@ impl Planner<'_> {
             }
             for (key, stored) in step.entries.iter() {
                 let KeyedRow { key, row } = decode_keyed(key, stored)?;
-                mutant!(DeleteRemovesWindows => if key.window().is_some() {
+                mutant!(DeleteRemovesWindows => if key.lifetime().is_some() {
                     self.erase(target, key, row)?;
                     continue;
                 });
                 // A concurrent write that survives the delete still needs the end of its lifetime.
-                if key.leaf() != Leaf::Cleared && key.window().is_none() {
+                if key.leaf() != Leaf::Cleared && key.lifetime().is_none() {
                     self.erase(target, key, row)?;
                 }
                 if self.is_step {
@@ -267,7 +267,7 @@ impl Planner<'_> {
             self.is_step = true;
             return Ok(());
         }
-        mutant!(DeleteSparesHidden => row.hide(&self.windows.ended(&row, self.now_ms)));
+        mutant!(DeleteSparesHidden => row.hide(&self.lifetimes.ended(&row, self.now_ms)));
         self.vnode
             .rows
             .clears

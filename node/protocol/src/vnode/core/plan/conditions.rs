@@ -132,8 +132,8 @@ impl Planner<'_> {
                 false => ControlFlow::Continue(()),
             }
         };
-        let windows = &self.windows.before;
-        (self.vnode.rows).visit_shown_in((from, to), windows, self.now_ms, self.stage, visit)?;
+        let lifetimes = &self.lifetimes.before;
+        (self.vnode.rows).visit_shown_in((from, to), lifetimes, self.now_ms, self.stage, visit)?;
         Ok(is_found)
     }
 }

@@ -30,7 +30,7 @@ impl Planner<'_> {
         // The best default of all may have expired, and may yet turn out to have been extended.
         // So both that default and the best visible one stay.
         let mut visible = row.clone();
-        self.windows.before.apply(&mut visible);
+        self.lifetimes.before.apply(&mut visible);
         visible.hide_expired(self.now_ms);
         let mut kept = self.retry_siblings(target, key, &row).all;
         kept.join(&best_default(&row));

@@ -83,7 +83,8 @@ impl Planner<'_> {
         };
         let since_ms = heard.waited_ms.saturating_sub(heard.waited_before_ms);
         let heard_ms = self.now_ms.saturating_sub(since_ms);
-        let mut ends_ms = (self.windows.before.iter()).filter_map(|window| window.end.time_ms());
+        let mut ends_ms =
+            (self.lifetimes.before.iter()).filter_map(|lifetime| lifetime.end.time_ms());
         match ends_ms.any(|end_ms| heard_ms < end_ms && end_ms <= self.now_ms) {
             false => Ok(()),
             true if heard.is_second => Err(Rejected::OwnersDiffer),

@@ -13,12 +13,12 @@ mod conditions;
 mod defaults;
 mod disagreement;
 mod late_attempts;
+mod lifetimes;
 mod offers;
 mod results;
 mod seen_shares;
 mod size;
 mod unknown_time;
-mod windows;
 #[cfg(feature = "mutants")]
 mod wrong;
 
@@ -41,10 +41,10 @@ use crdt::kinds::counter::Share;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update, UpdateError};
 use crdt::kinds::{Edit, Leaf};
-use crdt::window::Window;
+use crdt::window::Window as Lifetime;
 use crdt::{Context, Dot, Hlc, Row, Version};
 use disagreement::Disagreement;
-use windows::KeyWindows;
+use lifetimes::KeyLifetimes;
 use wire::Siblings;
 
 pub(super) use seen_shares::Seen;
@@ -63,7 +63,7 @@ pub(crate) struct Plan {
     /// that the client's next write overwrites the siblings too.
     pub(super) beside: DotSet,
     /// The lifetime that the new version belongs to.
-    pub(super) window: Option<Window>,
+    pub(super) lifetime: Option<Lifetime>,
     /// The counter's value after an increment, if the command keeps results.
     pub(super) result: Option<i64>,
     /// The timestamp of the version, if the change is a default write.
@@ -105,9 +105,9 @@ pub(crate) struct Planner<'a> {
     disagreement: Option<Disagreement<'a>>,
     /// The time by the wall clock.
     now_ms: u64,
-    /// The index of the target being planned. `windows` belongs to the same target.
+    /// The index of the target being planned. `lifetimes` belongs to the same target.
     target: usize,
-    windows: KeyWindows,
+    lifetimes: KeyLifetimes,
     plans: Vec<Plan>,
     /// The index in `plans` of each row except the first, so that single-row commands need no map.
     places: BTreeMap<RowKey, usize>,
@@ -193,7 +193,7 @@ impl<'a> Planner<'a> {
             disagreement: None,
             now_ms: 0,
             target: 0,
-            windows: KeyWindows::default(),
+            lifetimes: KeyLifetimes::default(),
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
             rewritten_bytes: 0,
@@ -241,8 +241,11 @@ impl<'a> Planner<'a> {
         for (index, target) in command.targets.iter().enumerate() {
             self.target = index;
             if let Some(expiry) = target.expiry {
-                self.windows = self.choose_windows(command, target, expiry)?;
-                if self.windows.may_have_been_extended(command, expiry, now_ms) {
+                self.lifetimes = self.choose_lifetimes(command, target, expiry)?;
+                if self
+                    .lifetimes
+                    .may_have_been_extended(command, expiry, now_ms)
+                {
                     return Ok(Err(Rejected::ExpiredSinceFirstTry));
                 }
                 if let Err(rejected) = self.check_expiry_since_clock_query(command, target) {
@@ -264,7 +267,7 @@ impl<'a> Planner<'a> {
                 self.add_results(target)?;
             }
             if target.expiry.is_some() {
-                self.write_windows(&target.prefix)?;
+                self.write_lifetimes(&target.prefix)?;
             }
         }
         if self.may_overwrite_later_write(command) {
@@ -326,7 +329,7 @@ impl<'a> Planner<'a> {
         match target.siblings {
             Siblings::Keep(at_most) => {
                 let limit = self.limits.siblings.min(usize::from(at_most.get()));
-                let ended = self.windows.ended(&current, self.now_ms);
+                let ended = self.lifetimes.ended(&current, self.now_ms);
                 let staying = current
                     .versions()
                     .keys()
@@ -368,11 +371,11 @@ impl<'a> Planner<'a> {
     }
 
     fn increment(&mut self, target: &Target, path: &Path, amount: i64) -> Checked<()> {
-        let window = self.windows.joined.map(|window| window.id);
+        let lifetime = self.lifetimes.joined.map(|lifetime| lifetime.id);
         let key = target
             .prefix
             .share(path, self.vnode.actor)
-            .in_window(window);
+            .in_lifetime(lifetime);
         let planned = self.place_of(&key).map(|place| &self.plans[place].body);
         let before = match planned {
             Some(Body::Added(_, before)) => *before,
@@ -408,7 +411,7 @@ impl<'a> Planner<'a> {
                 compared.to_mut().hide(target.context.dots());
             }
             if target.expiry.is_some() {
-                compared.to_mut().hide(&self.windows.elsewhere(&row));
+                compared.to_mut().hide(&self.lifetimes.elsewhere(&row));
             }
         }
         let made = match apply(&compared, update) {
@@ -528,7 +531,7 @@ impl<'a> Planner<'a> {
             body,
             context,
             beside: DotSet::default(),
-            window: self.windows.joined,
+            lifetime: self.lifetimes.joined,
             result: None,
             default_timestamp: None,
         });

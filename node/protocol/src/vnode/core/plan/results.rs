@@ -22,7 +22,7 @@ impl Planner<'_> {
             self.stage
                 .try_scan(Table::Data, &from, &to, &mut |key, stored| {
                     let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
-                    self.windows.before.apply(&mut row);
+                    self.lifetimes.before.apply(&mut row);
                     row.hide_expired(self.now_ms);
                     value = value.saturating_add(share_of(&key, &row)?.value());
                     Ok(ControlFlow::Continue(()))

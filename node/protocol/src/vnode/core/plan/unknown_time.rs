@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use crate::base::certainty::depends_on_time;
 use crate::base::command::Command;
+use crate::base::lifetimes::Lifetimes;
 use crate::base::storage::SourceError;
-use crate::base::windows::Windows;
 use crate::vnode::core::plan::Planner;
 use wire::Expiry;
 
@@ -16,10 +16,10 @@ impl Planner<'_> {
         let is_timed = |expiry| !matches!(expiry, Expiry::Default | Expiry::Never);
         let mut needs_time = command.ttl_ms.is_some();
         for target in &command.targets {
-            let mut windows = Windows::default();
+            let mut lifetimes = Lifetimes::default();
             if let Some(expiry) = target.expiry {
-                windows = Windows::read(self.stage, &target.prefix)?;
-                let mut ends = windows.iter().map(|window| window.end);
+                lifetimes = Lifetimes::read(self.stage, &target.prefix)?;
+                let mut ends = lifetimes.iter().map(|lifetime| lifetime.end);
                 let may_have_ended = ends.any(|end| end.time_ms().is_some() && !end.is_closed());
                 needs_time |= is_timed(expiry.if_present)
                     || (target.grows() && (is_timed(expiry.if_new) || may_have_ended))
@@ -28,7 +28,7 @@ impl Planner<'_> {
             if target.has_condition() && !needs_time {
                 (self.vnode.rows).visit_shown(
                     &target.prefix,
-                    &windows,
+                    &lifetimes,
                     0,
                     self.stage,
                     |_, row| {

@@ -15,7 +15,8 @@ impl Planner<'_> {
                 .values()
                 .next()
                 .map(|version| version.body.clone());
-            if let Some(body) = body.filter(|_| self.windows.ended(&row, self.now_ms).is_empty()) {
+            if let Some(body) = body.filter(|_| self.lifetimes.ended(&row, self.now_ms).is_empty())
+            {
                 let replaced = versions_of(&row);
                 self.push(key, row, Body::Bytes(body), replaced);
             }
@@ -26,7 +27,7 @@ impl Planner<'_> {
     /// Removes the versions of ended lifetimes when a new lifetime is opened.
     pub(super) fn remove_ended(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
         for KeyedRow { key, row } in self.unplanned_rows(key)? {
-            let ended = self.windows.ended(&row, self.now_ms);
+            let ended = self.lifetimes.ended(&row, self.now_ms);
             if !ended.is_empty() && !key.leaf().is_total() {
                 self.push(key, row, Body::None, Context::of(ended));
             }
@@ -41,7 +42,7 @@ impl Planner<'_> {
             .range(Table::Data, key.as_bytes(), &key.end(), limit)?;
         let rows = stored.iter().map(|(key, stored)| decode_keyed(key, stored));
         let mut rows = rows.collect::<Result<Vec<_>, _>>()?;
-        rows.retain(|keyed| keyed.key.window().is_none() && self.place_of(&keyed.key).is_none());
+        rows.retain(|keyed| keyed.key.lifetime().is_none() && self.place_of(&keyed.key).is_none());
         Ok(rows)
     }
 }

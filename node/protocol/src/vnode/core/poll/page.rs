@@ -7,9 +7,9 @@ use serde_bytes::ByteBuf;
 
 use crate::base::bucket_index::BucketRows;
 use crate::base::keys::{ALL_BUCKETS, Bounds, KeyPrefix, RowKey, StrongRow, successor};
+use crate::base::lifetimes::{Lifetimes, is_in_lifetime};
 use crate::base::messages::{ChangedRows, KeyUpdate, KeyedRow, Poll, Range, Selection, Shape};
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
-use crate::base::windows::{Windows, is_in_window};
 use crate::mutants::mutant;
 use crate::vnode::core::{Limits, State, read_rows};
 use crdt::Row;
@@ -72,7 +72,7 @@ impl<'a> PageReader<'a> {
             .filter(|entry| self.poll.scope.contains(&entry.row));
         for entry in watched {
             // A clear, or a new end of a lifetime, can hide or reveal any row of the key.
-            let scan = if entry.row.leaf() == Leaf::Cleared || entry.row.window().is_some() {
+            let scan = if entry.row.leaf() == Leaf::Cleared || entry.row.lifetime().is_some() {
                 self.add_clear(entry.row.prefix())?
             } else {
                 self.add(&entry.row).map(|()| None)?
@@ -122,7 +122,7 @@ impl<'a> PageReader<'a> {
     /// Adds a row that a scan has found. A small row that forms a whole update is not read again.
     fn add_scanned(&mut self, KeyedRow { key, mut row }: KeyedRow) -> Result<(), SourceError> {
         self.state.rows.clears.hide(&key, &mut row);
-        if row.versions().is_empty() || key.leaf() == Leaf::Cleared || key.window().is_some() {
+        if row.versions().is_empty() || key.leaf() == Leaf::Cleared || key.lifetime().is_some() {
             return Ok(());
         }
         let keyed = KeyedRow { key, row };
@@ -274,11 +274,11 @@ impl<'a> PageReader<'a> {
     fn count(&mut self, mut rows: Vec<KeyedRow>) -> Result<Rows, SourceError> {
         self.rows += rows.len().max(1);
         self.bytes += rows.iter().map(KeyedRow::size).sum::<usize>();
-        rows.retain(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.window().is_none());
-        if let Some(first) = rows.iter().find(|keyed| is_in_window(&keyed.row)) {
-            let windows = Windows::read(self.source, &first.key.prefix())?;
+        rows.retain(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.lifetime().is_none());
+        if let Some(first) = rows.iter().find(|keyed| is_in_lifetime(&keyed.row)) {
+            let lifetimes = Lifetimes::read(self.source, &first.key.prefix())?;
             rows.iter_mut()
-                .for_each(|keyed| windows.apply(&mut keyed.row));
+                .for_each(|keyed| lifetimes.apply(&mut keyed.row));
         }
         Ok(rows
             .into_iter()

@@ -4,16 +4,16 @@
 use std::ops::ControlFlow;
 
 use crate::base::keys::KeyPrefix;
+use crate::base::lifetimes::Lifetimes;
 use crate::base::messages::KeyedRow;
 use crate::base::storage::{KeyRange, Source, SourceError, Table, Visit, decode_keyed, encode_row};
-use crate::base::windows::Windows;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 
 /// A view of the store that filters out the hidden versions of a single key.
 pub(super) struct Abridged<'a> {
     source: &'a dyn Source,
-    windows: Windows,
+    lifetimes: Lifetimes,
     now_ms: u64,
 }
 
@@ -25,7 +25,7 @@ impl<'a> Abridged<'a> {
     ) -> Result<Self, SourceError> {
         Ok(Self {
             source,
-            windows: Windows::read(source, key)?,
+            lifetimes: Lifetimes::read(source, key)?,
             now_ms,
         })
     }
@@ -39,14 +39,14 @@ impl<'a> Abridged<'a> {
         let is_spent = |share: Share| share.is_reset() && share.cancelled() == 0;
         let is_reset = key.leaf() == Leaf::Share && Share::of(&row).is_ok_and(is_spent);
         let has_ended = self
-            .windows
+            .lifetimes
             .iter()
-            .filter(|window| window.end.has_passed(self.now_ms));
-        let has_ended = |id| has_ended.clone().any(|window| window.id == id);
+            .filter(|lifetime| lifetime.end.has_passed(self.now_ms));
+        let has_ended = |id| has_ended.clone().any(|lifetime| lifetime.id == id);
         let in_ended = row
             .versions()
             .windows()
-            .filter(|(_, window)| has_ended(window.id));
+            .filter(|(_, lifetime)| has_ended(lifetime.id));
         let hidden = row
             .versions()
             .iter()

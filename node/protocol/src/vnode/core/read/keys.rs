@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use serde_bytes::ByteBuf;
 
 use crate::base::keys::KeyPrefix;
+use crate::base::lifetimes::{Lifetimes, is_in_lifetime, lifetime_rows};
 use crate::base::messages::{KeyedRow, Range};
 use crate::base::storage::{Budget, Source, SourceError, Table, decode_keyed};
-use crate::base::windows::{Windows, is_in_window, window_rows};
 use crate::vnode::core::Limits;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::read::{Selected, sort, without_bodies};
@@ -31,7 +31,7 @@ pub(super) fn read(
     let limit = range.limit.unwrap_or(ROWS_PER_STEP).min(ROWS_PER_STEP);
     let mut budget = Budget::step(limit as usize).within(limits.message_bytes);
     let mut last: Option<(KeyPrefix, u64)> = None;
-    let mut windows: Option<(KeyPrefix, Windows)> = None;
+    let mut lifetimes: Option<(KeyPrefix, Lifetimes)> = None;
     let from = &range.from;
     let to = &range.to;
     let until = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
@@ -40,20 +40,23 @@ pub(super) fn read(
             return Ok(ControlFlow::Continue(()));
         }
         clears.hide(&row.key, &mut row.row);
-        if row.key.window().is_some() {
+        if row.key.lifetime().is_some() {
             selected.rows.push(row);
             return Ok(ControlFlow::Continue(()));
         }
-        if is_in_window(&row.row) {
-            if !windows.as_ref().is_some_and(|(key, _)| row.key.is_of(key)) {
+        if is_in_lifetime(&row.row) {
+            if !lifetimes
+                .as_ref()
+                .is_some_and(|(key, _)| row.key.is_of(key))
+            {
                 // The key's lifetime rows may lie beyond this step.
-                let rows = window_rows(source, &row.key.prefix())?;
-                windows = Some((row.key.prefix(), Windows::of(&rows)));
+                let rows = lifetime_rows(source, &row.key.prefix())?;
+                lifetimes = Some((row.key.prefix(), Lifetimes::of(&rows)));
                 selected.rows.extend(rows);
             }
-            windows
+            lifetimes
                 .iter()
-                .for_each(|(_, windows)| windows.apply(&mut row.row));
+                .for_each(|(_, lifetimes)| lifetimes.apply(&mut row.row));
         }
         // A strong key and a lease of the same name are listed separately.
         let is_same = |prefix| row.key.is_of(prefix) && row.key.strong().is_none();

@@ -10,10 +10,10 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use crate::base::keys::{Bounds, RowKey};
+use crate::base::lifetimes::{Lifetimes, is_in_lifetime};
 use crate::base::marks::{fields, samples};
 use crate::base::messages::{KeyedRow, Range};
 use crate::base::storage::{Budget, Source, SourceError, Table, decode_row};
-use crate::base::windows::{Windows, is_in_window};
 use crate::vnode::core::Limits;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::read::keys::expiry_of;
@@ -43,7 +43,7 @@ pub(super) fn read(
         budget: Budget::whole(MAX_ROWS),
         bytes: 0,
         beyond: None,
-        windows: None,
+        lifetimes: None,
     };
     // Read the sample first. If even the sample overflows, the map is too large to count exactly.
     let mut found = scan(Order::Hashes(&range.from), samples::MARKS);
@@ -113,7 +113,7 @@ struct NameScan<'a> {
     /// The hash of the first name beyond the scan's limits.
     beyond: Option<u64>,
     /// The lifetimes of the key, loaded when a version first refers to a lifetime.
-    windows: Option<Windows>,
+    lifetimes: Option<Lifetimes>,
 }
 
 /// The scan's progress within a name.
@@ -200,13 +200,15 @@ impl NameScan<'_> {
         self.budget.spend(key.as_bytes(), &stored);
         let mut row = decode_row(key.as_bytes(), &stored)?;
         self.clears.hide(&key, &mut row);
-        if self.windows.is_none() && is_in_window(&row) {
-            self.windows = Some(Windows::read(self.source, &key.prefix())?);
+        if self.lifetimes.is_none() && is_in_lifetime(&row) {
+            self.lifetimes = Some(Lifetimes::read(self.source, &key.prefix())?);
         }
         let mut latest_ms = u64::MAX;
-        if let Some(windows) = &self.windows {
-            windows.apply(&mut row);
-            let ends = windows.iter().map(|window| window.end.hidden_from_ms());
+        if let Some(lifetimes) = &self.lifetimes {
+            lifetimes.apply(&mut row);
+            let ends = lifetimes
+                .iter()
+                .map(|lifetime| lifetime.end.hidden_from_ms());
             latest_ms = ends.max().unwrap_or(latest_ms);
         }
         let keyed = KeyedRow { key, row };

@@ -13,11 +13,11 @@ use serde_bytes::ByteBuf;
 
 use crate::base::bucket_index::BucketRows;
 use crate::base::keys::{RowKey, successor};
+use crate::base::lifetimes::lifetime_rows;
 use crate::base::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
 use crate::base::storage::{
     Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
 };
-use crate::base::windows::window_rows;
 use crate::mutants::mutant;
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::{Limits, Vnode};
@@ -156,7 +156,7 @@ pub fn select(
     if let (Ok(Selected { rows, .. }), true) = (&mut selected, read.with_windows)
         && let Some(key) = read.selection.key()
     {
-        rows.extend(window_rows(source, &key)?);
+        rows.extend(lifetime_rows(source, &key)?);
         sort(rows);
     }
     Ok(selected)

@@ -12,10 +12,10 @@ pub(super) fn part(key: &RowKey) -> Vec<u8> {
     if key.strong().is_some() {
         return Vec::new();
     }
-    if let Some(id) = key.window() {
+    if let Some(id) = key.lifetime() {
         return format!("{id:016x}").into_bytes();
     }
-    if let Some((actor, id)) = key.actor().zip(key.window_of_share()) {
+    if let Some((actor, id)) = key.actor().zip(key.lifetime_of_share()) {
         return format!("{actor} in {id:016x}").into_bytes();
     }
     match key.leaf().rules().describe_part {
@@ -37,13 +37,13 @@ pub(super) fn name(key: &RowKey) -> &'static str {
     match key.strong() {
         Some(StrongRow::Lease) => "lease",
         Some(StrongRow::Value | StrongRow::Term) => "strong",
-        None if key.window().is_some() => "window",
+        None if key.lifetime().is_some() => "window",
         None => key.leaf().name(),
     }
 }
 
-/// Describes a version in the row of a window. Its time is shown as its expiry.
-pub(super) fn window(end: Option<End>) -> Vec<u8> {
+/// Describes a version in the row of a lifetime. Its time is shown as its expiry.
+pub(super) fn lifetime(end: Option<End>) -> Vec<u8> {
     let text = match end {
         Some(end) if end.is_closed() => "closed",
         Some(_) => "open",

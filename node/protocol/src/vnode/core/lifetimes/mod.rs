@@ -30,8 +30,8 @@ use std::time::Duration;
 
 use crate::base::command::{Command, Target};
 use crate::base::keys::RowKey;
+use crate::base::lifetimes::{Lifetimes, last_end};
 use crate::base::storage::{ReadAhead, SourceError, Stage};
-use crate::base::windows::{Windows, last_end};
 use crate::mutants::mutant;
 use crate::vnode::core::{State, Vnode};
 use common::time::Time;
@@ -40,11 +40,11 @@ use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::End;
 use ring::NodeId;
-pub(crate) use sweep::WindowSweeper;
+pub(crate) use sweep::LifetimeSweeper;
 
 /// The lifetimes that a vnode has yet to process, identified by their row keys.
 #[derive(Debug, Default)]
-pub(super) struct WindowQueue {
+pub(super) struct LifetimeQueue {
     /// A time that has passed on every wall clock.
     passed_ms: u64,
     /// The lifetimes to check next, by due time. An entry is stale if its lifetime was extended.
@@ -100,7 +100,7 @@ enum Step {
     WriteRow(End),
 }
 
-impl WindowQueue {
+impl LifetimeQueue {
     /// Returns true if a lifetime is open and its `end` has passed by the cluster's time. A single
     /// wrong wall clock must not close a lifetime for all owners.
     pub(super) fn may_close(&self, end: End) -> bool {
@@ -155,17 +155,17 @@ impl WindowQueue {
 
 impl State {
     /// Schedules a check of the lifetime in `row`, for when this owner's turn comes.
-    pub(super) fn expect_window(&mut self, key: &RowKey, row: &Row) {
-        debug_assert!(key.window().is_some(), "the row holds a lifetime");
+    pub(super) fn expect_lifetime(&mut self, key: &RowKey, row: &Row) {
+        debug_assert!(key.lifetime().is_some(), "the row holds a lifetime");
         self.rows.expiry.expect_more();
         let Some(at_ms) = extremum::end(row).and_then(|end| self.turn_ms(key, end)) else {
             return;
         };
-        self.expect_window_at(at_ms, key);
+        self.expect_lifetime_at(at_ms, key);
     }
 
     /// Schedules an immediate check of the lifetimes whose last versions `command` may remove.
-    pub(super) fn expect_unused_windows(
+    pub(super) fn expect_unused_lifetimes(
         &mut self,
         command: &Command,
         stage: &Stage<'_>,
@@ -176,15 +176,15 @@ impl State {
             .iter()
             .filter(|target| target.expiry.is_some());
         for target in targets.filter(removes) {
-            for window in Windows::read(stage, &target.prefix)?.iter() {
-                self.expect_window_at(0, &target.prefix.window(window.id));
+            for lifetime in Lifetimes::read(stage, &target.prefix)?.iter() {
+                self.expect_lifetime_at(0, &target.prefix.lifetime(lifetime.id));
             }
         }
         Ok(())
     }
 
-    fn expect_window_at(&mut self, at_ms: u64, key: &RowKey) {
-        let due = &mut self.rows.windows.due;
+    fn expect_lifetime_at(&mut self, at_ms: u64, key: &RowKey) {
+        let due = &mut self.rows.lifetimes.due;
         due.insert((at_ms, key.clone()));
         if due.len() > MAX_DUE {
             due.pop_last();
@@ -193,7 +193,7 @@ impl State {
             }
         }
         debug_assert!(
-            self.rows.windows.due.len() <= MAX_DUE,
+            self.rows.lifetimes.due.len() <= MAX_DUE,
             "the queue is bounded"
         );
     }
@@ -216,26 +216,26 @@ impl State {
 impl Vnode {
     /// Records a time that has passed on every wall clock.
     pub(crate) fn set_passed_ms(&mut self, passed_ms: u64) {
-        self.state.rows.windows.passed_ms = passed_ms;
+        self.state.rows.lifetimes.passed_ms = passed_ms;
     }
 
     /// Returns the keys to read ahead for the lifetimes that are due within `times_ms`.
     pub(crate) fn ending_keys(&self, times_ms: Range<u64>) -> impl Iterator<Item = ReadAhead> {
-        let due = self.state.rows.windows.due.iter();
+        let due = self.state.rows.lifetimes.due.iter();
         let due = due.take_while(move |(at_ms, _)| *at_ms < times_ms.end);
         let due = due.filter(move |(at_ms, _)| *at_ms >= times_ms.start);
-        due.map(|(_, window)| ReadAhead::of_key(&window.prefix()))
+        due.map(|(_, lifetime)| ReadAhead::of_key(&lifetime.prefix()))
     }
 
     /// Returns the owners that have blocked a barrier for `REPORT_AFTER`, and that the sweep would
     /// skip if they were stopped.
     pub(crate) fn sweep_blockers(&self, now: Time) -> impl Iterator<Item = NodeId> {
-        let WindowQueue {
+        let LifetimeQueue {
             lanes,
             absence,
             passed_ms,
             ..
-        } = &self.state.rows.windows;
+        } = &self.state.rows.lifetimes;
         // Exempt only a lasting absence. An owner that keeps restarting begins a new absence each
         // time, and must be reported.
         let skipped = absence
@@ -265,7 +265,7 @@ impl Vnode {
 
     /// Sets the owners that are silent or have a full disk.
     pub(crate) fn set_absence(&mut self, absence: Option<Absence>) {
-        self.state.rows.windows.absence = absence;
+        self.state.rows.lifetimes.absence = absence;
     }
 
     /// Returns when the command's first key expires, if the client asked for that and the key
@@ -282,15 +282,14 @@ impl Vnode {
         else {
             return Ok(None);
         };
-        let windows = Windows::read(stage, &target.prefix)?;
+        let lifetimes = Lifetimes::read(stage, &target.prefix)?;
         let shown = self
             .state
             .rows
-            .shown_window(&target.prefix, &windows, now_ms, stage)?;
-        Ok(
-            shown
-                .and_then(|shown| last_end(windows.iter().chain([shown]).map(|window| window.end))),
-        )
+            .shown_lifetime(&target.prefix, &lifetimes, now_ms, stage)?;
+        Ok(shown.and_then(|shown| {
+            last_end(lifetimes.iter().chain([shown]).map(|lifetime| lifetime.end))
+        }))
     }
 }
 

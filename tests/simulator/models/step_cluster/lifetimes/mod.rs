@@ -1,4 +1,4 @@
-//! Keys that expire as a whole, under cuts, restarts and retries. Each rule of windows has a
+//! Keys that expire as a whole, under cuts, restarts and retries. Each rule of lifetimes has a
 //! history that ends badly without it.
 
 mod defaults;
@@ -192,7 +192,7 @@ fn an_extension_does_not_undo_a_concurrent_delete() {
 }
 
 #[test]
-fn a_new_window_shows_nothing_of_the_old_one() {
+fn a_new_lifetime_shows_nothing_of_the_old_one() {
     assert_catches(Mutant::VersionOutlivesWindow, || {
         let mut owners = Owners::new();
         owners.cut(2);
@@ -204,7 +204,7 @@ fn a_new_window_shows_nothing_of_the_old_one() {
 }
 
 #[test]
-fn windows_with_the_same_first_end_are_not_mixed_up() {
+fn lifetimes_with_the_same_first_end_are_not_mixed_up() {
     assert_catches(Mutant::WindowNamedByEnd, || {
         let mut owners = Owners::new();
         owners.cut(2);
@@ -217,7 +217,7 @@ fn windows_with_the_same_first_end_are_not_mixed_up() {
 }
 
 #[test]
-fn opening_a_window_keeps_a_key_that_was_extended_elsewhere() {
+fn opening_a_lifetime_keeps_a_key_that_was_extended_elsewhere() {
     assert_catches(Mutant::OpeningRemoves, || {
         let mut owners = extended_across_a_cut();
         owners.cluster.advance(3);
@@ -260,7 +260,7 @@ fn a_write_after_a_delete_starts_afresh() {
             owners.cut(2);
             owners.delete(0);
             owners.add(0, "y", expiry);
-            // The owner that is cut off closes the window at its old end.
+            // The owner that is cut off closes the lifetime at its old end.
             owners.cluster.advance(30);
             owners.elements_after_healing() == ["y"]
         });
@@ -363,10 +363,10 @@ fn a_deleted_key_leaves_no_row_whenever_it_was_to_end() {
 }
 
 #[test]
-fn a_window_that_is_used_again_while_it_waits_for_its_removal_keeps_its_end() {
+fn a_lifetime_that_is_used_again_while_it_waits_for_its_removal_keeps_its_end() {
     assert_catches(Mutant::RowRemovedBeforeVersions, || {
         let mut owners = Owners::new();
-        // The window of another key waits for the missing owner, and all later ones behind it.
+        // The lifetime of another key waits for the missing owner, and all later ones behind it.
         owners.add(0, "x", Expiry::Never);
         owners.cut(2);
         let other = owners.command("other", Some(add("x")), After(1_000));
@@ -403,11 +403,11 @@ fn a_rate_limit_counts_from_zero_and_stays_small_while_an_owner_is_down() {
 }
 
 #[test]
-fn a_retried_increment_counts_once_in_whichever_windows_it_lands() {
-    for has_own_window in [false, true] {
+fn a_retried_increment_counts_once_in_whichever_lifetimes_it_lands() {
+    for has_own_lifetime in [false, true] {
         let mut owners = Owners::new();
         owners.cut(2);
-        if has_own_window {
+        if has_own_lifetime {
             owners.write(2, Action::Increment(10), IfNone(LATE));
         }
         let increment = owners.command("k", Some(Action::Increment(1)), IfNone(LATE));
@@ -421,12 +421,12 @@ fn a_retried_increment_counts_once_in_whichever_windows_it_lands() {
         );
         owners.heal();
         owners.cluster.advance(20);
-        assert_eq!(owners.count(), if has_own_window { 11 } else { 1 });
+        assert_eq!(owners.count(), if has_own_lifetime { 11 } else { 1 });
     }
 }
 
 #[test]
-fn a_retry_in_a_new_window_outlives_its_first_try() {
+fn a_retry_in_a_new_lifetime_outlives_its_first_try() {
     for action in [add("y"), Action::Increment(1)] {
         for (first, second) in [(0, 2), (2, 0)] {
             let mut owners = Owners::new();
@@ -453,7 +453,7 @@ fn a_retry_in_a_new_window_outlives_its_first_try() {
 }
 
 #[test]
-fn a_version_whose_window_row_is_lost_keeps_its_end() {
+fn a_version_whose_lifetime_row_is_lost_keeps_its_end() {
     let mut owners = Owners::new();
     let [first, second, _] = owners.all;
     owners.cut(0);
@@ -495,7 +495,7 @@ fn a_version_whose_window_row_is_lost_keeps_its_end() {
 }
 
 #[test]
-fn a_clock_that_is_hours_ahead_closes_no_window() {
+fn a_clock_that_is_hours_ahead_closes_no_lifetime() {
     let mut owners = Owners::new();
     owners.add(0, "x", After(LATE));
     owners.cluster.set_clock(owners.all[0], 5 * 3_600_000);

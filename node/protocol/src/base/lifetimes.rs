@@ -18,42 +18,42 @@ use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed};
 use crate::mutants::mutant;
 use crdt::Row;
 use crdt::kinds::{Leaf, extremum};
-use crdt::window::{End, Window, WindowId};
+use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
 
 /// The end of each lifetime of a key.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Windows(BTreeMap<WindowId, End>);
+pub(crate) struct Lifetimes(BTreeMap<LifetimeId, End>);
 
-impl Windows {
+impl Lifetimes {
     pub(crate) fn read(source: &dyn Source, key: &KeyPrefix) -> Result<Self, SourceError> {
-        Ok(Self::of(&window_rows(source, key)?))
+        Ok(Self::of(&lifetime_rows(source, key)?))
     }
 
     /// Collects the lifetimes stored in `rows`, ignoring all other rows.
     pub(crate) fn of(rows: &[KeyedRow]) -> Self {
-        let mut windows = Self::default();
+        let mut lifetimes = Self::default();
         for KeyedRow { key, row } in rows {
-            windows.observe(key, row);
+            lifetimes.observe(key, row);
         }
-        windows
+        lifetimes
     }
 
     fn observe(&mut self, key: &RowKey, row: &Row) {
-        self.0.extend(key.window().zip(extremum::end(row)));
+        self.0.extend(key.lifetime().zip(extremum::end(row)));
     }
 
     /// Returns the current end of a version's lifetime. Without a lifetime row, the end noted in
     /// the version applies.
-    pub(crate) fn end_of(&self, window: Window) -> End {
-        self.0.get(&window.id).copied().unwrap_or(window.end)
+    pub(crate) fn end_of(&self, lifetime: Lifetime) -> End {
+        self.0.get(&lifetime.id).copied().unwrap_or(lifetime.end)
     }
 
-    pub(crate) fn contains(&self, id: WindowId) -> bool {
+    pub(crate) fn contains(&self, id: LifetimeId) -> bool {
         self.0.contains_key(&id)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Window> + Clone {
-        self.0.iter().map(|(&id, &end)| Window { id, end })
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Lifetime> + Clone {
+        self.0.iter().map(|(&id, &end)| Lifetime { id, end })
     }
 
     /// Updates each version of `row` with the current end of its lifetime.
@@ -64,11 +64,11 @@ impl Windows {
 }
 
 /// Reads a key's lifetime rows.
-pub(crate) fn window_rows(
+pub(crate) fn lifetime_rows(
     source: &dyn Source,
     key: &KeyPrefix,
 ) -> Result<Vec<KeyedRow>, SourceError> {
-    let (from, to) = key.window_range();
+    let (from, to) = key.lifetime_range();
     let mut rows = Vec::new();
     source.try_scan(Table::Data, &from, &to, &mut |key, stored| {
         rows.push(decode_keyed(key, stored)?);
@@ -79,22 +79,22 @@ pub(crate) fn window_rows(
 
 /// Applies each key's lifetime rows to the key's other joined rows. The lifetime rows stay in the
 /// map but are emptied, because readers must not see their versions.
-pub fn apply_windows(rows: &mut BTreeMap<RowKey, Row>) {
-    let mut by_key: BTreeMap<KeyPrefix, Windows> = BTreeMap::new();
-    for (key, row) in rows.iter_mut().filter(|(key, _)| key.window().is_some()) {
-        let windows = by_key.entry(key.prefix()).or_default();
-        windows.observe(key, &std::mem::take(row));
+pub fn apply_lifetimes(rows: &mut BTreeMap<RowKey, Row>) {
+    let mut by_key: BTreeMap<KeyPrefix, Lifetimes> = BTreeMap::new();
+    for (key, row) in rows.iter_mut().filter(|(key, _)| key.lifetime().is_some()) {
+        let lifetimes = by_key.entry(key.prefix()).or_default();
+        lifetimes.observe(key, &std::mem::take(row));
     }
-    for (prefix, windows) in by_key {
+    for (prefix, lifetimes) in by_key {
         let of_key = rows.range_mut(prefix.row(Leaf::ALL[0], &[])..);
         for (_, row) in of_key.take_while(|(key, _)| key.is_of(&prefix)) {
-            windows.apply(row);
+            lifetimes.apply(row);
         }
     }
 }
 
 /// Returns true if any version of `row` belongs to a lifetime.
-pub(crate) fn is_in_window(row: &Row) -> bool {
+pub(crate) fn is_in_lifetime(row: &Row) -> bool {
     row.versions().windows().next().is_some()
 }
 
@@ -105,13 +105,17 @@ pub(crate) fn is_hidden(
     now_ms: u64,
     stage: &Stage<'_>,
 ) -> Result<bool, SourceError> {
-    let Some(id) = share.window_of_share() else {
+    let Some(id) = share.lifetime_of_share() else {
         return Ok(false);
     };
-    let end = extremum::end(&stage.row(&share.prefix().window(id))?);
+    let end = extremum::end(&stage.row(&share.prefix().lifetime(id))?);
     Ok(end.is_none_or(|end| end.has_passed(now_ms)))
 }
 
 pub(crate) fn last_end(ends: impl Iterator<Item = End>) -> Option<End> {
     ends.max_by_key(|end| end.hidden_from_ms())
 }
+
+/// The name in earlier releases.
+#[doc(hidden)]
+pub use self::apply_lifetimes as apply_windows;

@@ -43,7 +43,7 @@ fn a_cache_does_not_grow_while_an_owner_is_down() {
 }
 
 #[test]
-fn a_window_waits_for_an_owner_that_went_later_however_many_lives_its_key_has() {
+fn a_lifetime_waits_for_an_owner_that_went_later_however_many_lives_its_key_has() {
     assert_catches(Mutant::KnownWindowSwept, || {
         let mut owners = Owners::new();
         owners.cluster.cut(owners.all[2]);
@@ -60,7 +60,7 @@ fn a_window_waits_for_an_owner_that_went_later_however_many_lives_its_key_has() 
 }
 
 #[test]
-fn a_window_waits_for_an_owner_that_only_another_one_hears() {
+fn a_lifetime_waits_for_an_owner_that_only_another_one_hears() {
     let mut owners = Owners::new();
     owners.cluster.cut_link(owners.all[0], owners.all[2]);
     owners.cluster.advance(30);

@@ -101,8 +101,8 @@ fn promised_until(
     until
 }
 
-/// Returns when the window of an addition has ended at the latest. The operations are in the order
-/// in which they began.
+/// Returns when the lifetime of an addition has ended at the latest. The operations are in the
+/// order in which they began.
 fn latest_end(add: &ExpiringOperation, all: &[&ExpiringOperation]) -> Instant {
     let end_by = |operation: &ExpiringOperation| {
         let ttl_ms = expiry_of(operation).and_then(Expiry::ttl_ms);

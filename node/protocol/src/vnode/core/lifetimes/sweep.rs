@@ -3,28 +3,28 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use super::{Awaited, Step, WindowQueue};
+use super::{Awaited, LifetimeQueue, Step};
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::lifetimes::Lifetimes;
 use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
-use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::vnode::core::{Limits, State};
 use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
-use crdt::window::{End, Window, WindowId};
+use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
 use crdt::{Context, Hlc, Row};
 
 /// Sweeps the lifetimes of a vnode.
-pub(crate) struct WindowSweeper<'a> {
+pub(crate) struct LifetimeSweeper<'a> {
     pub(in crate::vnode::core) state: &'a mut State,
     /// The rows reflect exactly the events in the clock. Otherwise the sweeper creates no events.
     pub(in crate::vnode::core) is_complete: bool,
 }
 
-/// The budget and the result of a call to [`WindowSweeper::sweep`].
+/// The budget and the result of a call to [`LifetimeSweeper::sweep`].
 #[derive(Debug)]
 pub(crate) struct Swept {
     hlc: Hlc,
@@ -54,7 +54,7 @@ impl Swept {
     }
 }
 
-impl WindowSweeper<'_> {
+impl LifetimeSweeper<'_> {
     /// Queues work for the rows that the expiry sweep has found: lifetime rows, and rows with
     /// versions in a lifetime. Returns the number of lifetimes with new work.
     pub(in crate::vnode::core) fn inspect(
@@ -65,14 +65,16 @@ impl WindowSweeper<'_> {
         let mut used = BTreeMap::new();
         for KeyedRow { key, row } in rows {
             if shows_something(key, row) {
-                let windows = row.versions().windows();
-                used.extend(windows.map(|(_, Window { id, end })| (key.prefix().window(id), end)));
+                let lifetimes = row.versions().windows();
+                used.extend(
+                    lifetimes.map(|(_, Lifetime { id, end })| (key.prefix().lifetime(id), end)),
+                );
             }
         }
         let mut work = 0;
-        for KeyedRow { key, row } in rows.iter().filter(|keyed| keyed.key.window().is_some()) {
+        for KeyedRow { key, row } in rows.iter().filter(|keyed| keyed.key.lifetime().is_some()) {
             let is_used = used.remove(key).is_some();
-            work += usize::from(self.inspect_window(key, row, is_used, stage)?);
+            work += usize::from(self.inspect_lifetime(key, row, is_used, stage)?);
         }
         // The remaining lifetimes have versions, but no row among `rows`. Recreate the row if the
         // store has none either.
@@ -87,7 +89,7 @@ impl WindowSweeper<'_> {
 
     /// Schedules the next step for the lifetime in `row`, and returns true if that is new work.
     /// `is_used` means that the lifetime is known to have versions.
-    fn inspect_window(
+    fn inspect_lifetime(
         &mut self,
         key: &RowKey,
         row: &Row,
@@ -106,7 +108,7 @@ impl WindowSweeper<'_> {
                 .enqueue(key, row, Step::RemoveVersions(Vec::new())));
         }
         if turn_ms.is_some() {
-            self.state.expect_window(key, row);
+            self.state.expect_lifetime(key, row);
         }
         Ok(match is_due {
             true => self.is_complete,
@@ -167,7 +169,7 @@ impl WindowSweeper<'_> {
             } else {
                 self.forget_removed(awaited, &mut swept, stage)?;
             }
-            let lane = self.state.rows.windows.lane(awaited);
+            let lane = self.state.rows.lifetimes.lane(awaited);
             debug_assert!(
                 lane.waiting.len() + lane.next.len() <= super::MAX_WAITING,
                 "a step requeues at most its own lifetime"
@@ -182,8 +184,8 @@ impl WindowSweeper<'_> {
         Ok(swept)
     }
 
-    fn queue(&mut self) -> &mut WindowQueue {
-        &mut self.state.rows.windows
+    fn queue(&mut self) -> &mut LifetimeQueue {
+        &mut self.state.rows.lifetimes
     }
 
     /// Drops waiting lifetimes that another owner has already removed. That happens when a single
@@ -213,11 +215,11 @@ impl WindowSweeper<'_> {
             clock,
             ..
         } = &mut *self.state;
-        let absence = rows.windows.absence.as_ref();
+        let absence = rows.lifetimes.absence.as_ref();
         let absence = absence.filter(|_| awaited == Awaited::PresentOwners);
         let absent = absence.map(|absence| absence.owners.clone());
         let confirmed_at = absence.map_or(Time::NEVER, |absence| absence.confirmed_at);
-        let lane = rows.windows.lane(awaited);
+        let lane = rows.lifetimes.lane(awaited);
         // An owner with a full disk may have found space since its last reply, and fetched the
         // lifetime while still open. So its confirmation must be no older than `passed_at`: from
         // then on, the other owners serve only the closed lifetime.
@@ -317,18 +319,18 @@ impl WindowSweeper<'_> {
     /// Removes the versions of a lifetime from the next rows of its key.
     fn remove_versions(
         &mut self,
-        window: &RowKey,
+        lifetime: &RowKey,
         from: &[u8],
         swept: &mut Swept,
         stage: &mut Stage<'_>,
     ) -> Result<Removal, SourceError> {
-        let prefix = window.prefix();
+        let prefix = lifetime.prefix();
         let from = from.max(prefix.as_bytes());
         let step = stage.step(Table::Data, from, &prefix.end(), swept.rows_left.max(1))?;
         swept.spend(step.entries.len());
         for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row } = decode_keyed(key, stored)?;
-            let dots = versions_in(window.window(), &key, &row);
+            let dots = versions_in(lifetime.lifetime(), &key, &row);
             if dots.is_empty() {
                 continue;
             }
@@ -341,12 +343,12 @@ impl WindowSweeper<'_> {
     }
 
     /// Returns true if any row of the key has data in this lifetime, expired or not.
-    fn has_versions(&self, window: &RowKey, stage: &Stage<'_>) -> Result<bool, SourceError> {
+    fn has_versions(&self, lifetime: &RowKey, stage: &Stage<'_>) -> Result<bool, SourceError> {
         let mut is_found = false;
-        let noted = Windows::default();
-        (self.state.rows).visit_shown(&window.prefix(), &noted, 0, stage, |key, row| {
+        let noted = Lifetimes::default();
+        (self.state.rows).visit_shown(&lifetime.prefix(), &noted, 0, stage, |key, row| {
             is_found =
-                shows_something(key, row) && !versions_in(window.window(), key, row).is_empty();
+                shows_something(key, row) && !versions_in(lifetime.lifetime(), key, row).is_empty();
             if is_found {
                 ControlFlow::Break(())
             } else {
@@ -391,15 +393,15 @@ impl WindowSweeper<'_> {
 
 /// Returns the dots of the versions in `row` that belong to lifetime `id`. Resets and cancellations
 /// carry no lifetime, so shares are matched by their row key.
-fn versions_in(id: Option<WindowId>, key: &RowKey, row: &Row) -> DotSet {
-    if key.window_of_share() == id {
+fn versions_in(id: Option<LifetimeId>, key: &RowKey, row: &Row) -> DotSet {
+    if key.lifetime_of_share() == id {
         return row.versions().keys().copied().collect();
     }
-    let of_window = row
+    let of_lifetime = row
         .versions()
         .windows()
-        .filter(|(_, window)| Some(window.id) == id);
-    of_window.map(|(dot, _)| dot).collect()
+        .filter(|(_, lifetime)| Some(lifetime.id) == id);
+    of_lifetime.map(|(dot, _)| dot).collect()
 }
 
 /// Returns true if a retry at another coordinator wrote any version in `dots` into a lifetime that
@@ -411,7 +413,7 @@ fn has_open_alias(
     stage: &Stage<'_>,
 ) -> Result<bool, SourceError> {
     let operation_of = |dot| row.versions().get(&dot).and_then(|version| version.op);
-    for (other, window) in row
+    for (other, lifetime) in row
         .versions()
         .windows()
         .filter(|&(dot, _)| !dots.contains(dot))
@@ -420,7 +422,7 @@ fn has_open_alias(
             .iter()
             .any(|dot| operation_of(dot) == operation_of(other))
         {
-            let end = extremum::end(&stage.row(&key.window(window.id))?);
+            let end = extremum::end(&stage.row(&key.lifetime(lifetime.id))?);
             if !end.is_some_and(End::is_closed) {
                 return Ok(true);
             }

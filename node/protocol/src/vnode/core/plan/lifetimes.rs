@@ -8,43 +8,43 @@
 //! | has no open lifetime | opens a new lifetime |
 //!
 //! Changing the time to live writes only the rows of the open lifetimes, and so cannot bring back a
-//! deleted version. Only the sweep (`vnode/windows`) removes expired versions and lifetimes: a key
-//! that looks expired here may have been extended across a network partition.
+//! deleted version. Only the sweep (`vnode/lifetimes`) removes expired versions and lifetimes: a
+//! key that looks expired here may have been extended across a network partition.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::base::command::{Command, Target, TargetExpiry};
 use crate::base::keys::KeyPrefix;
+use crate::base::lifetimes::Lifetimes;
 use crate::base::storage::{SourceError, versions_of};
-use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::vnode::core::plan::{Body, Planner};
 use common::gate::Feature;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
-use crdt::window::{End, Window, WindowId};
+use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
 use crdt::{OpId, Row};
 use wire::Expiry;
 
 /// The lifetimes of the key that is being planned.
 #[derive(Debug, Default)]
-pub(super) struct KeyWindows {
+pub(super) struct KeyLifetimes {
     /// The lifetimes before the write.
-    pub(super) before: Windows,
+    pub(super) before: Lifetimes,
     /// The lifetime that gets the new versions.
-    pub(super) joined: Option<Window>,
+    pub(super) joined: Option<Lifetime>,
     /// The lifetimes whose ends must be written.
-    changed: Vec<Window>,
+    changed: Vec<Lifetime>,
     /// A lifetime that the write opens while an owner is absent, and the time of the first attempt.
-    opened: Option<(WindowId, u64)>,
+    opened: Option<(LifetimeId, u64)>,
 }
 
-impl KeyWindows {
+impl KeyLifetimes {
     /// Returns the versions of `row` that belong to a lifetime other than `joined`.
     pub(super) fn elsewhere(&self, row: &Row) -> DotSet {
-        let joined = self.joined.map(|window| window.id);
+        let joined = self.joined.map(|lifetime| lifetime.id);
         let others = row.versions().windows();
-        let others = others.filter(|(_, window)| Some(window.id) != joined);
+        let others = others.filter(|(_, lifetime)| Some(lifetime.id) != joined);
         others.map(|(dot, _)| dot).collect()
     }
 
@@ -58,7 +58,10 @@ impl KeyWindows {
         now_ms: u64,
     ) -> bool {
         let began_ms = now_ms.saturating_sub(command.elapsed_ms());
-        let mut ends_ms = self.before.iter().filter_map(|window| window.end.time_ms());
+        let mut ends_ms = self
+            .before
+            .iter()
+            .filter_map(|lifetime| lifetime.end.time_ms());
         ends_ms.any(|end_ms| {
             command.age_ms > 0
                 && began_ms < end_ms
@@ -71,68 +74,72 @@ impl KeyWindows {
     /// Returns the versions of `row` whose lifetimes have ended.
     pub(super) fn ended(&self, row: &Row, now_ms: u64) -> DotSet {
         let ended = row.versions().windows();
-        let ended = ended.filter(|&(_, window)| self.before.end_of(window).has_passed(now_ms));
+        let ended = ended.filter(|&(_, lifetime)| self.before.end_of(lifetime).has_passed(now_ms));
         ended.map(|(dot, _)| dot).collect()
     }
 }
 
 impl Planner<'_> {
     /// Chooses the lifetime that a write joins or opens, and the ends to write.
-    pub(super) fn choose_windows(
+    pub(super) fn choose_lifetimes(
         &self,
         command: &Command,
         target: &Target,
         expiry: TargetExpiry,
-    ) -> Result<KeyWindows, SourceError> {
-        let mut windows = KeyWindows {
-            before: Windows::read(self.stage, &target.prefix)?,
-            ..KeyWindows::default()
+    ) -> Result<KeyLifetimes, SourceError> {
+        let mut lifetimes = KeyLifetimes {
+            before: Lifetimes::read(self.stage, &target.prefix)?,
+            ..KeyLifetimes::default()
         };
         if !target.grows() && expiry.if_present == Expiry::Default {
-            return Ok(windows);
+            return Ok(lifetimes);
         }
         let now_ms = self.now_ms;
         let rows = &self.vnode.rows;
-        let shown = rows.shown_window(&target.prefix, &windows.before, now_ms, self.stage)?;
+        let shown = rows.shown_lifetime(&target.prefix, &lifetimes.before, now_ms, self.stage)?;
         // A visible version may name a lifetime whose own row was lost, or is still in transit.
-        let orphan = shown.filter(|window| !windows.before.contains(window.id));
-        let (ended, mut open): (Vec<Window>, Vec<Window>) =
-            (windows.before.iter().chain(orphan)).partition(|window| window.end.has_passed(now_ms));
+        let orphan = shown.filter(|lifetime| !lifetimes.before.contains(lifetime.id));
+        let (ended, mut open): (Vec<Lifetime>, Vec<Lifetime>) =
+            (lifetimes.before.iter().chain(orphan))
+                .partition(|lifetime| lifetime.end.has_passed(now_ms));
         let began_ms = now_ms.saturating_sub(command.elapsed_ms());
         if shown.is_some() {
-            let last = open.iter().filter_map(|window| window.end.time_ms()).max();
-            for window in &mut open {
+            let last = open
+                .iter()
+                .filter_map(|lifetime| lifetime.end.time_ms())
+                .max();
+            for lifetime in &mut open {
                 // The bucket had no default when the key was written, and has one now.
-                let end = match window.end.is_unset() && !expiry.is_asked {
+                let end = match lifetime.end.is_unset() && !expiry.is_asked {
                     true if expiry.if_present != Expiry::Default => {
                         first_end(expiry.if_present, began_ms)
                     }
-                    _ => changed_end(window.end, last, expiry.if_present, began_ms),
+                    _ => changed_end(lifetime.end, last, expiry.if_present, began_ms),
                 };
                 // An unchanged end is rewritten if other owners lack it and so must acknowledge it.
                 // A retry rewrites it too, as an alias of any end that the first attempt wrote.
                 let is_unconfirmed = || -> Result<bool, SourceError> {
-                    let row = self.stage.row(&target.prefix.window(window.id))?;
+                    let row = self.stage.row(&target.prefix.lifetime(lifetime.id))?;
                     Ok(self.is_lacking_there(&row) || self.retry.is_some())
                 };
                 let is_asked = expiry.if_present != Expiry::Default;
                 // An explicit end is always rewritten, or a concurrent end would win.
                 let is_assigned = matches!(expiry.if_present, Expiry::At(_) | Expiry::Never);
-                if end != window.end
+                if end != lifetime.end
                     || is_assigned
-                    || Some(*window) == orphan
+                    || Some(*lifetime) == orphan
                     || (is_asked && is_unconfirmed()?)
                 {
-                    window.end = end;
-                    windows.changed.push(*window);
+                    lifetime.end = end;
+                    lifetimes.changed.push(*lifetime);
                 }
             }
         } else if target.grows() {
             let end = first_end(expiry.if_new, began_ms);
-            for window in &mut open {
+            for lifetime in &mut open {
                 mutant!(DeletedEndInherited => continue);
                 // "Unset" would lose against the old end if another owner closes the lifetime.
-                window.end = match end {
+                lifetime.end = match end {
                     End::UNSET if self.conditions.gate.has(Feature::LastingExpiry) => {
                         End::UNSET_AGAIN
                     }
@@ -141,48 +148,48 @@ impl Planner<'_> {
                 };
             }
             if open.is_empty() {
-                let id = new_id(command.operation, end, &windows.before);
-                open.push(Window { id, end });
-                let is_noted = rows.windows.absence.is_some()
+                let id = new_id(command.operation, end, &lifetimes.before);
+                open.push(Lifetime { id, end });
+                let is_noted = rows.lifetimes.absence.is_some()
                     && self.conditions.gate.has(Feature::LastingExpiry);
-                windows.opened = is_noted.then_some((id, began_ms));
+                lifetimes.opened = is_noted.then_some((id, began_ms));
             }
-            windows.changed.extend(&open);
+            lifetimes.changed.extend(&open);
             // Close ended lifetimes, or a reader whose clock is behind would see old and new data
             // together.
-            let is_due = |window: &Window| rows.windows.may_close(window.end);
-            let closed = ended.into_iter().filter(is_due).map(|window| Window {
-                end: window.end.closed(),
-                ..window
+            let is_due = |lifetime: &Lifetime| rows.lifetimes.may_close(lifetime.end);
+            let closed = ended.into_iter().filter(is_due).map(|lifetime| Lifetime {
+                end: lifetime.end.closed(),
+                ..lifetime
             });
-            windows.changed.extend(closed);
+            lifetimes.changed.extend(closed);
         }
         debug_assert!(
-            open.iter().all(|window| !window.end.is_closed()),
-            "a closed window is neither joined nor extended"
+            open.iter().all(|lifetime| !lifetime.end.is_closed()),
+            "a closed lifetime is neither joined nor extended"
         );
-        windows.joined = open
+        lifetimes.joined = open
             .into_iter()
-            .max_by_key(|window| window.end.hidden_from_ms());
-        Ok(windows)
+            .max_by_key(|lifetime| lifetime.end.hidden_from_ms());
+        Ok(lifetimes)
     }
 
     /// Plans the rows of the lifetimes whose ends change.
-    pub(super) fn write_windows(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
+    pub(super) fn write_lifetimes(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
         mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
         mutant!(OpeningRemoves => self.remove_ended(key)?);
-        let KeyWindows {
+        let KeyLifetimes {
             changed, opened, ..
-        } = std::mem::take(&mut self.windows);
-        for window in changed {
-            let key = key.window(window.id);
+        } = std::mem::take(&mut self.lifetimes);
+        for lifetime in changed {
+            let key = key.lifetime(lifetime.id);
             let row = self.stage.row(&key)?;
             let replaced = versions_of(&row);
             let opened_ms = match opened {
-                Some((id, opened_ms)) if id == window.id => Some(opened_ms),
+                Some((id, opened_ms)) if id == lifetime.id => Some(opened_ms),
                 Some(_) | None => extremum::opened_ms(&row),
             };
-            let body = extremum::encode_window(window.end, opened_ms);
+            let body = extremum::encode_window(lifetime.end, opened_ms);
             self.push(key, row, Body::Bytes(body), replaced);
         }
         Ok(())
@@ -191,7 +198,7 @@ impl Planner<'_> {
     /// Returns true if the write changes the end of a lifetime.
     #[cfg(feature = "mutants")]
     pub(super) fn changes_end(&self) -> bool {
-        !self.windows.changed.is_empty()
+        !self.lifetimes.changed.is_empty()
     }
 }
 
@@ -223,13 +230,13 @@ fn changed_end(end: End, last_ms: Option<u64>, expiry: Expiry, began_ms: u64) ->
     not(feature = "mutants"),
     expect(unused_variables, reason = "only the deliberate bug uses the end")
 )]
-fn new_id(operation: OpId, end: End, known: &Windows) -> WindowId {
-    mutant!(WindowNamedByEnd => return WindowId::MIN.saturating_add(end.hidden_from_ms()));
+fn new_id(operation: OpId, end: End, known: &Lifetimes) -> LifetimeId {
+    mutant!(WindowNamedByEnd => return LifetimeId::MIN.saturating_add(end.hidden_from_ms()));
     let named = [operation.client, operation.sequence.into()].map(u128::to_be_bytes);
     let mut hash = xxh3_64(named.as_flattened());
     loop {
         // The id may be taken: an idempotency key can be reused after its record has expired.
-        match WindowId::new(hash).filter(|&id| !known.contains(id)) {
+        match LifetimeId::new(hash).filter(|&id| !known.contains(id)) {
             Some(id) => return id,
             None => hash = hash.wrapping_add(1),
         }

@@ -46,14 +46,14 @@ fn a_renewal_gives_an_old_key_the_new_default_unless_it_was_told_to_last() {
 fn a_value_that_has_lost_does_not_show_again_when_the_winner_expires() {
     let assign = Action::one(Leaf::Register, Update::Assign(Bytes::new()));
     for action in [assign, Action::Put(Bytes::new())] {
-        for has_windows in [true, false] {
+        for has_lifetimes in [true, false] {
             let mut owners = Owners::new();
             owners.cut(2);
             for (owner, ttl_ms) in [(2, None), (0, Some(20_000))] {
                 let expiry = ttl_ms.map_or(Expiry::Never, After);
                 let mut write = owners.command("k", Some(action.clone()), expiry);
                 write.targets[0].siblings = Siblings::Latest;
-                if !has_windows {
+                if !has_lifetimes {
                     write.targets[0].expiry = None;
                     write.ttl_ms = ttl_ms;
                 }
