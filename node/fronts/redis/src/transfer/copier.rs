@@ -385,7 +385,7 @@ impl<'a> Copier<'a> {
             );
             // This fails while the server still loads its keys.
             new.has(b"").await?;
-            let left: u64 = new.sizes().await?.values().sum();
+            let left = new.key_count().await?;
             let has_lost_keys = self.target.has_more_keys_than(left * 2).await?;
             ensure!(!has_lost_keys, Stopped(RESTARTED));
             self.identity = None;

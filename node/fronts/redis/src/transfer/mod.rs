@@ -11,6 +11,7 @@ mod identity;
 mod inbound;
 mod redis_server;
 mod reply_budget;
+mod reply_size;
 mod report;
 mod retry;
 

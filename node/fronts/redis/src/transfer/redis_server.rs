@@ -16,6 +16,7 @@ use serde_bytes::ByteBuf;
 use tokio::task::JoinSet;
 
 use super::reply_budget::ReplyBudget;
+use super::reply_size::Collection;
 use crate::commit::MAX_ENTRIES;
 use crate::entry::{Contents, Record};
 use crate::keyspace::{LARGE_VALUE, TOO_LARGE, check_limits};
@@ -40,7 +41,7 @@ pub struct RedisTls {
 #[derive(Clone)]
 pub(super) struct Database {
     connection: MultiplexedConnection,
-    budget: Arc<ReplyBudget>,
+    pub(super) budget: Arc<ReplyBudget>,
     has_memory_usage: bool,
     has_field_expiry: bool,
     _keep_alive: Arc<JoinSet<()>>,
@@ -54,7 +55,7 @@ pub(super) enum Found {
     Misfit(String),
 }
 
-type Word = Vec<u8>;
+pub(super) type Word = Vec<u8>;
 
 impl RedisServer {
     /// Checks that the server answers. No error contains its password.
@@ -203,6 +204,11 @@ impl Database {
         Ok(info.keys().filter_map(size).collect())
     }
 
+    /// Returns the number of keys in all databases of its server.
+    pub(super) async fn key_count(&self) -> anyhow::Result<u64> {
+        Ok(self.sizes().await?.values().sum())
+    }
+
     /// Returns some keys, and the cursor for the next ones. The first cursor is 0.
     pub(super) async fn keys(&self, cursor: u64) -> anyhow::Result<(Vec<Bytes>, Option<u64>)> {
         let (next, keys): (u64, Vec<Word>) = self
@@ -216,6 +222,16 @@ impl Database {
 
     pub(super) async fn has(&self, key: &[u8]) -> anyhow::Result<bool> {
         self.ask(cmd("EXISTS").arg(key)).await
+    }
+
+    /// Returns the bytes that a key takes, or `None` if it is missing or the server does not tell.
+    pub(super) async fn memory_usage(&self, key: &[u8]) -> RedisResult<Option<usize>> {
+        if !self.has_memory_usage {
+            return Ok(None);
+        }
+        // By default, the server extrapolates from five entries.
+        self.query(cmd("MEMORY").arg("USAGE").arg(key).arg(&["SAMPLES", "0"]))
+            .await
     }
 
     pub(super) async fn read(&self, key: &[u8]) -> anyhow::Result<Found> {
@@ -283,37 +299,30 @@ impl Database {
             "zset" => ("ZCARD", "ZRANGE", &["0", "-1", "WITHSCORES"]),
             "list" => ("LLEN", "LRANGE", &["0", "-1"]),
             _ => {
-                return Ok(Found::Misfit(format!(
-                    "its type is {}",
-                    excerpt(type_name.as_bytes(), 40)
-                )));
+                let name = excerpt(type_name.as_bytes(), 40);
+                return Ok(Found::Misfit(format!("its type is {name}")));
             }
         };
         let length: usize = cmd(count).arg(key).query_async(connection).await?;
         let bytes = match &*type_name {
             "string" if length > MAX_VALUE => return Ok(Found::Misfit(LARGE_VALUE.to_owned())),
-            "string" => Some(length),
-            _ if length > MAX_ENTRIES => return Ok(Found::Misfit(TOO_LARGE.to_owned())),
-            // By default, the server extrapolates from five entries.
-            _ if self.has_memory_usage => {
-                cmd("MEMORY")
-                    .arg("USAGE")
-                    .arg(key)
-                    .arg(&["SAMPLES", "0"])
-                    .query_async(connection)
-                    .await?
+            "string" => Some(length..=length),
+            _ if length > MAX_ENTRIES => None,
+            type_name => {
+                let collection = Collection {
+                    server: self,
+                    key,
+                    type_name,
+                    length,
+                };
+                Box::pin(collection.reply_size()).await?
             }
-            _ => None,
         };
-        if bytes > Some(MAX_MEMORY) {
+        let Some(bytes) = bytes else {
             return Ok(Found::Misfit(TOO_LARGE.to_owned()));
-        }
+        };
         let _reserved = self.budget.reserve(self, bytes).await?;
-        let value: Value = cmd(read)
-            .arg(key)
-            .arg(arguments)
-            .query_async(connection)
-            .await?;
+        let value: Value = self.query(cmd(read).arg(key).arg(arguments)).await?;
         let ttl_ms: i64 = cmd("PTTL").arg(key).query_async(connection).await?;
         let expires_ms = (ttl_ms >= 0).then(|| now_ms().saturating_add(ttl_ms));
         if ttl_ms == -2 || value == Value::Nil || value.as_sequence().is_some_and(<[_]>::is_empty) {
@@ -337,11 +346,13 @@ impl Database {
         })
     }
 
+    /// Runs a command. Its error keeps the code that the server has sent.
+    pub(super) async fn query<T: FromRedisValue>(&self, command: &redis::Cmd) -> RedisResult<T> {
+        command.query_async(&mut self.connection.clone()).await
+    }
+
     async fn ask<T: FromRedisValue>(&self, command: &redis::Cmd) -> anyhow::Result<T> {
-        command
-            .query_async(&mut self.connection.clone())
-            .await
-            .map_err(plain)
+        self.query(command).await.map_err(plain)
     }
 }
 
@@ -414,7 +425,5 @@ async fn has_expiring_field(
 
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A key that takes more memory in Redis cannot fit, and is not read.
-const MAX_MEMORY: usize = 8 << 20;
 const BAD_URL: &str = "the URL of Redis must be like redis://HOST:6379 or rediss://USER@HOST:6380; \
                        nothing was done";

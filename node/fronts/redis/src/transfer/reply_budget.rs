@@ -1,10 +1,12 @@
 //! Bounds the replies that wait at a Redis. They count towards its `maxmemory`, so a reader can
 //! make the server evict keys or refuse writes.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::ensure;
-use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+use redis::cmd;
+use tokio::sync::{Mutex, OnceCell, Semaphore, SemaphorePermit};
 
 use super::copier::Stopped;
 use super::redis_server::Database;
@@ -14,6 +16,8 @@ pub(super) struct ReplyBudget {
     shares: Semaphore,
     /// The server's free memory, and the time since the server reported it.
     free: Mutex<Option<(usize, Stopwatch)>>,
+    /// The server's `replica-ignore-maxmemory`, or `None` if this user may not read it.
+    replica_ignores_limit: OnceCell<Option<bool>>,
 }
 
 impl ReplyBudget {
@@ -21,24 +25,26 @@ impl ReplyBudget {
         Self {
             shares: Semaphore::new(SHARES as usize),
             free: Mutex::default(),
+            replica_ignores_limit: OnceCell::new(),
         }
     }
 
-    /// Waits until the server has room for a reply. A reply of unknown size counts as the largest
-    /// one.
+    /// Returns the bytes of the largest reply that the server has room for.
+    pub(super) async fn room(&self, server: &Database) -> anyhow::Result<usize> {
+        Ok(FIXED_BUFFER.max(self.free_bytes(server).await? / 2))
+    }
+
+    /// Waits for a share of the budget that covers the end of `bytes`. Fails if the server has no
+    /// room even for its start.
     pub(super) async fn reserve(
         &self,
         server: &Database,
-        bytes: Option<usize>,
+        bytes: RangeInclusive<usize>,
     ) -> anyhow::Result<SemaphorePermit<'_>> {
-        let free = self.free_bytes(server).await?;
-        ensure!(
-            bytes.is_none_or(|bytes| bytes <= FIXED_BUFFER.max(free / 2)),
-            Stopped(NO_ROOM)
-        );
-        let share = (free / 8).clamp(FIXED_BUFFER, LARGEST_BUDGET) / SHARES as usize;
-        let shares =
-            u32::try_from(bytes.unwrap_or(LARGEST_REPLY).div_ceil(share)).unwrap_or(SHARES);
+        let room = self.room(server).await?;
+        ensure!(*bytes.start() <= room, Stopped(NO_ROOM));
+        let share = (room / 4).clamp(FIXED_BUFFER, LARGEST_BUDGET) / SHARES as usize;
+        let shares = u32::try_from(bytes.end().div_ceil(share)).unwrap_or(SHARES);
         Ok(self.shares.acquire_many(shares.min(SHARES)).await?)
     }
 
@@ -49,22 +55,41 @@ impl ReplyBudget {
         }
         let memory = server.info("memory").await?;
         let figure = |name| memory.get::<usize>(name).unwrap_or(0);
-        let free = match figure("maxmemory") {
-            0 => usize::MAX,
-            limit => {
-                (limit + figure("mem_not_counted_for_evict")).saturating_sub(figure("used_memory"))
-            }
+        let limit = figure("maxmemory");
+        let free = if limit == 0 || Box::pin(self.ignores_limit(server)).await? {
+            usize::MAX
+        } else {
+            (limit + figure("mem_not_counted_for_evict")).saturating_sub(figure("used_memory"))
         };
         Ok(known.insert((free, Stopwatch::start())).0)
+    }
+
+    /// By default, a replica leaves eviction to its primary. A failover can promote it at any time.
+    async fn ignores_limit(&self, server: &Database) -> anyhow::Result<bool> {
+        let role: Option<String> = server.info("replication").await?.get("role");
+        if role.as_deref() != Some("slave") {
+            return Ok(false);
+        }
+        let setting = self.replica_ignores_limit.get_or_init(|| async {
+            let mut command = cmd("CONFIG");
+            command.arg(&["GET", "replica-ignore-maxmemory"]);
+            let reply: Vec<String> = server.query(&command).await.ok()?;
+            Some(reply.last()? == "yes")
+        });
+        match *setting.await {
+            Some(is_ignored) => Ok(is_ignored),
+            // Hosted servers deny `CONFIG`. The default is assumed while nothing contradicts it.
+            None => Ok(server.statistic("evicted_keys").await? == Some(0)),
+        }
     }
 }
 
 const SHARES: u32 = 1_024;
 /// Each connection has a buffer of this size anyway.
 const FIXED_BUFFER: usize = 16 << 10;
-const LARGEST_REPLY: usize = 3 << 20;
 const LARGEST_BUDGET: usize = 16 << 20;
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
 const NO_ROOM: &str = "Redis has too little free memory to send a large key without evicting \
-    others, so the key was not read: raise its maxmemory by 32 MB, and run this again";
+    others, so the key was not read: raise its maxmemory by 32 MB, and run this again. --from can \
+    also name a replica that evicts nothing";
