@@ -160,12 +160,12 @@ impl<'a> Inbound<'a> {
         writers_stopped: Option<impl Future<Output = anyhow::Result<()>>>,
         accepts_loss: bool,
     ) -> anyhow::Result<()> {
+        let source = self.0.connection(0).await?;
+        let mut keys_before = source.key_count().await?;
         let mut changes = match Subscription::open(self.0.source).await {
             Err(error) if writers_stopped.is_some() => return Err(error),
             opened => opened.ok(),
         };
-        let source = self.0.connection(0).await?;
-        let mut expired = source.statistic("expired_keys").await?;
         self.0.compare_everything().await?;
         if let Some((changes, writers_stopped)) = changes.as_mut().zip(writers_stopped) {
             self.follow_until(changes, Ok).await?;
@@ -180,17 +180,17 @@ impl<'a> Inbound<'a> {
                 Ok((&mut writers_stopped).now_or_never().transpose()?.is_some())
             })
             .await?;
-            expired = source.statistic("expired_keys").await?;
+            keys_before = source.key_count().await?;
             self.catch_up(changes).await?;
         }
 
         wait_for_late_writes(&source).await?;
         let is_quiet = match &mut changes {
             // Messages name no database, so an equal key may be the namesake of one that has
-            // expired.
+            // expired. Only the number of keys shows that at a replica, which counts no expiries.
             Some(changes) => match self.catch_up(changes).await? {
                 Activity::None => true,
-                Activity::Equal => source.statistic("expired_keys").await? > expired,
+                Activity::Equal => source.key_count().await? < keys_before,
                 Activity::Changed => false,
             },
             None => self.0.compare_everything().await? < Activity::Changed,
