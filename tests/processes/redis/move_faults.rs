@@ -1,7 +1,6 @@
 //! Moves with servers as people run them: old, full, restricted or replicated.
 
 use anyhow::ensure;
-use tokio::io::AsyncWriteExt;
 
 use super::moving::Running;
 use super::server::{Server, VALKEY};
@@ -194,13 +193,95 @@ async fn a_finish_outlasts_a_stall_and_a_restarted_copy_but_refuses_a_cut_off_re
     let mut copy = Running::start(&cluster, &line("copy --follow --from", &server))?;
     // One of two keys with the same name expires during the pause.
     run(&mut source, "", "SELECT 1 = +OK; SET 1 brief PX 1500 = +OK").await?;
-    finisher
-        .process
-        .stdin
-        .take()
-        .unwrap()
-        .write_all(b"\n")
-        .await?;
+    finisher.press_enter().await?;
     ensure!(finisher.process.wait().await?.success() && !copy.process.wait().await?.success());
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_collection_of_unknown_size_is_measured_before_it_is_read() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    // An eviction depends on timing. This limit closes the connection at every large reply.
+    let options = "--list-compress-depth 1 --maxmemory 100mb \
+                   --client-output-buffer-limit normal 6mb 0 0";
+    let Some(server) = Server::start(VALKEY, cluster.directory(), options).await? else {
+        return Ok(());
+    };
+    let mut source = server.connect().await?;
+    for (count, arguments) in [
+        (200, "'RPUSH', 'even', string.rep('p', 50000)"),
+        (
+            800,
+            "'RPUSH', 'uneven', string.rep('p', i > 600 and 50000 or 1)",
+        ),
+        (200, "'HSET', 'hash', i, string.rep('p', 50000)"),
+        (200, "'SADD', 'set', i .. string.rep('p', 50000)"),
+        (200, "'ZADD', 'sorted', i, i .. string.rep('p', 50000)"),
+        (100, "'RPUSH', 'recent', i"),
+        (100, "'HSET', 'cart', i, string.rep('p', 100)"),
+    ] {
+        repeat(&mut source, count, arguments).await?;
+    }
+    let check = line("check --from", &server);
+    for rights in ["ACL SETUSER default +memory", "ACL SETUSER default -memory"] {
+        source.expect(rights, "+OK").await?;
+        cluster
+            .run_line(&check)
+            .await?
+            .expect(2, &["5 of the keys read", "about 3 MiB"])?;
+    }
+    cluster
+        .run_line(&line("copy --missing --from", &server))
+        .await?
+        .expect(1, &["2 keys written", "5 not copied"])?;
+    run(
+        &mut front.connect().await?,
+        "",
+        "LLEN recent = :100; HLEN cart = :100",
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_replica_is_moved_while_its_keys_expire() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let Some(primary) = Server::start(VALKEY, cluster.directory(), "").await? else {
+        return Ok(());
+    };
+    let mut source = primary.connect().await?;
+    source.expect("SETRANGE page 99999 x", ":100000").await?;
+    let replica = primary.replica(VALKEY, cluster.directory()).await?;
+    let mut admin = replica.connect().await?;
+    let check = line("check --from", &replica);
+    for (change, code, says) in [
+        (
+            "CONFIG SET maxmemory 100kb replica-ignore-maxmemory no",
+            1,
+            "too little free memory",
+        ),
+        ("CONFIG SET replica-ignore-maxmemory yes", 0, "space"),
+        ("ACL SETUSER default -config", 0, "space"),
+    ] {
+        admin.expect(change, "+OK").await?;
+        cluster.run_line(&check).await?.expect(code, &[says])?;
+    }
+
+    let mut finisher = Running::start(&cluster, &line("finish --wait --from", &replica))?;
+    finisher.until("ready").await?;
+    // One of two keys with the same name expires during the pause.
+    let namesake = "SELECT 1 = +OK; SET page brief PX 1500 = +OK; WAIT 1 30000 = :1";
+    run(&mut source, "", namesake).await?;
+    finisher.press_enter().await?;
+    ensure!(finisher.process.wait().await?.success());
+    front
+        .connect()
+        .await?
+        .expect("STRLEN page", ":100000")
+        .await?;
+
+    admin.expect("REPLICAOF NO ONE", "+OK").await?;
+    cluster
+        .run_line(&check)
+        .await?
+        .expect(1, &["too little free memory"])
 }

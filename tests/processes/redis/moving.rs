@@ -25,17 +25,44 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
     let Some(redis) = Server::start(REDIS, cluster.directory(), "").await? else {
         return Ok(());
     };
+    Box::pin(follow_the_manual(&cluster, &front, &redis, None)).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_procedure_of_the_manual_loses_nothing_at_a_replica() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let Some(redis) = Server::start(REDIS, cluster.directory(), "").await? else {
+        return Ok(());
+    };
+    let replica = redis.replica(REDIS, cluster.directory()).await?;
+    Box::pin(follow_the_manual(&cluster, &front, &redis, Some(&replica))).await?;
+    cluster.finish()
+}
+
+fn steps_of_the_manual(from: &Server, to: &Server) -> Vec<String> {
     let manual = include_str!("../../../docs/redis-move.md");
     let lines = manual
         .lines()
         .filter_map(|line| line.strip_prefix("$ starling "));
     let lines = lines.map(|line| {
+        let server = if line.contains("--to") { to } else { from };
         line.replace(
             "redis://old:6379 --password-file password",
-            &redis.options(),
+            &server.options(),
         )
     });
-    let [check, follow, finish, back] = &Vec::from_iter(lines)[..] else {
+    lines.collect()
+}
+
+async fn follow_the_manual(
+    cluster: &Cluster,
+    front: &Front,
+    redis: &Server,
+    replica: Option<&Server>,
+) -> anyhow::Result<()> {
+    let from = replica.unwrap_or(redis);
+    let [check, follow, finish, back] = &steps_of_the_manual(from, redis)[..] else {
         anyhow::bail!("the manual has other steps");
     };
     let mut source = redis.connect().await?;
@@ -48,6 +75,9 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
             change_something(&mut connection, &mut random).await?;
             front.connect().await?.ask("GET k1").await?;
         }
+        if replica.is_some() {
+            connection.expect("WAIT 1 30000", ":1").await?;
+        }
         anyhow::Ok(())
     };
     let operator = async {
@@ -55,37 +85,40 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
             .run_line(check)
             .await?
             .expect(0, &["nothing that was seen"])?;
-        let mut follower = Running::start(&cluster, follow)?;
+        let mut follower = Running::start(cluster, follow)?;
         follower.until("following").await?;
-        for accident in [
-            "SWAPDB 3 5",
-            "FLUSHDB",
-            &format!("CLIENT KILL LADDR {}", redis.tls.address()),
-        ] {
-            source.ask(accident).await?;
+        let kill = format!("CLIENT KILL LADDR {}", from.tls.address());
+        for (server, accident) in [(redis, "SWAPDB 3 5"), (redis, "FLUSHDB"), (from, &*kill)] {
+            let mut connection = server.connect().await?;
+            connection.expect("SELECT 5", "+OK").await?;
+            connection.ask(accident).await?;
             follower.until("comparing").await?;
             follower.until("following").await?;
         }
         // The follower is left running, but does not notice in time that it was replaced.
         let id = follower.process.id().context("it has ended")?;
         Signal::Stop.send(id)?;
-        let mut finisher = Running::start(&cluster, finish)?;
+        let mut finisher = Running::start(cluster, finish)?;
         finisher.until("ready").await?;
         is_stopped.store(true, SeqCst);
-        anyhow::Ok((follower, finisher, id))
+        anyhow::Ok((follower, finisher))
     };
-    let ((), (mut follower, mut finisher, id)) = tokio::try_join!(load, operator)?;
-    finisher
-        .process
-        .stdin
-        .take()
-        .unwrap()
-        .write_all(b"\n")
-        .await?;
+    let ((), (follower, mut finisher)) = tokio::try_join!(load, operator)?;
+    finisher.press_enter().await?;
     ensure!(finisher.process.wait().await?.success());
     let moved = contents(&mut redis.connect().await?).await?;
     ensure!(moved.len() > 20 && moved == contents(&mut front.connect().await?).await?);
+    switch_over_and_back(cluster, front, source, follower, [follow, back]).await
+}
 
+/// Checks that no copy overwrites the application, not even the paused `follower`, and moves back.
+async fn switch_over_and_back(
+    cluster: &Cluster,
+    front: &Front,
+    mut source: Connection,
+    mut follower: Running,
+    [follow, back]: [&String; 2],
+) -> anyhow::Result<()> {
     let mut application = front.connect().await?;
     run(
         &mut application,
@@ -100,7 +133,7 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
         "SELECT 0 = +OK; MSET k1 old k2 old lock:1 old = +OK",
     )
     .await?;
-    Signal::Continue.send(id)?;
+    Signal::Continue.send(follower.process.id().context("it has ended")?)?;
     ensure!(!follower.process.wait().await?.success());
     for again in [follow, &format!("{follow} --replace")] {
         cluster
@@ -121,7 +154,7 @@ async fn the_procedure_of_the_manual_loses_nothing_under_load() -> anyhow::Resul
         .expect(1, &["Redis has keys"])?;
     cluster.run_line(back).await?.expect(0, &[])?;
     ensure!(contents(&mut source).await? == contents(&mut application).await?);
-    cluster.finish()
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -353,6 +386,11 @@ impl Running {
             .spawn()?;
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         Ok(Self { process, lines })
+    }
+
+    pub(super) async fn press_enter(&mut self) -> anyhow::Result<()> {
+        let mut input = self.process.stdin.take().context("its input is closed")?;
+        Ok(input.write_all(b"\n").await?)
     }
 
     pub(super) async fn until(&mut self, event: &str) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use anyhow::Context;
 use tokio::process::{Child, Command};
 
 use super::{Connection, TOKEN};
@@ -30,12 +31,15 @@ impl Server {
             return Ok(None);
         };
         let (plain, tls) = (Port::reserve()?, Port::reserve()?);
-        let certified = rcgen::generate_simple_self_signed([tls.address().ip().to_string()])?;
-        fs::write(
-            directory.join("redis.key"),
-            certified.signing_key.serialize_pem(),
-        )?;
-        fs::write(directory.join("redis.pem"), certified.cert.pem())?;
+        // A replica shares the certificate of its primary.
+        if !directory.join("redis.pem").exists() {
+            let certified = rcgen::generate_simple_self_signed([tls.address().ip().to_string()])?;
+            fs::write(
+                directory.join("redis.key"),
+                certified.signing_key.serialize_pem(),
+            )?;
+            fs::write(directory.join("redis.pem"), certified.cert.pem())?;
+        }
         fs::write(directory.join("password"), format!("{TOKEN}\n"))?;
         let options = format!(
             "--bind {} --port {} --tls-port {} --tls-cert-file redis.pem --tls-key-file redis.key \
@@ -60,6 +64,29 @@ impl Server {
         };
         server.until_listening().await?;
         Ok(Some(server))
+    }
+
+    /// Starts a replica of this server, and waits until it receives changes.
+    pub(super) async fn replica(&self, name: &str, directory: &Path) -> anyhow::Result<Self> {
+        let hurry = "CONFIG SET repl-diskless-sync no repl-ping-replica-period 1";
+        self.connect().await?.expect(hurry, "+OK").await?;
+        let (ip, port) = (self.plain.address().ip(), self.plain.address().port());
+        let options = format!("--replicaof {ip} {port} --masterauth {TOKEN} --dbfilename copy.rdb");
+        let replica = Self::start(name, directory, &options)
+            .await?
+            .context("the program is missing")?;
+        until("the replica is linked", async || {
+            let info = replica
+                .connect()
+                .await
+                .ok()?
+                .ask("INFO replication")
+                .await
+                .ok()?;
+            info.contains("master_link_status:up").then_some(())
+        })
+        .await?;
+        Ok(replica)
     }
 
     /// It keeps only what `SAVE` has written.
