@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Packages a compiled `starling`: as a tarball and, if dpkg-deb is installed, as a Debian package.
-# Both contain the same files below /usr. The Debian package also contains the configuration,
-# creates the user and applies the sysctls.
+# Both contain the same files below /usr. The Debian package also creates the configuration
+# and the users, and applies the sysctls.
 #
 #   deploy/package.sh BINARY DIRECTORY
 set -euo pipefail
@@ -38,6 +38,7 @@ lay_out() {
     install -D -m 644 -t "$usr/lib/systemd/system" "$deploy"/systemd/*.{service,timer}
     install -D -m 644 -t "$usr/share/starling" "$deploy"/systemd/*.env \
         "$deploy"/prometheus/{alerts.yaml,grafana.json}
+    "$binary" config example >"$usr/share/starling/starling.toml"
     install -D -m 644 "$deploy/systemd/back-off.conf" "$usr/share/starling/back-off.conf"
     install -D -m 644 "$deploy/systemd/sysusers.conf" "$usr/lib/sysusers.d/starling.conf"
     install -D -m 644 "$deploy/systemd/sysctl.conf" "$usr/lib/sysctl.d/60-starling.conf"
@@ -69,15 +70,9 @@ make_deb() {
     mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
     gzip --best --no-name "$root"/usr/share/man/man1/*
 
-    mkdir -p "$root/DEBIAN" "$root/etc/starling"
-    "$binary" config example >"$root/etc/starling/starling.toml"
+    # postinst fills the directories in /etc.
+    mkdir -p "$root/DEBIAN" "$root"/etc/starling{,-backup,-gateway,-redis}
     install -m 755 "$deploy"/debian/{postinst,prerm,postrm} "$root/DEBIAN"
-    install -D -m 644 "$deploy/systemd/gateway.env" "$root/etc/starling-gateway/environment"
-    install -D -m 644 "$deploy/systemd/redis.env" "$root/etc/starling-redis/environment"
-    # It will hold the credentials for S3.
-    install -D -m 600 "$deploy/systemd/backup.env" "$root/etc/starling-backup/environment"
-    printf '%s\n' /etc/starling/starling.toml /etc/starling-{backup,gateway,redis}/environment \
-        >"$root/DEBIAN/conffiles"
     sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" \
         -e "s/@LIBRARIES@/$(libraries)/" -e "s/@SIZE@/$(du -sk "$root" | cut -f 1)/" \
         "$deploy/debian/control" >"$root/DEBIAN/control"

@@ -1,8 +1,11 @@
 //! The Debian package with the binary that cargo built. It is installed into a temporary root. Its
 //! systemd unit must be valid, and the command of the unit must start a node that notifies systemd.
+//! An upgrade must keep the configuration.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -28,14 +31,22 @@ async fn the_installed_service_starts_and_notifies_systemd() -> anyhow::Result<(
         return print_notice("SKIPPED the Debian package: dpkg-deb or dpkg-shlibdeps is missing");
     };
     let root = directory.path().join("root");
-    install(&package, &root).await?;
+    ensure!(install(&package, &root).await?.contains("starling setup"));
+    let credentials = root.join("etc/starling-backup/environment").metadata()?;
+    ensure!(credentials.permissions().mode() & 0o777 == 0o600);
     verify_unit(&root).await?;
     ensure!(fs::read_to_string(root.join("etc/passwd"))?.starts_with("starling:"));
     ensure!(root.join("usr/share/man/man1/starling-get.1.gz").exists());
     ensure!(root.join("etc/starling-gateway/environment").exists());
     complete(&root).await?;
     configure_for_systemd_254(directory.path(), &root).await?;
-    serve(directory.path(), &root).await
+    serve(directory.path(), &root).await?;
+    upgrade_and_purge(&package, &root).await?;
+
+    let earlier = package_with_conffiles(directory.path()).await?;
+    let root = directory.path().join("earlier-root");
+    install(&earlier, &root).await?;
+    upgrade_and_purge(&package, &root).await
 }
 
 #[tokio::test]
@@ -57,18 +68,53 @@ async fn make_install_installs_the_command_and_its_manual() -> anyhow::Result<()
     Ok(())
 }
 
-/// Installs the package like `dpkg -i`, but without its dependencies.
-async fn install(package: &Path, root: &Path) -> anyhow::Result<()> {
+/// Checks that an upgrade keeps the operator's files without a question, and a purge removes them.
+async fn upgrade_and_purge(package: &Path, root: &Path) -> anyhow::Result<()> {
+    for file in CONFIGURATION {
+        fs::write(root.join(file), "# edited")?;
+    }
+    dpkg(root, "--install", package).await?;
+    for file in CONFIGURATION {
+        ensure!(fs::read_to_string(root.join(file))? == "# edited", "{file}");
+    }
+    dpkg(root, "--purge", "starling").await?;
+    for file in CONFIGURATION {
+        ensure!(!root.join(file).exists(), "{file} was not purged");
+    }
+    Ok(())
+}
+
+/// Builds a package that has the conffiles of 0.4.0, with other examples than today's.
+async fn package_with_conffiles(directory: &Path) -> anyhow::Result<PathBuf> {
+    let script = "umask 022; mkdir -p earlier/DEBIAN; cd earlier
+                  printf 'Package: starling\\nVersion: 0.4.0\\nArchitecture: all\\n' >DEBIAN/control
+                  for file; do
+                      install -D -m 644 /dev/null $file; echo /$file >>DEBIAN/conffiles
+                  done
+                  dpkg-deb --root-owner-group --build . ../earlier.deb";
+    let mut shell = Command::new("sh");
+    shell.args(["-euc", script, "sh"]).args(CONFIGURATION);
+    run(shell.current_dir(directory)).await?;
+    Ok(directory.join("earlier.deb"))
+}
+
+/// Installs the package into a new root, and returns the output.
+async fn install(package: &Path, root: &Path) -> anyhow::Result<String> {
     fs::create_dir_all(root.join("var/lib/dpkg/info"))?;
     fs::create_dir_all(root.join("var/lib/dpkg/updates"))?;
     fs::write(root.join("var/lib/dpkg/status"), "")?;
+    dpkg(root, "--install", package).await
+}
+
+/// Runs dpkg without a terminal, and ignores dependencies.
+async fn dpkg(root: &Path, action: &str, package: impl AsRef<OsStr>) -> anyhow::Result<String> {
     // Only root may install packages, so other users become root in a user namespace.
     let script = "[ $(id -u) = 0 ] || as_root='unshare --map-root-user'
                   ${as_root-} dpkg --root=\"$0\" --log=/dev/null --force-depends \\
-                      --force-script-chrootless --install \"$1\"";
+                      --force-script-chrootless \"$@\" </dev/null";
     let mut shell = Command::new("sh");
-    run(shell.args(["-euc", script]).arg(root).arg(package)).await?;
-    Ok(())
+    shell.args(["-euc", script]).arg(root);
+    run(shell.arg(action).arg(package)).await
 }
 
 /// Checks the unit with `systemd-analyze`, including whether its command exists.
@@ -211,3 +257,10 @@ fn find(directory: &Path, end: &str) -> anyhow::Result<Option<PathBuf>> {
     }
     Ok(None)
 }
+
+const CONFIGURATION: [&str; 4] = [
+    "etc/starling/starling.toml",
+    "etc/starling-backup/environment",
+    "etc/starling-gateway/environment",
+    "etc/starling-redis/environment",
+];
