@@ -197,6 +197,14 @@ pub enum TransportError {
 }
 
 impl TransportError {
+    pub(crate) const OWN_ADDRESS: &str = "the address leads back to this node";
+
+    /// Returns whether a node has dialled an address and reached itself.
+    #[must_use]
+    pub fn is_own_address(&self) -> bool {
+        matches!(self, Self::Unreachable { reason, .. } if reason == Self::OWN_ADDRESS)
+    }
+
     /// Returns whether the peer can have received the request. `false` proves that it was never
     /// sent.
     pub fn request_may_have_arrived(&self) -> bool {

@@ -119,7 +119,7 @@ impl ConnectSide {
             None if self.alpn == Alpn::Peer && own == Some(found) => {
                 Err(TransportError::Unreachable {
                     address: self.address,
-                    reason: "the address leads back to this node".to_owned(),
+                    reason: TransportError::OWN_ADDRESS.to_owned(),
                 })
             }
             _ => Ok(peer),

@@ -98,6 +98,19 @@ async fn seeds_that_have_lost_their_disks_get_the_cluster_from_a_member_that_is_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reports_a_silent_seed_but_not_its_own_address() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_uninitialised(Options::default()).await?;
+    let seeds = [0, 1].map(|at| cluster.nodes()[at].quic().to_string());
+    (0..3).try_for_each(|at| cluster.node(at).kill())?;
+    let node = cluster.node(0);
+    node.set_seeds(seeds.to_vec())?;
+    node.start()?;
+    logs(node, "a seed does not answer").await?;
+    ensure!(!node.log()?.contains("leads back to this node"));
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn config_check_refuses_seeds_that_cannot_be_the_expected_nodes() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_uninitialised(Options::default()).await?;
     let seeds = cluster

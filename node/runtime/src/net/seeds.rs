@@ -102,7 +102,10 @@ async fn find(dialler: &Dialler, seeds: &[Address]) -> Option<(NodeId, Address)>
     });
     let found = race::first_success(attempts.collect::<Vec<_>>()).await;
     for error in found.as_ref().err().into_iter().flatten().flatten() {
-        tracing::info!(%error, "a seed does not answer");
+        // All nodes usually share one list of seeds, so a node may well find itself in it.
+        if !matches!(error, ConnectError::Failed { error, .. } if error.is_own_address()) {
+            tracing::info!(%error, "a seed does not answer");
+        }
     }
     found.ok()
 }
