@@ -270,14 +270,20 @@ pub(super) fn key_id(chain: &[CertificateDer<'_>]) -> Option<KeyId> {
     hash.as_ref().try_into().ok().map(KeyId)
 }
 
+/// A private key is closed to other users on purpose, so the advice is never to open it to them.
+fn unreadable_advice(reason: &str) -> &'static str {
+    if reason.starts_with("Permission denied") {
+        "run the command with sudo, or use a certificate of your own; a service must own its key"
+    } else {
+        "check the path"
+    }
+}
+
 /// Why a certificate, a key or an authority cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum IdentityError {
     /// The file could not be read.
-    #[error(
-        "{path} could not be read ({reason}): check the path and its \
-         permissions"
-    )]
+    #[error("{path} could not be read ({reason}): {}", unreadable_advice(.reason))]
     Unreadable {
         /// The file.
         path: PathBuf,

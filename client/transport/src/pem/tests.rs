@@ -120,3 +120,17 @@ fn the_error_says_what_a_wrong_file_contains() {
         assert!(error.starts_with(&file.display().to_string()), "{error}");
     }
 }
+
+#[test]
+fn the_key_of_another_user_needs_sudo_and_keeps_its_permissions() {
+    // EACCES and ENOENT. No real file is closed to root, who may run this test.
+    for (code, needs_sudo) in [(13, true), (2, false)] {
+        let error = IdentityError::Unreadable {
+            path: "node.key".into(),
+            reason: std::io::Error::from_raw_os_error(code).to_string(),
+        };
+        let text = error.to_string();
+        assert_eq!(text.contains("sudo"), needs_sudo, "{text}");
+        assert!(!text.contains("permissions"), "{text}");
+    }
+}
