@@ -7,6 +7,16 @@ use std::path::{Path, absolute};
 
 use super::BackupId;
 
+/// Returns the advice to append to the message of an error, which is empty for most errors.
+pub(super) fn advice(kind: io::ErrorKind) -> &'static str {
+    if kind == io::ErrorKind::PermissionDenied {
+        "; the directory and its contents must belong to the user who runs this command, which is \
+         starling-backup for the package's timer: run it as their owner, or use `chown -R`"
+    } else {
+        ""
+    }
+}
+
 /// Creates a directory with mode 0700, and syncs its parents to survive a power failure.
 pub(super) fn create(path: &Path) -> io::Result<()> {
     let path = absolute(path)?;

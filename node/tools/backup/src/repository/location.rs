@@ -42,7 +42,10 @@ impl Location {
             return Ok(());
         };
         let made = super::directory::create(path);
-        made.map_err(|error| Error::Storage(format!("{self} cannot be created: {error}")))
+        made.map_err(|error| {
+            let advice = super::directory::advice(error.kind());
+            Error::Storage(format!("{self} cannot be created: {error}{advice}"))
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 
+use super::directory;
 use super::seal::MAX_BYTES;
 use crate::error::Error;
 use ring::mutant;
@@ -118,6 +119,7 @@ impl Storage {
                 text = format!("{text}: {cause}");
             }
         }
+        text = text.replace("Generic LocalFileSystem error: ", "");
         // Keep only the code and message: S3's response to a bad signature echoes the request,
         // including key and token.
         let element = |name| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
@@ -127,11 +129,14 @@ impl Storage {
         for secret in &self.secrets {
             text = text.replace(secret, "(hidden)");
         }
-        let mut kinds = causes.filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
-        let is_full = kinds.any(|kind| FULL_KINDS.contains(&kind))
+        let kinds = causes.filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
+        let is_full = kinds.clone().any(|kind| FULL_KINDS.contains(&kind))
             || FULL_CODES.iter().any(|code| text.contains(code));
         if is_full {
             return Error::Full(format!("repository {} is full: {text}", self.name));
+        }
+        if self.directory.is_some() {
+            text.extend(kinds.last().map(directory::advice));
         }
         Error::Storage(format!("repository {} cannot be used: {text}", self.name))
     }
@@ -170,5 +175,21 @@ mod tests {
         assert!(said.to_string().ends_with("request: no route for (hidden)"));
         let full = storage.failed(&Terse(io::ErrorKind::StorageFull.into()));
         assert!(matches!(full, Error::Full(_)));
+    }
+
+    #[test]
+    fn a_directory_of_another_user_says_who_must_own_it() {
+        let mut storage = Storage::new("r".to_owned(), InMemory::new());
+        let denied = object_store::Error::Generic {
+            store: "LocalFileSystem",
+            source: Box::new(Terse(io::ErrorKind::PermissionDenied.into())),
+        };
+        assert!(!storage.failed(&denied).to_string().contains("chown"));
+        storage.directory = Some("r".into());
+        let said = storage.failed(&denied).to_string();
+        assert!(
+            said.contains("chown") && !said.contains("Generic"),
+            "{said}"
+        );
     }
 }
