@@ -25,14 +25,13 @@ impl Clock {
     /// Returns a reading of a clock that also runs while the machine is suspended, where there is
     /// one. It has another zero than [`Clock::now`].
     #[cfg_attr(
-        target_os = "linux",
+        any(target_os = "linux", target_os = "macos"),
         expect(clippy::unused_self, reason = "other systems need it")
     )]
     pub(crate) fn uptime(&self) -> Duration {
-        #[cfg(target_os = "linux")]
-        return Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime))
-            .unwrap_or(Duration::MAX);
-        #[cfg(not(target_os = "linux"))]
+        #[cfg(any(target_os = "linux", target_os = "macos"))]
+        return Duration::try_from(rustix::time::clock_gettime(UPTIME)).unwrap_or(Duration::MAX);
+        #[cfg(not(any(target_os = "linux", target_os = "macos")))]
         return self.now();
     }
 
@@ -64,3 +63,9 @@ pub(crate) fn random_below(bound: usize) -> usize {
 pub(crate) fn random_client_id() -> Result<(u64, u64), getrandom::Error> {
     Ok((getrandom::u64()?, getrandom::u64()?))
 }
+
+#[cfg(target_os = "linux")]
+const UPTIME: rustix::time::ClockId = rustix::time::ClockId::Boottime;
+/// On macOS this clock runs during sleep. [`Instant`] reads `CLOCK_UPTIME_RAW`, which stops.
+#[cfg(target_os = "macos")]
+const UPTIME: rustix::time::ClockId = rustix::time::ClockId::Monotonic;

@@ -39,7 +39,7 @@ pub trait Codec: 'static {
 #[derive(Debug, Clone, Copy)]
 pub struct MessagePack;
 
-/// JSON.
+/// JSON. It needs the feature `json`.
 #[cfg(feature = "json")]
 #[derive(Debug, Clone, Copy)]
 pub struct Json;
