@@ -39,6 +39,7 @@ main() {
             ;;
         *) fail "Usage: deploy/setup.sh [toolchain | tests | optimised COMMAND...]" ;;
     esac
+    check_system
     check_compilers
     find_libclang || install_libclang
     fetch_crates
@@ -52,6 +53,7 @@ main() {
     find_own_rocksdb || find_prebuilt_rocksdb || find_compiled_rocksdb 2 ||
         find_compiled_rocksdb 0 || install_prebuilt_rocksdb || build_rocksdb 0
     write_config
+    check_rustflags_variable
     say "ready; RocksDB is in $rocksdb_dir"
 }
 
@@ -61,6 +63,12 @@ run_optimised() {
     if [ -n "$rocksdb_static" ]; then export ROCKSDB_STATIC=1; fi
     if [ -n "$libclang_path" ]; then export LIBCLANG_PATH="$libclang_path"; fi
     exec "$@"
+}
+
+check_system() {
+    [ "$(uname -s)" = Linux ] || fail \
+        "Starling's nodes need Linux, and this is $(uname -s). Nothing was installed. Run this in" \
+        "a Linux container or virtual machine. A program that only uses the client needs no set-up."
 }
 
 check_compilers() {
@@ -306,6 +314,7 @@ recipe=3
 # never leaves an incomplete library there.
 build_rocksdb() {
     local level="$1"
+    check_cxx_version
     lock_cache
     if find_compiled_rocksdb "$level"; then
         exec 9>&-
@@ -327,6 +336,15 @@ build_rocksdb() {
     trap - EXIT INT TERM HUP
     rm -rf "$work"
     say "RocksDB built in $(((SECONDS - began) / 60)) min $(((SECONDS - began) % 60)) s"
+}
+
+# The versions are those that RocksDB's own instructions ask for.
+check_cxx_version() {
+    printf '#if __GNUC__ < 11 && __clang_major__ < 10\n#error too old\n#endif\n' |
+        $cxx -std=c++20 -fsyntax-only -x c++ - || fail \
+        "RocksDB needs C++20 (GCC 11, Clang 10 or later), but '$cxx' is version" \
+        "$($cxx -dumpversion). Nothing was built. Install a newer compiler, name it in CXX, and" \
+        "run this again."
 }
 
 # Compiles the sources of the crate librocksdb-sys with the definitions of the crate, but as a few
@@ -433,7 +451,12 @@ ROCKSDB_LIB_DIR = '$rocksdb_dir'"
     if [ -n "$libclang_path" ]; then wanted+=$'\n'"LIBCLANG_PATH = '$libclang_path'"; fi
     if [ -z "$rocksdb_static" ]; then
         local rpath="['-C', 'link-arg=-Wl,-rpath,$rocksdb_dir']"
-        wanted+=$'\n\n[build]\n'"rustflags = $rpath"$'\n'"rustdocflags = $rpath"
+        if uses_build_rustflags; then
+            wanted+=$'\n\n[build]\n'"rustflags = $rpath"
+        else
+            wanted+=$'\n\n[target."cfg(all())"]\n'"rustflags = $rpath"$'\n\n[build]'
+        fi
+        wanted+=$'\n'"rustdocflags = $rpath"
     fi
     if [ -f "$config" ]; then
         local current
@@ -449,11 +472,44 @@ ROCKSDB_LIB_DIR = '$rocksdb_dir'"
     say "wrote $config"
 }
 
+# Cargo joins the rustflags of all [target] tables that match, and uses those of [build] only if
+# there are none. So the rpath must be in the same kind of table as the user's own flags, or one
+# would hide the other. An empty crate, checked from outside the checkout, shows which kind applies.
+uses_build_rustflags() (
+    probe=$(mktemp -d)
+    trap 'rm -rf "$probe"' EXIT
+    printf '[package]\nname = "probe"\n[lib]\npath = "lib.rs"\n[workspace]\n' >"$probe/Cargo.toml"
+    touch "$probe/lib.rs"
+    toolchain=$(rustc --print sysroot)
+    unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
+    cd -P ..
+    RUSTUP_TOOLCHAIN=$toolchain CARGO_BUILD_RUSTFLAGS=--cfg=from_build cargo check --verbose \
+        --offline --manifest-path "$probe/Cargo.toml" --target-dir "$probe" >"$probe/log" 2>&1
+    grep -q from_build "$probe/log"
+)
+
+# The first of these variables that is set replaces the rustflags of all files, even if it is empty.
+check_rustflags_variable() {
+    local name report=fail
+    if [ -n "$rocksdb_static" ]; then return 0; fi
+    # The system may find the user's own library without an rpath.
+    if [ -n "${ROCKSDB_LIB_DIR:-}" ]; then report=say; fi
+    for name in CARGO_ENCODED_RUSTFLAGS RUSTFLAGS; do
+        if [ -z "${!name+set}" ]; then continue; fi
+        [[ "${!name} ${LD_LIBRARY_PATH:-}" = *"$rocksdb_dir"* ]] || "$report" \
+            "$name is set, so cargo ignores the flag that tells the binaries where RocksDB is." \
+            "Unset it and put your flags into ~/.cargo/config.toml, or add this flag to it:" \
+            "-Clink-arg=-Wl,-rpath,$rocksdb_dir"
+        return 0
+    done
+}
+
 say() { echo "setup: $*"; }
 
 fail() {
     echo >&2
-    echo "setup: $*" | fold -s -w 96 >&2
+    # Unlike fold, fmt never breaks a long path, which the user may have to copy.
+    echo "setup: $*" | fmt -w 96 >&2
     exit 1
 }
 
