@@ -5,6 +5,8 @@
 //! | none is reset | all but the smallest dot, so all replicas choose alike | single effect |
 //! | any is reset | all others | removed together |
 //!
+//! An application in an expired lifetime cancels none in another lifetime (*no lost writes*).
+//!
 //! Cancelling is idempotent, so two vnodes may cancel the same increment
 //! ([`crdt::kinds::counter`]).
 //!
@@ -56,7 +58,8 @@ enum State {
     Reset,
 }
 
-/// Returns the steps that are still needed to make `increment` count at most once.
+/// Returns the steps that are still needed to make `increment` count at most once: a write for each
+/// redundant application, and a wait for each application that has not arrived yet.
 pub(crate) fn cancellations(
     record: &Record,
     increment: &Increment,

@@ -230,7 +230,7 @@ impl Feed {
     }
 
     /// Starts a clock query for the pending regions, or a round of page requests if none is
-    /// pending.
+    /// pending. Returns the query, or `None` for a round of pages.
     fn begin_round(
         &mut self,
         now: Duration,

@@ -80,7 +80,7 @@ impl<'a> Nodes<'a> {
         Ok(all)
     }
 
-    /// Returns whether the owners of a partition can open a cursor.
+    /// Returns whether the cluster can open a partition's cursor. The first node to answer decides.
     pub(super) async fn can_open(
         &self,
         cursor: ByteBuf,

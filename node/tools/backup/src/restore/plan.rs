@@ -40,6 +40,8 @@ enum Writing {
 }
 
 impl Plan {
+    /// Plans writes for the fields that differ. Without `has_context`, a live value is deleted
+    /// first, since a put would only add a sibling.
     pub(super) fn new(kind: Kind, saved: &Fields, live: &Fields, has_context: bool) -> Self {
         let mut plan = Self {
             has_context,

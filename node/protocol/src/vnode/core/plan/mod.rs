@@ -395,7 +395,10 @@ impl<'a> Planner<'a> {
         Ok(Ok(()))
     }
 
-    /// Plans an update of a row as the rules of its kind say.
+    /// Plans an update of a row: its new version, if any, and the versions that it overwrites.
+    ///
+    /// An *offer* is an update of a maximum, minimum or sketch. An offer that loses to a stored
+    /// version still makes an edit.
     fn update(
         &mut self,
         target: &Target,
@@ -434,7 +437,7 @@ impl<'a> Planner<'a> {
         };
         let mut siblings = RetrySiblings::default();
         let mut context = self.widened(target, action, &row, context);
-        // Where a removal wins, it is a version, and the opposite update removes that version.
+        // Remove-wins kinds store a removal as a version, the veto, which an add overwrites.
         let lifts_veto =
             key.leaf().rules().vetoes && matches!(update, Update::Add | Update::Switch(true));
         if lifts_veto && !target.is_blind() {
