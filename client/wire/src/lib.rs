@@ -31,10 +31,12 @@ mod expiry;
 mod failure;
 mod field_path;
 mod find;
+mod find_round;
 mod fingerprint;
 mod finished;
 mod forming;
 mod identity;
+mod index_order;
 mod key;
 mod kinds;
 mod lease;
@@ -76,14 +78,15 @@ pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
 pub use field_path::{BadFieldPath, FieldPath};
 pub use find::{
-    Candidate, CandidatePage, Condition, FindBasis, FindCursor, FindRequest, FindResponse,
-    FindRound, Index, IndexBuild, IndexOrder, MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_INDEX_PATH,
-    MAX_INDEXES, Partitions,
+    Candidate, CandidatePage, FindBasis, FindCursor, FindRequest, FindResponse, Index, IndexBuild,
+    MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_INDEX_PATH, MAX_INDEXES, Partitions,
 };
+pub use find_round::FindRound;
 pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in, has_format_7};
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
+pub use index_order::{Condition, IndexOrder};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{

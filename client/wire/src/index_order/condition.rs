@@ -6,9 +6,8 @@ use std::ops::{Bound, Range};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::IndexOrder;
 use super::terms::{TERM_BYTES, escaped_start};
-use super::{Candidate, FindRequest, IndexOrder};
-use crate::responses::State;
 use ring::mutant;
 
 /// The values that a find wants, in their stored form.
@@ -54,7 +53,7 @@ impl Condition {
         Some(start..end_of_prefix(end))
     }
 
-    pub(super) fn matches(&self, order: IndexOrder, value: &[u8]) -> bool {
+    pub(crate) fn matches(&self, order: IndexOrder, value: &[u8]) -> bool {
         let is_within = |bound: &Bound<ByteBuf>, inside: Ordering| match bound {
             Bound::Included(bound) => order
                 .compare(value, bound)
@@ -68,38 +67,6 @@ impl Condition {
                 is_within(lower, Ordering::Greater) && is_within(upper, Ordering::Less)
             }
         }
-    }
-}
-
-impl FindRequest {
-    /// Returns whether a candidate is a hit. `document` is the result of reading its key.
-    #[must_use]
-    pub fn is_hit(&self, order: IndexOrder, candidate: &Candidate, document: &State) -> bool {
-        mutant!(FindTrustsCandidates => return true);
-        let mut values = Vec::new();
-        collect_values(document, self.field.names(), &mut values);
-        values.retain(|value| self.condition.matches(order, value));
-        mutant!(FindMatchesAnyTerm => return !values.is_empty());
-        mutant!(FindMatchesLeastElement => values.truncate(1));
-        // A stale entry for another value in the range would otherwise repeat the document.
-        values
-            .iter()
-            .filter_map(|value| order.term(value))
-            .any(|term| candidate.position.starts_with(&term))
-    }
-}
-
-/// Collects the registers and elements at a path. A name can have one field of each kind.
-fn collect_values<'a>(state: &'a State, path: &[ByteBuf], values: &mut Vec<&'a ByteBuf>) {
-    match (state, path) {
-        (State::Register(value), []) => values.extend(value),
-        (State::Set(elements), []) => values.extend(elements),
-        (State::Map(fields), [name, rest @ ..]) => {
-            for field in fields.iter().filter(|field| field.name == *name) {
-                collect_values(&field.state, rest, values);
-            }
-        }
-        _ => {}
     }
 }
 

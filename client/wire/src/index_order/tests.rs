@@ -1,4 +1,4 @@
-//! Tests of terms, conditions and rounds.
+//! Tests of terms and conditions.
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -6,9 +6,8 @@ use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 use proptest::sample::select;
 
+use super::Condition;
 use super::IndexOrder::{Numbers, Text};
-use super::{CandidatePage, Condition, FindBasis, FindResponse, FindRound};
-use ring::{LayoutId, NodeId};
 
 /// Texts with bytes that need escaping, around the length at which terms end.
 fn text() -> impl Strategy<Value = Vec<u8>> {
@@ -70,30 +69,4 @@ fn floats_and_integers_share_one_order() {
 fn terms_keep_their_stored_form() {
     assert_eq!(Text.term(b"a\0").unwrap(), b"a\0\xff\0\x01");
     assert_eq!(Numbers.term(b"1").unwrap(), [0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
-}
-
-fn reply(epoch: u64, partitions: &[u32]) -> FindResponse {
-    let mut page = CandidatePage::default();
-    page.partitions.extend(partitions.iter().copied());
-    let basis = FindBasis {
-        layout: LayoutId { epoch, digest: 0 },
-        partitions: 2,
-        region: String::new(),
-        index: 0,
-        order: Text,
-        r: 2,
-    };
-    FindResponse { basis, page }
-}
-
-#[test]
-fn a_round_needs_r_different_owners_of_each_partition_in_one_layout() {
-    let mut round = FindRound::default();
-    for (node, partitions) in [(1, &[0, 1][..]), (1, &[0, 1]), (2, &[0])] {
-        assert_eq!(round.handle_reply(NodeId(node), reply(2, partitions)), None);
-    }
-    assert!(!round.needs_reply(NodeId(1)));
-    assert_eq!(round.handle_reply(NodeId(3), reply(1, &[1])), None);
-    assert!(round.needs_reply(NodeId(3)));
-    assert!(round.handle_reply(NodeId(3), reply(2, &[1])).is_some());
 }

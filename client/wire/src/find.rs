@@ -5,23 +5,14 @@
 //! *candidates* of r owners of each partition, and confirms each candidate with an ordinary read. A
 //! surplus index entry costs one read, and only a missing entry could make an answer wrong.
 
-mod condition;
-mod round;
-mod terms;
-#[cfg(test)]
-mod tests;
-
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::field_path::FieldPath;
+use crate::index_order::{Condition, IndexOrder};
 use crate::requests::Key;
+use crate::responses::State;
 use ring::{LayoutId, mutant};
-
-pub use condition::Condition;
-pub use round::FindRound;
 
 /// The most indexes of one bucket.
 pub const MAX_BUCKET_INDEXES: usize = 8;
@@ -39,15 +30,6 @@ pub struct Index {
     pub field: FieldPath,
     /// How the values are compared.
     pub order: IndexOrder,
-}
-
-/// How an index compares values. Nodes cannot tell `42` from `"42"`, so the index has to say.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum IndexOrder {
-    /// Byte by byte.
-    Text,
-    /// As decimal numbers. Other values are not indexed.
-    Numbers,
 }
 
 /// An index that a node has not finished building.
@@ -207,11 +189,34 @@ impl Extend<u32> for Partitions {
     }
 }
 
-impl fmt::Display for IndexOrder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Text => "text",
-            Self::Numbers => "numbers",
-        })
+impl FindRequest {
+    /// Returns whether a candidate is a hit. `document` is the result of reading its key.
+    #[must_use]
+    pub fn is_hit(&self, order: IndexOrder, candidate: &Candidate, document: &State) -> bool {
+        mutant!(FindTrustsCandidates => return true);
+        let mut values = Vec::new();
+        collect_values(document, self.field.names(), &mut values);
+        values.retain(|value| self.condition.matches(order, value));
+        mutant!(FindMatchesAnyTerm => return !values.is_empty());
+        mutant!(FindMatchesLeastElement => values.truncate(1));
+        // A stale entry for another value in the range would otherwise repeat the document.
+        values
+            .iter()
+            .filter_map(|value| order.term(value))
+            .any(|term| candidate.position.starts_with(&term))
+    }
+}
+
+/// Collects the registers and elements at a path. A name can have one field of each kind.
+fn collect_values<'a>(state: &'a State, path: &[ByteBuf], values: &mut Vec<&'a ByteBuf>) {
+    match (state, path) {
+        (State::Register(value), []) => values.extend(value),
+        (State::Set(elements), []) => values.extend(elements),
+        (State::Map(fields), [name, rest @ ..]) => {
+            for field in fields.iter().filter(|field| field.name == *name) {
+                collect_values(&field.state, rest, values);
+            }
+        }
+        _ => {}
     }
 }

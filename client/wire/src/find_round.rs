@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CandidatePage, FindBasis, FindResponse};
+use crate::find::{CandidatePage, FindBasis, FindResponse};
 use ring::{NodeId, mutant};
 
 /// The latest reply of each node to one [`FindRequest`](super::FindRequest).
@@ -67,4 +67,37 @@ impl FindRound {
 fn count_together(one: &FindBasis, other: &FindBasis) -> bool {
     mutant!(FindMixesLayouts => return one.region == other.region && one.index == other.index);
     one == other
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CandidatePage, FindBasis, FindResponse, FindRound};
+    use crate::IndexOrder::Text;
+    use ring::{LayoutId, NodeId};
+
+    fn reply(epoch: u64, partitions: &[u32]) -> FindResponse {
+        let mut page = CandidatePage::default();
+        page.partitions.extend(partitions.iter().copied());
+        let basis = FindBasis {
+            layout: LayoutId { epoch, digest: 0 },
+            partitions: 2,
+            region: String::new(),
+            index: 0,
+            order: Text,
+            r: 2,
+        };
+        FindResponse { basis, page }
+    }
+
+    #[test]
+    fn a_round_needs_r_different_owners_of_each_partition_in_one_layout() {
+        let mut round = FindRound::default();
+        for (node, partitions) in [(1, &[0, 1][..]), (1, &[0, 1]), (2, &[0])] {
+            assert_eq!(round.handle_reply(NodeId(node), reply(2, partitions)), None);
+        }
+        assert!(!round.needs_reply(NodeId(1)));
+        assert_eq!(round.handle_reply(NodeId(3), reply(1, &[1])), None);
+        assert!(round.needs_reply(NodeId(3)));
+        assert!(round.handle_reply(NodeId(3), reply(2, &[1])).is_some());
+    }
 }
