@@ -73,14 +73,14 @@ pub(super) fn escaped_start(text: &[u8]) -> Vec<u8> {
 }
 
 fn number(value: &[u8]) -> Option<f64> {
-    let number: f64 = str::from_utf8(value).ok()?.parse().ok()?;
+    let number: f64 = str::from_utf8(value.trim_ascii()).ok()?.parse().ok()?;
     // The addition turns -0 into 0.
     number.is_finite().then_some(number + 0.0)
 }
 
 /// Returns the digits of a number without sign and leading zeros. A float counts as `rounded`.
 fn integer_digits(value: &[u8], rounded: f64) -> String {
-    let digits = match str::from_utf8(value) {
+    let digits = match str::from_utf8(value.trim_ascii()) {
         Ok(text) if !text.contains(['.', 'e', 'E']) => text,
         _ => &format!("{rounded:.0}"),
     };

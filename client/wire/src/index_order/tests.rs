@@ -55,7 +55,7 @@ fn floats_and_integers_share_one_order() {
         assert!(Numbers.compare(pair[0], pair[1]).unwrap().is_lt());
         assert!(Numbers.term(pair[0]) <= Numbers.term(pair[1]));
     }
-    for (one, other) in [("-0.0", "0"), ("1e2", "100"), ("007", "7.0")] {
+    for (one, other) in [("-0.0", "0"), ("1e2", "100"), ("007", "7.0"), (" 5 ", "5")] {
         assert!(Condition::equals(one.into()).matches(Numbers, other.as_bytes()));
         assert_eq!(Numbers.term(one.as_bytes()), Numbers.term(other.as_bytes()));
     }
