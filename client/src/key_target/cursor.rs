@@ -41,6 +41,6 @@ pub(crate) fn damaged() -> Error {
 const VERSION: u8 = 1;
 const DAMAGED: &str =
     "the cursor is damaged or of another version; nothing was read: start from the beginning";
-const FOREIGN: &str = "the cursor belongs to another scan, list of keys, watch or cluster; nothing \
-                       was read: use the cursor with the call that returned it, or start from the \
-                       beginning";
+const FOREIGN: &str = "the cursor belongs to another scan, list of keys, find, watch or cluster; \
+                       nothing was read: use the cursor with the call that returned it, or start \
+                       from the beginning";

@@ -71,6 +71,11 @@ async fn finds_match_exactly_and_continue_from_cursors() -> anyhow::Result<()> {
 
     let (mut cursor, mut found) = (Some(String::new()), Vec::new());
     while let Some(position) = cursor {
+        let foreign = ages().resume(&position).eq(1).first().await;
+        ensure!(
+            foreign.is_ok() == position.is_empty(),
+            "the cursor has another condition"
+        );
         let mut find = ages().range(2..).page_size(7).resume(&position);
         for (_, hit) in find.next_page().await? {
             found.push(hit?.age);
@@ -115,7 +120,9 @@ async fn finds_match_exactly_and_continue_from_cursors() -> anyhow::Result<()> {
     client.empty_bucket("customers").await?;
     set_age(&customers, "new".into(), 7).await?;
     ensure!(keys(ages()).await? == ["new"]);
-    let stale = ages().resume(&find.cursor().context("no cursor")?);
+    let stale = ages()
+        .range(5..)
+        .resume(&find.cursor().context("no cursor")?);
     ensure!(
         stale
             .first()

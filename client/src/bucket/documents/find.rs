@@ -64,6 +64,8 @@ pub struct Find<T> {
     ready: VecDeque<(MultiGetItem<T>, FindCursor)>,
     /// Every hit before this position was returned.
     position: Option<FindCursor>,
+    /// The cursor to continue from. The first read decodes it, when the condition is known.
+    resumed: Option<String>,
 }
 
 type Check = fn(&FindRequest) -> Result<(), Mismatch>;
@@ -100,6 +102,7 @@ impl<T: 'static> Find<T> {
             has_all_candidates: false,
             ready: VecDeque::new(),
             position: None,
+            resumed: None,
         }
     }
 
@@ -163,30 +166,19 @@ impl<T: 'static> Find<T> {
         self
     }
 
-    /// Continues from a [`cursor`](Self::cursor) of the same index. An empty cursor stands for the
-    /// beginning. The first read reports an invalid cursor.
+    /// Continues from a [`cursor`](Self::cursor) of the same field and condition. An empty cursor
+    /// stands for the beginning. The first read reports an invalid cursor.
     pub fn resume(mut self, text: &str) -> Self {
-        if text.is_empty() {
-            return self;
-        }
-        let position = cursor::decode(text, self.binding()).and_then(|bytes| {
-            rmp_serde::from_slice(&bytes)
-                .ok()
-                .ok_or_else(cursor::damaged)
-        });
-        match position {
-            Ok(position) => self.position = Some(position),
-            Err(error) => return self.failing(error),
-        }
-        if let Ok(request) = &mut self.request {
-            request.cursor.clone_from(&self.position);
-        }
+        self.resumed = (!text.is_empty()).then(|| text.to_owned());
         self
     }
 
     /// Returns the position behind the last returned hit as text, or `None` at the end. Any process
     /// can continue from there, until the bucket is emptied.
     pub fn cursor(&self) -> Option<String> {
+        if self.resumed.is_some() {
+            return self.resumed.clone();
+        }
         let has_ended = self.has_all_candidates && self.unread.is_empty() && self.ready.is_empty();
         let bytes = self
             .position
@@ -260,7 +252,10 @@ impl<T: 'static> Find<T> {
     }
 
     fn binding(&self) -> u64 {
-        hash(CURSORS, &self.target.bucket, &Key::new("", ""), &[])
+        let request = self.request.as_ref().ok();
+        let condition =
+            rmp_serde::to_vec(&request.map(|request| &request.condition)).unwrap_or_default();
+        hash(CURSORS, &self.target.bucket, &Key::new("", ""), &condition)
     }
 
     fn pop(&mut self) -> Option<MultiGetItem<T>> {
@@ -287,7 +282,14 @@ impl<T: 'static> Find<T> {
     }
 
     async fn fetch(&mut self, count: usize) -> Result<(), Error> {
+        let binding = self.binding();
         let request = self.request.as_mut().map_err(|error| error.clone())?;
+        if let Some(text) = &self.resumed {
+            let position = rmp_serde::from_slice(&cursor::decode(text, binding)?).ok();
+            self.position = Some(position.ok_or_else(cursor::damaged)?);
+            request.cursor.clone_from(&self.position);
+            self.resumed = None;
+        }
         if self.target.session.is_some() || !self.target.scope.is_local() {
             return Err(refusal(
                 "it works neither in a session nor with the scope `each`",
