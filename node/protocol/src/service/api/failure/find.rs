@@ -7,8 +7,9 @@ use wire::{Failure, FailureCode, FindRequest, Index, IndexOrder};
 
 pub(crate) fn unknown_index(FindRequest { bucket, field, .. }: &FindRequest) -> Failure {
     let message = format!(
-        "field {field} of bucket {bucket} has no index; nothing was read: create one with \
-         `starling index create` (`create_index` in a program)"
+        "field {field} of bucket {bucket} has no index; nothing was read: compare the spelling \
+         with `starling index list`, or create the index with `starling index create` \
+         (`create_index` in a program)"
     );
     with_code(FailureCode::UNKNOWN_INDEX, bad_request(&message))
 }

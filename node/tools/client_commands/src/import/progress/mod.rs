@@ -139,9 +139,10 @@ impl Progress {
         if progress.v != version || progress.id != id {
             bail!(
                 "{name} belongs to an import of another file, or into another cluster, bucket or \
-                 key; nothing was imported. A changed file counts as another file, and all of its \
-                 records would be written again: put corrected records into a new file, name \
-                 another --progress-file, or use --restart if the earlier import no longer matters"
+                 key, or with other options for fields; nothing was imported. A changed file \
+                 counts as another file, and all of its records would be written again: put \
+                 corrected records into a new file, name another --progress-file, or use \
+                 --restart if the earlier import no longer matters"
             );
         }
         progress.earlier = EarlierRun {
