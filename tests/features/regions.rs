@@ -84,6 +84,7 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
         .await?;
     wait_for_move(&west).await?;
     check_named_region(&cluster).await?;
+    index_a_document(&east).await?;
     west.bucket("stock")
         .bounded_counter("lamp")
         .add(60)
@@ -121,6 +122,7 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     ensure!(read.await?.single()?.is_some());
     let local = west.bucket("values").get("local");
     ensure!(local.timeout(Duration::from_secs(2)).await.is_err());
+    check_finds(&east, &west).await?;
     check_far_seed(&cluster).await?;
     back_up_without_west(&cluster).await?;
     remove_west(&cluster, &east).await?;
@@ -251,4 +253,31 @@ async fn until_says(cluster: &Cluster, line: &str, text: &str) -> anyhow::Result
             .filter(|()| output.code != 0)
     })
     .await
+}
+
+async fn index_a_document(client: &Client) -> anyhow::Result<()> {
+    client.create_bucket("users").kind(Kind::Map).await?;
+    client.create_index("users", "city").await?;
+    client
+        .bucket("users")
+        .map("ada")
+        .register("city")
+        .set("Paris")
+        .scope(Scope::Each)
+        .await?;
+    Ok(())
+}
+
+/// A find needs the client's own region, and no other.
+async fn check_finds(surviving: &Client, lost: &Client) -> anyhow::Result<()> {
+    let find = |client: &Client| client.bucket("users").find("city").eq("Paris");
+    ensure!(find(surviving).collect().await?.len() == 1);
+    ensure!(
+        find(lost)
+            .timeout(Duration::from_secs(2))
+            .first()
+            .await
+            .is_err()
+    );
+    Ok(())
 }
