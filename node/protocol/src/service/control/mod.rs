@@ -102,9 +102,9 @@ pub struct Control {
     has_started_empty: bool,
     /// The agreed state has this node as a voter, and names no other disk for it.
     is_disk_trusted: bool,
-    /// Those that the vnode manager was told last.
+    /// The policies that were last sent to the vnode manager.
     policies: Policies,
-    /// What the vnode manager was told about strong keys.
+    /// The scope of strong keys that was last sent to the vnode manager.
     strong_scope: StrongScope,
     effects: VecDeque<Effect>,
 }
