@@ -4,16 +4,18 @@
 use bytes::Bytes;
 
 use common::gate::Gate;
+use crdt::OpId;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::retries::RetryWindow;
 use protocol::storage::Table;
-use protocol::vnode::{Action, Command};
+use protocol::vnode::{Action, Command, Limits};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment};
 use store::Engine;
+use wire::Finished;
 
 /// The cap: about 100 entries.
 const CAP: u64 = 20_000;
@@ -118,6 +120,8 @@ fn an_increment_that_the_owner_applied_before_it_died_counts_once() {
         let mut cluster = capped(3);
         let [a, b, c] = cluster.nodes();
         cluster.cut(c);
+        // Uses up the space for spare records.
+        fill(&mut cluster, &[a], 3);
         cluster.write_at(c, increment(1), false).unwrap();
         cluster.write_at(a, retry(increment(1)), false).unwrap();
         fill(&mut cluster, &[a], 10);
@@ -154,6 +158,8 @@ fn a_value_that_the_owner_applied_before_it_died_stays_deleted() {
         let [a, b, c] = cluster.nodes();
         let put = command(1, Action::Put(Bytes::from_static(b"v")));
         cluster.cut(c);
+        // Uses up the space for spare records.
+        fill(&mut cluster, &[a], 3);
         cluster.write_at(c, put.clone(), false).unwrap();
         cluster.write_at(a, retry(put), false).unwrap();
         cluster.write(a, 2, Action::Clear(Some(Leaf::Value)));
@@ -206,12 +212,102 @@ fn a_retry_at_an_isolated_owner_counts_once_after_the_log_was_cut() {
 }
 
 #[test]
+fn later_writes_do_not_displace_the_record_of_a_first_attempt() {
+    let mut cluster = capped(3);
+    let [a, b, c] = cluster.nodes();
+    cluster.cut(c);
+    cluster.advance(10);
+    cluster.write_at(a, increment(1), false).unwrap();
+    cluster.write_at(c, retry(increment(1)), false).unwrap();
+    fill(&mut cluster, &[a, c], 20);
+    heal(&mut cluster, &[a, b, c]);
+    assert!(counts_once(&mut cluster, c));
+}
+
+#[test]
+fn finished_writes_leave_the_spare_records_to_later_retries() {
+    let mut cluster = capped(3);
+    let [a, b, c] = cluster.nodes();
+    cluster.cut(c);
+    for sequence in 1..=1_000 {
+        let mut write = increment(sequence);
+        write.targets[0].prefix = cluster.prefix("other");
+        write.operation = OpId {
+            client: 3,
+            sequence,
+        };
+        write.finished = Some(Finished {
+            start: 1,
+            end: sequence,
+        });
+        cluster.write_at(a, write, false).unwrap();
+        cluster.advance(u64::from(sequence % 50 == 0));
+    }
+    cluster.write_at(a, increment(1), false).unwrap();
+    cluster.write_at(c, retry(increment(1)), false).unwrap();
+    fill(&mut cluster, &[a, c], 10);
+    heal(&mut cluster, &[a, b, c]);
+    assert!(counts_once(&mut cluster, c));
+}
+
+#[test]
+fn a_value_stays_deleted_after_the_coordinator_of_its_retry_has_lost_its_disk() {
+    assert_catches(Mutant::RecordsExpireDuringAbsence, || {
+        let mut config = config();
+        config.limits.event_log_bytes = 200;
+        config.limits.least_spare_records = Limits::default().least_spare_records;
+        let mut cluster = StepCluster::new(3, 3, config);
+        let [a, b, c] = cluster.nodes();
+        cluster.advance(3);
+        let put = command(1, Action::Put(Bytes::from_static(b"v")));
+        cluster.cut(a);
+        cluster.advance(10);
+        cluster.write_at(b, retry(put.clone()), false).unwrap();
+        cluster.write(b, 2, Action::Clear(Some(Leaf::Value)));
+        cluster.advance(3);
+        cluster.cut(c);
+        cluster.replace_disk(b);
+        cluster.reconnect(a);
+        cluster.write_at(a, put, false).unwrap();
+        fill(&mut cluster, &[a, c], 10);
+        heal(&mut cluster, &[a, b, c]);
+        cluster.read(b, "k").unwrap().rows.is_empty()
+    });
+}
+
+#[test]
+fn a_retried_value_stays_deleted_behind_thousands_of_unshared_rows_on_both_sides() {
+    let mut cluster = capped(2);
+    let [a, b] = cluster.nodes();
+    let last = cluster.prefix("the last key");
+    let of_last = |mut command: Command| {
+        command.targets[0].prefix = last.clone();
+        command
+    };
+    let put = of_last(command(1, Action::Put(Bytes::from_static(b"v"))));
+    let delete = of_last(command(2, Action::Clear(Some(Leaf::Value))));
+    cluster.cut(b);
+    cluster.write_at(b, put.clone(), false).unwrap();
+    cluster.write_at(a, retry(put), false).unwrap();
+    cluster.write_at(a, delete, false).unwrap();
+    for sequence in 10..100 {
+        add_elements(&mut cluster, a, sequence);
+        add_elements(&mut cluster, b, sequence + 100);
+    }
+    cluster.advance(20);
+    heal(&mut cluster, &[a, b]);
+    assert!(cluster.read(a, "the last key").unwrap().rows.is_empty());
+}
+
+#[test]
 fn a_restock_on_both_sides_of_a_cut_is_sold_exactly_once() {
     assert_catches(Mutant::CapReleasesRights, || {
         let mut cluster = capped(3);
         let [a, b, c] = cluster.nodes();
         cluster.advance(5);
         cluster.cut(c);
+        // Uses up the space for spare records.
+        fill(&mut cluster, &[a], 3);
         let restock = command(1, Action::Bounded(30));
         cluster.write_at(a, restock.clone(), false).unwrap();
         cluster.write_at(c, retry(restock), false).unwrap();
@@ -263,6 +359,7 @@ fn counts_once(cluster: &mut StepCluster, owner: NodeId) -> bool {
 fn config() -> VnodeManagerConfig {
     let mut config = VnodeManagerConfig::default();
     config.limits.event_log_bytes = CAP;
+    config.limits.least_spare_records = 0;
     config.limits.retry_window = RetryWindow::of_milliseconds(1_000);
     config
 }

@@ -3,8 +3,8 @@
 //! A write that was retried at another coordinator is one version under several dots, its aliases.
 //! At rest a row shows all of them or none. An alias that is shown alone has reappeared after its
 //! write was removed or replaced. The one exception is an alias that replaced something that none
-//! of the missing aliases replaced. The information about aliases may be lost with a disk, or when
-//! logs are cut on both sides of a partition, so such runs are not checked.
+//! of the missing aliases replaced. The information about aliases may be lost with a disk, so such
+//! runs are not checked.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let Observation::Converged(nodes) = observation else {
         return Ok(());
     };
-    if ledger.has_loss || ledger.has_cuts {
+    if ledger.has_loss {
         return Ok(());
     }
     let mut aliases: BTreeMap<(usize, &RowKey), Vec<&LedgerEntry>> = BTreeMap::new();

@@ -154,9 +154,9 @@ impl Counter<'_> {
             has_later && !is_reset(dot)
         });
         let carried = i128::try_from(carried.count()).unwrap_or(i128::MAX);
-        // The manual lets each attempt count if logs are cut, or a stand-in keeps one, for more
-        // than two retry windows.
-        let are_apart = ledger.has_cuts || ledger.plan.has(Feature::SloppyWrites);
+        // The manual lets each attempt count if a stand-in keeps one for more than two retry
+        // windows.
+        let are_apart = ledger.plan.has(Feature::SloppyWrites);
         if are_apart && ledger.plan.has(Feature::ShortRetryWindow) && dots.len() > 1 {
             return 0..=dots.len() as i128 + carried;
         }

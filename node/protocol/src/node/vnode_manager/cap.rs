@@ -54,8 +54,10 @@ impl VnodeManager {
             let window_ms = self.config.limits.retry_window.milliseconds();
             self.keeps_records_until = now.after(Duration::from_millis(window_ms));
         }
+        let limits = &self.config.limits;
+        let vnodes = || self.vnodes.values().count().max(1) as u64;
         self.vnodes.conditions.spare_records = match now < self.keeps_records_until {
-            true => usage.limit / 2 / RECORD_BYTES / self.vnodes.values().count().max(1) as u64,
+            true => (usage.limit / 2 / RECORD_BYTES / vnodes()).max(limits.least_spare_records),
             false => 0,
         };
     }

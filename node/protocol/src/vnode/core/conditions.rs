@@ -25,8 +25,8 @@ pub struct Conditions {
     pub policies: Arc<Policies>,
     /// The shard is below its limit of deferred records. Default true.
     pub may_defer_records: bool,
-    /// A vnode with fewer records than this also keeps expired records, because an absent node may
-    /// hold other attempts of their operations. Default 0.
+    /// How many expired records a vnode keeps, because an absent node may hold other attempts of
+    /// their operations. Default 0.
     pub spare_records: u64,
 }
 

@@ -241,7 +241,7 @@ fn sweep_records(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) ->
     if vnode.next_record_sweep(limits).is_none_or(|at| now < at) {
         return Ok(Cleaned::default());
     }
-    let expired = vnode.sweep_records(now, limits, round.conditions, stage)?;
+    let expired = vnode.sweep_records_with(round.reports, now, limits, round.conditions, stage)?;
     Ok(Cleaned {
         entries: RECORDS_PER_SWEEP,
         has_more: vnode.state.records.must_hurry(limits.retry_window),

@@ -42,6 +42,9 @@ pub struct Limits {
     /// records expire. A record takes about 150 bytes; if the write inserted list items, 20 more
     /// and 8 for each item. Default 4,194,304.
     pub records: u64,
+    /// The expired records that a vnode may keep for an absent node, however small the cap of the
+    /// event logs or the free space is. Default 1,024.
+    pub least_spare_records: u64,
     /// Deferred records of one shard. Each takes about 120 bytes of memory. Beyond this limit
     /// records are stored at once. Default 262,144.
     pub deferred_records: usize,
@@ -72,6 +75,7 @@ impl Default for Limits {
             events_per_range: 16,
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
+            least_spare_records: 1_024,
             deferred_records: 262_144,
             event_log_bytes: 1 << 30,
             actors_per_archive: 8,

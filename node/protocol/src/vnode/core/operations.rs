@@ -120,9 +120,10 @@ impl Vnode {
     /// Runs a step of the sweep for expired records. Returns the number of records removed.
     ///
     /// An expired record stays while an owner may lack any of its events: that owner may hold the
-    /// same operation under other dots, which would count twice (*recorded*). Beyond half of the
-    /// record limit, or once the log is truncated, this holds only for the records of retries and
-    /// for [spare](Conditions::spare_records) records.
+    /// same operation under other dots, which would count twice (*recorded*). Once the log is
+    /// truncated, this holds only for the records of retries and for
+    /// [spare](Conditions::spare_records) records. Beyond half of the record limit, only the
+    /// records of retries stay.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -133,16 +134,41 @@ impl Vnode {
         conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
+        self.sweep_records_with(&FinishedReports::default(), now, limits, conditions, stage)
+    }
+
+    /// Like [`Self::sweep_records`], but keeps no spare records of the operations in `reports`.
+    pub(super) fn sweep_records_with(
+        &mut self,
+        reports: &FinishedReports,
+        now: Time,
+        limits: &Limits,
+        conditions: &Conditions,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
         let window = limits.retry_window;
         let mut expired =
             self.state
                 .records
                 .next_expired(self.state.clock.dots(), now, window, stage)?;
-        let clocks = self.state.clocks();
-        let has_room = self.state.records.count() < limits.records / 2;
-        if self.state.records.count() < conditions.spare_records {
-            expired.clear();
+        let State {
+            records,
+            owners,
+            clock,
+            ..
+        } = &mut self.state;
+        if conditions.spare_records == 0 && owners.are_covered_by(clock) {
+            // The absent node is back, but its full sync may take hours.
+            let lacked = clock.dots().difference(&owners.durable_everywhere());
+            records.spare.retain(&lacked);
         }
+        let has_room = records.count() < limits.records / 2;
+        if has_room {
+            expired.retain(|(id, record)| {
+                reports.contains(*id) || !records.spare.keep(record, conditions.spare_records)
+            });
+        }
+        let clocks = self.state.clocks();
         expired.retain(|(_, record)| {
             let is_awaited =
                 |dot| self.cuts.retries.contains(dot) || (has_room && clocks.is_logged(dot));

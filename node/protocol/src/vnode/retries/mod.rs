@@ -49,7 +49,7 @@
 //! | module | job | invariants |
 //! |---|---|---|
 //! | `record`, `records` | the record of an operation; all records of a vnode | 1 |
-//! | `window`, `ages` | how long records are kept | 1 |
+//! | `window`, `ages`, `spare_records` | how long records are kept | 1 |
 //! | `deferred`, `reports`, `newest` | avoid storing and reading most records | 1 |
 //! | `duplicates` | indexes the operations that were applied more than once | 2, 3 |
 //! | `increments` | cancels duplicate increments | 2 to 5 |
@@ -71,6 +71,7 @@ mod records;
 mod reports;
 mod reused_ids;
 mod siblings;
+mod spare_records;
 mod window;
 
 pub(crate) use aliases::{RowChange, has_aliases};

@@ -31,6 +31,7 @@ use crate::vnode::retries::duplicates::Duplicates;
 #[cfg(feature = "mutants")]
 use crate::vnode::retries::late_records::LateRecords;
 use crate::vnode::retries::newest::Newest;
+use crate::vnode::retries::spare_records::SpareRecords;
 use crate::vnode::retries::{FinishedReports, Record, RetryWindow};
 use common::time::Time;
 use crdt::codec::{DecodeError, Decoder};
@@ -50,6 +51,7 @@ pub(crate) struct Records {
     /// Whether the store has a marker for each duplicated operation.
     are_duplicates_marked: bool,
     pub(crate) duplicates: Duplicates,
+    pub(crate) spare: SpareRecords,
     deferred: Deferred,
     /// Rules out lookups of stored records. Deferred records are not included.
     newest: Newest,
@@ -93,6 +95,7 @@ impl Records {
             passed: 0,
             are_duplicates_marked: about.is_some(),
             duplicates: Duplicates::default(),
+            spare: SpareRecords::default(),
             deferred: Deferred::default(),
             newest: Newest::default(),
             next_newest: Newest::default(),
@@ -479,6 +482,7 @@ impl Records {
         if self.sweep_from.is_empty() {
             self.next_newest = Newest::default();
             self.passed = 0;
+            self.spare.begin_sweep();
             self.finding = Findings {
                 strays: DotSet::default(),
                 least_term: u32::MAX,
