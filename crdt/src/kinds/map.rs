@@ -172,21 +172,39 @@ pub fn encode_suffix(path: &Path, leaf: Leaf, part: &[u8]) -> Vec<u8> {
 /// When the bytes are no suffix: they end early, a name is escaped wrongly, empty or too long, the
 /// path is too deep, or no row type has the code.
 pub fn decode_suffix(bytes: &[u8]) -> Result<Suffix<'_>, DecodeError> {
-    let mut decoder = Decoder::new(bytes);
     let mut names = Vec::new();
+    let (leaf, part) = visit_path(bytes, |escaped| names.push(unescape(escaped)))?;
+    Ok((Path { names }, leaf, part))
+}
+
+type LeafAndPart<'a> = (Leaf, &'a [u8]);
+
+/// Returns the leaf and the part of a suffix. Checks the path, but allocates nothing.
+///
+/// # Errors
+/// As [`decode_suffix`].
+pub fn skip_path(bytes: &[u8]) -> Result<LeafAndPart<'_>, DecodeError> {
+    visit_path(bytes, |_| ())
+}
+
+/// Calls `visit` with each escaped name of a suffix, and returns the leaf and the part.
+fn visit_path(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<LeafAndPart<'_>, DecodeError> {
+    let mut decoder = Decoder::new(bytes);
+    let mut depth = 0;
     loop {
         let code = decoder.u8("leaf of a row's key")?;
         if code != STEP {
             let field = "leaf of a row's key";
             let leaf = Leaf::of(code).ok_or(DecodeError::Invalid { field })?;
-            return Ok((Path { names }, leaf, decoder.rest()));
+            return Ok((leaf, decoder.rest()));
         }
-        if names.len() == MAX_DEPTH {
+        if depth == MAX_DEPTH {
             return Err(DecodeError::Invalid {
                 field: "depth of a row's path",
             });
         }
-        names.push(decode_name(&mut decoder)?);
+        depth += 1;
+        visit(escaped_name(&mut decoder)?);
     }
 }
 
@@ -195,8 +213,7 @@ pub fn decode_suffix(bytes: &[u8]) -> Result<Suffix<'_>, DecodeError> {
 #[must_use]
 pub fn range(path: &Path) -> (Vec<u8>, Vec<u8>) {
     let from = path.prefix();
-    let mut to = from.clone();
-    to.push(STEP + 1);
+    let to = [&from[..], &[STEP + 1]].concat();
     (from, to)
 }
 
@@ -215,9 +232,8 @@ pub fn fields_from(path: &Path, name: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn leaf_range(path: &Path, leaf: Leaf) -> (Vec<u8>, Vec<u8>) {
     let mut from = path.prefix();
-    let mut to = from.clone();
+    let to = [&from[..], &[leaf.code() + 1]].concat();
     from.push(leaf.code());
-    to.push(leaf.code() + 1);
     (from, to)
 }
 
@@ -257,23 +273,32 @@ fn escape(name: &[u8], into: &mut Vec<u8>) {
     }
 }
 
-fn decode_name(decoder: &mut Decoder<'_>) -> Result<Bytes, DecodeError> {
+/// Reads a name and its terminator, and returns the name as it is stored.
+fn escaped_name<'a>(decoder: &mut Decoder<'a>) -> Result<&'a [u8], DecodeError> {
     let field = "name of a field";
-    let mut name = Vec::new();
+    let start = decoder.rest();
+    let (mut length, mut escapes) = (0, 0);
     loop {
         let byte = decoder.u8(field)?;
         if byte == ZERO {
             match decoder.u8(field)? {
-                ESCAPED => {}
-                END if is_name(&name) => return Ok(name.into()),
+                ESCAPED => escapes += 1,
+                END if length > 0 => return Ok(start.split_at(length + escapes).0),
                 _ => return Err(DecodeError::Invalid { field }),
             }
         }
-        if name.len() == MAX_NAME {
+        if length == MAX_NAME {
             return Err(DecodeError::Invalid { field });
         }
-        name.push(byte);
+        length += 1;
     }
+}
+
+fn unescape(escaped: &[u8]) -> Bytes {
+    let mut name = escaped.to_vec();
+    let mut follows_zero = false;
+    name.retain(|&byte| !std::mem::replace(&mut follows_zero, byte == ZERO));
+    name.into()
 }
 
 const ZERO: u8 = 0;

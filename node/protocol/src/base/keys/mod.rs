@@ -261,7 +261,7 @@ impl RowKey {
         let mut decoder = Decoder::new(bytes);
         skip_prefix(&mut decoder)?;
         let prefix = bytes.len() - decoder.rest().len();
-        let part = map::decode_suffix(decoder.rest())?.2.len();
+        let part = map::skip_path(decoder.rest())?.1.len();
         Ok(Self {
             bytes: bytes.to_vec(),
             prefix,
