@@ -109,7 +109,7 @@ impl Event {
     /// ```
     #[must_use]
     pub fn encode_value(&self) -> Vec<u8> {
-        let mut encoder = Encoder::with_capacity(48 + self.row.as_bytes().len());
+        let mut encoder = Encoder::with_capacity(USUAL_FIELD_BYTES + self.row.as_bytes().len());
         self.encode_fields(&mut encoder);
         encoder.finish()
     }
@@ -125,7 +125,8 @@ impl Event {
     /// Encodes the dot and everything else.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut encoder = Encoder::with_capacity(72 + self.row.as_bytes().len());
+        let mut encoder =
+            Encoder::with_capacity(24 + USUAL_FIELD_BYTES + self.row.as_bytes().len());
         self.dot.encode(&mut encoder);
         self.encode_fields(&mut encoder);
         encoder.finish()
@@ -294,3 +295,6 @@ pub fn decode_covers(decoder: &mut Decoder<'_>) -> Result<DotSet, DecodeError> {
 pub const MAX_SPAN: u64 = 1 << 17;
 
 const FORMAT: u8 = 2;
+/// Room for the fields before the row key, if the event overwrites one version. With less room,
+/// every overwrite would reallocate its buffer.
+const USUAL_FIELD_BYTES: usize = 80;

@@ -57,7 +57,8 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, MessageError> {
 /// # Errors
 /// As for [`encode`].
 pub fn encode_after<T: Serialize>(header: &[u8], message: &T) -> Result<Vec<u8>, MessageError> {
-    let mut bytes = Vec::with_capacity(512);
+    // Enough for the write of a small map, such as a Redis string.
+    let mut bytes = Vec::with_capacity(1_024);
     bytes.extend_from_slice(header);
     bytes.push(VERSION);
     match rmp_serde::encode::write(&mut bytes, message) {
