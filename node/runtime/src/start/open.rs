@@ -61,6 +61,7 @@ impl Opened {
             EngineKind::Memory => (SharedStore::fixed(memory), last),
             EngineKind::Rocksdb => open_rocksdb(&storage, &directory, last)?,
         };
+        tracing::info!(last_shutdown = ?last, "the store is open");
         let engine = store.borrow();
         // The recovery of the vnodes treats everything in the store as durable.
         engine
