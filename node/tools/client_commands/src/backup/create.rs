@@ -53,6 +53,9 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
         ));
     }
     let repository = options.repository.open(true).await?;
+    if options.repository.is_root_in_foreign_directory() {
+        output.note(FOREIGN_DIRECTORY);
+    }
     let bar = progress_bar::draw(
         None,
         "{bar:30} {pos}/{len} partitions, {msg} read, {eta} left",
@@ -131,3 +134,6 @@ fn print(manifest: &Manifest, output: Output) -> anyhow::Result<Exit> {
 
 const NOT_ENCRYPTED: &str = "warning: the repository is not encrypted, so anyone who can read it \
                              can read all data. To encrypt, start another one with --key-file";
+const FOREIGN_DIRECTORY: &str = "warning: the repository belongs to another user, whose backups \
+    and prunes will fail on root's files. After this backup, give them to that user with \
+    `chown -R`";

@@ -1,5 +1,6 @@
 //! The options that name a repository, and a backup in it.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -32,6 +33,12 @@ pub struct RepositoryOptions {
 impl RepositoryOptions {
     pub(super) fn is_encrypted(&self) -> bool {
         self.key_file.is_some()
+    }
+
+    /// Returns true if this process is root's, and the repository is another user's directory.
+    pub(super) fn is_root_in_foreign_directory(&self) -> bool {
+        rustix::process::geteuid().is_root()
+            && std::fs::metadata(&self.repository).is_ok_and(|directory| directory.uid() != 0)
     }
 
     /// Opens the repository. With `creates`, its directory need not exist.
