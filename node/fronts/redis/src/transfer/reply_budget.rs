@@ -92,4 +92,4 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 
 const NO_ROOM: &str = "Redis has too little free memory to send a large key without evicting \
     others, so the key was not read: raise its maxmemory by 32 MB, and run this again. --from can \
-    also name a replica that evicts nothing";
+    also name a replica with `replica-ignore-maxmemory yes`";
