@@ -16,7 +16,7 @@
 # one, or nothing if the pinned one is installed. The Makefile exports the answer.
 #
 # `deploy/setup.sh tests` installs the programs that some tests need, if they are missing. Where it
-# cannot, those tests say that they are skipped.
+# cannot, those tests say that they are skipped. `deploy/setup.sh vm` installs those of `make vm`.
 #
 # Environment variables: LIBCLANG_PATH, ROCKSDB_LIB_DIR (your own RocksDB, which is not rebuilt),
 # ROCKSDB_STATIC, XDG_CACHE_HOME, CXX, CXXFLAGS, CARGO_BUILD_JOBS, RUSTUP_TOOLCHAIN.
@@ -37,7 +37,11 @@ main() {
             install_promtool
             return
             ;;
-        *) fail "Usage: deploy/setup.sh [toolchain | tests | optimised COMMAND...]" ;;
+        vm)
+            install_vm_programs
+            return
+            ;;
+        *) fail "Usage: deploy/setup.sh [toolchain | tests | vm | optimised COMMAND...]" ;;
     esac
     check_system
     check_compilers
@@ -174,6 +178,13 @@ install_test_programs() {
     say "installing ${missing[*]} with apt-get, for the tests"
     apt_install "${missing[@]}" || say "note: that failed (see $cache/apt.log), so some tests" \
         "will not run. Install these packages as root to run them."
+}
+
+install_vm_programs() {
+    local packages=(qemu-system-x86 mmdebstrap debian-archive-keyring e2fsprogs dpkg-dev)
+    if dpkg --status "${packages[@]}" >/dev/null 2>&1; then return 0; fi
+    say "installing ${packages[*]} with apt-get, for the virtual machine"
+    apt_install "${packages[@]}" || fail "That failed; see $cache/apt.log. The check needs Debian."
 }
 
 # Debian does not have these, so they come from conda-forge, into $cache/programs.
