@@ -80,6 +80,8 @@ pub enum Feature {
     OmittedIncrements,
     /// Secondary indexes, whose entries an older node would not maintain.
     FieldIndexes,
+    /// A digest of the agreed state that covers its format.
+    FormatInDigest,
 }
 
 impl Gate {
@@ -137,7 +139,8 @@ impl Gate {
             | Feature::OwnFitness
             | Feature::NarrowPulls
             | Feature::OmittedIncrements
-            | Feature::FieldIndexes => 7,
+            | Feature::FieldIndexes
+            | Feature::FormatInDigest => 7,
         };
         self.format >= since
     }

@@ -149,7 +149,7 @@ impl Simulation {
             let first = first.get_or_insert(state);
             if (&first.ring, &first.buckets, &first.plan, &first.access)
                 != (&state.ring, &state.buckets, &state.plan, &state.access)
-                || first.decisions != state.decisions
+                || (&first.decisions, first.gate) != (&state.decisions, state.gate)
             {
                 return Err(format!("node {node} has another agreed state"));
             }

@@ -254,6 +254,11 @@ impl ClusterState {
         };
         let mut bytes = bytes.map_err(|error| malformed(&error))?;
         bytes.extend(self.behind_gate()?);
+        // An upgrade may change nothing but the format. The digests of earlier formats must stay
+        // equal to those that earlier releases compute.
+        if self.gate.has(Feature::FormatInDigest) {
+            bytes.push(self.gate.format);
+        }
         Ok(xxh3_64(&bytes).max(1))
     }
 

@@ -140,6 +140,21 @@ fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
 }
 
 #[test]
+fn nodes_that_miss_the_end_of_an_upgrade_learn_the_format_without_another_change() {
+    for format in 3..Gate::SUPPORTED {
+        let mut cluster = TestCluster::with_format(3, 1, format);
+        cluster.pass(10);
+        cluster.silence(&[3, 4]);
+        cluster.open_gate_at(1);
+        for id in [3, 4] {
+            assert_eq!(cluster.state(id).gate.format, format);
+            cluster.reconnect(id);
+            assert_eq!(cluster.state(id).gate, cluster.state(1).gate);
+        }
+    }
+}
+
+#[test]
 fn a_state_from_before_the_gate_is_not_joined_but_its_changes_follow_later() {
     let mut cluster = TestCluster::before_the_gate(3, 0);
     cluster.node(3).is_silent = true;
