@@ -292,14 +292,14 @@ impl Records {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Recorded>, SourceError> {
         let id_of = |event: &&Event| event.operation.map(|operation| operation.id);
+        // A pull can interleave the events of two different requests with a reused id. Each request
+        // must be judged as a whole, because a part of it can look like a retry of the other.
+        let change_of = |event: &&Event| event.operation.map(|it| (it.id, it.digest));
         let mut events = Cow::from(events);
-        if !events.is_sorted_by_key(id_of) {
-            events.to_mut().sort_by_key(id_of);
+        if !events.is_sorted_by_key(change_of) {
+            events.to_mut().sort_by_key(change_of);
         }
         let mut duplicates = Vec::new();
-        // A pull can bring two different requests with a reused id. Grouping by digest too keeps
-        // both from entering a new record together.
-        let change_of = |event: &Event| event.operation.map(|it| (it.id, it.digest));
         for events in events.chunk_by(|a, b| change_of(a) == change_of(b)) {
             if let Some(id) = events.first().and_then(id_of) {
                 let known = self.get(id, stage)?;

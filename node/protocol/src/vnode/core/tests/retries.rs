@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use crate::vnode::core::tests::full_sync::{lose_the_disk, sync};
 use crate::vnode::core::tests::{
-    NODES, Owner, changes, command, edit, exchange_clocks, pull_all, put, tell_clocks,
+    NODES, Owner, batch, changes, command, edit, exchange_clocks, key_of, pull_all, put,
+    tell_clocks,
 };
 use crate::vnode::core::{Action, Command, Rejected, Sending};
 use crate::vnode::retries::RetryWindow;
@@ -208,6 +209,26 @@ fn every_coordinator_notices_an_operation_id_that_is_reused_for_another_change()
             assert!(again.repeated, "{first:?}");
         }
         assert_eq!(a.vnode.clock(), c.vnode.clock(), "{first:?}");
+    }
+}
+
+#[test]
+fn two_changes_under_one_id_both_count_if_a_pull_interleaves_their_events() {
+    for (value, counter) in [(b"a", b"b"), (b"b", b"a")] {
+        let [mut a, mut b, mut c] = NODES.map(Owner::new);
+        for (owner, amount) in [(&mut a, 1), (&mut b, 2)] {
+            // The puts alone would be attempts of the same write.
+            let changed = vec![
+                (key_of(value), vec![edit(&[], put("x"))]),
+                (key_of(counter), vec![edit(&[], Action::Increment(amount))]),
+            ];
+            owner.run(&batch(1, changed)).unwrap();
+        }
+        a.pull(&b);
+        c.pull(&a);
+        c.cancel_duplicates();
+        assert_eq!(c.counter_at(&key_of(counter), &[]), 3);
+        assert_eq!(c.vnode.clock(), a.vnode.clock(), "nothing was cancelled");
     }
 }
 
