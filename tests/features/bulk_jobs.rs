@@ -20,10 +20,18 @@ async fn background_work_ends_beside_constant_live_traffic() -> anyhow::Result<(
         }
     };
     let job = client.background().bucket("b").counter("k");
-    tokio::select! {
-        error = live => return Err(error.into()),
-        done = try_join_all((0..300).map(|_| job.add(1).into_future())) => done?,
+    let write_and_read = async {
+        try_join_all((0..300).map(|_| job.add(1).into_future())).await?;
+        try_join_all((0..300).map(|_| job.read().into_future())).await
     };
+    let totals = tokio::select! {
+        error = live => return Err(error.into()),
+        totals = write_and_read => totals?,
+    };
+    ensure!(
+        totals.iter().all(|total| total.value() == 300),
+        "{totals:?}"
+    );
     cluster
         .run_line("--background get b k")
         .await?

@@ -36,6 +36,12 @@ impl<C: Client, P> Server<C, P> {
         self.write_memory + self.read_memory.used()
     }
 
+    /// Returns whether an operation is background work that has begun beside live traffic.
+    #[must_use]
+    pub fn gives_way(&self, ticket: u64) -> bool {
+        self.scheduler.gives_way(ticket)
+    }
+
     /// Begins, queues or refuses an operation whose client is waiting.
     pub(super) fn admit(
         &mut self,

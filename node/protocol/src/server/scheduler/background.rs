@@ -55,6 +55,10 @@ impl BackgroundShare {
         }
     }
 
+    pub(super) fn contains(&self, ticket: u64) -> bool {
+        self.in_flight.iter().any(|begun| begun.ticket == ticket)
+    }
+
     pub(super) fn handle_end(&mut self, ticket: u64, is_live: bool) {
         if is_live {
             self.live_in_flight -= 1;

@@ -157,6 +157,10 @@ impl Scheduler {
         self.background.begin_live(now);
     }
 
+    pub(super) fn gives_way(&self, ticket: u64) -> bool {
+        self.background.contains(ticket)
+    }
+
     /// Counts the end of an operation. `is_live` if [`Self::begin_live`] has counted it.
     pub(super) fn handle_end(&mut self, now: Time, ticket: u64, is_live: bool) {
         self.background.handle_end(ticket, is_live);

@@ -82,6 +82,18 @@ fn background_work_alone_never_waits() {
 }
 
 #[test]
+fn only_background_work_beside_live_traffic_gives_way() {
+    let mut scheduler = Scheduler::default();
+    scheduler.push(at(0), 0, background(1));
+    scheduler.begin_live(at(0));
+    scheduler.push(at(0), 1, write(1, 1, 0));
+    scheduler.push(at(0), 2, background(1));
+    assert_eq!(begun(&mut scheduler, 0), [0, 1, 2]);
+    let gives_way = [0, 1, 2].map(|ticket| scheduler.gives_way(ticket));
+    assert_eq!(gives_way, [false, false, true]);
+}
+
+#[test]
 fn background_work_takes_the_gaps_of_live_traffic_and_otherwise_a_small_share() {
     for (has_gaps, expected) in [(true, 1_500..2_100), (false, 19..22)] {
         let mut scheduler = Scheduler::default();

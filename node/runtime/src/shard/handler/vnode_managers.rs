@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   a read    in memory                            ──> answered at once
+//!             background work beside live traffic  ──> reader threads
 //!             a file is needed                     ──> reader threads
 //!             a write came between, many bytes     ──> reader threads
 //!             a write came between, a small row    ──> committer
@@ -92,6 +93,12 @@ impl RequestHandler {
     pub(super) fn read(&mut self, now: Moment, input: Input) -> Moment {
         if let Input::Read { ticket, .. } = input {
             self.trace_begin(now.time, ticket, None);
+            // A read that ends at once escapes the scheduler's limit on the work in flight, so
+            // hundreds of them would run in one turn while live requests wait.
+            if self.server.gives_way(ticket) {
+                self.submit_to_readers(Queued::small(input), None);
+                return now;
+            }
         }
         let selection = input.as_read().map(|read| &read.selection);
         let is_uncached = matches!(selection, Some(Selection::Row(row)) if self.store.lacks(row));
@@ -161,6 +168,10 @@ impl RequestHandler {
 
     fn read_from_disk(&mut self, queued: Queued, range: Option<ReadAhead>) {
         self.metrics.disk_reads.inc();
+        self.submit_to_readers(queued, range);
+    }
+
+    fn submit_to_readers(&mut self, queued: Queued, range: Option<ReadAhead>) {
         if let Some(refusal) = self.readers.submit(PendingRead { queued, range }) {
             self.handle_output(self.clock.now(), refusal);
         }
