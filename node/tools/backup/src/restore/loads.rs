@@ -56,7 +56,7 @@ impl<'a> Loads<'a> {
         load.pieces += step.pieces;
         load.bytes += bytes;
         self.bytes += bytes;
-        if load.pieces >= MAX_PIECES || load.bytes >= MAX_BYTES || self.bytes >= MAX_OPEN_BYTES {
+        if load.pieces >= FULL_PIECES || load.bytes >= MAX_BYTES || self.bytes >= MAX_OPEN_BYTES {
             self.bytes -= load.bytes;
             return self.open.remove(&place);
         }
@@ -172,6 +172,9 @@ impl Restore<'_> {
     }
 }
 
+/// The most pieces of a key that is batched.
 const MAX_PIECES: usize = 128;
+/// A load is sent once it has this many pieces. A live write may wait for two loads at a node.
+const FULL_PIECES: usize = 64;
 const MAX_BYTES: usize = 64 << 10;
 const MAX_OPEN_BYTES: usize = 16 << 20;
