@@ -109,11 +109,45 @@ fn seen_after(mut seen: DotSet, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet 
     }
     let shown: Vec<(&RowKey, Dot)> = joined.rows().flat_map(dots_of).collect();
     let shows_all = |reply: &RowsRead| dots(reply).eq(shown.iter().copied());
-    let complete = replies.values();
+    // An owner that has missed both a version and its removal shows the same rows as the join. If
+    // the session has seen that version, the session needs the clock with the removal.
+    let complete = replies
+        .values()
+        .filter(|reply| reply.clock.dots().covers(&seen));
     let complete = complete.filter(|reply| reply.until.is_none() && shows_all(reply));
     match complete.min_by_key(|reply| reply.clock.dots().len()) {
         Some(least) => seen.join(least.clock.dots()),
         None => replies.values().for_each(|r| seen.join(r.clock.dots())),
     }
     seen
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BTreeMap, Dot, DotSet, NodeId, RowsRead, seen_after};
+    use crdt::{Actor, Clock};
+
+    fn events(last: u64) -> DotSet {
+        let actor = Actor { node: 1, nonce: 1 };
+        (1..=last).map(|counter| Dot::new(actor, counter)).collect()
+    }
+
+    #[test]
+    fn a_session_learns_the_removal_of_a_version_that_it_has_seen() {
+        // Event 1 writes the key, event 2 deletes it, and event 3 is of another key.
+        let replies = BTreeMap::from([0, 2, 3].map(|last| {
+            let reply = RowsRead {
+                rows: Vec::new(),
+                clock: Clock::of(events(last)),
+                catching_up: false,
+                until: None,
+                sampled: None,
+                left_out: DotSet::default(),
+                archive: None,
+            };
+            (NodeId(last), reply)
+        }));
+        assert_eq!(seen_after(events(1), &replies), events(2));
+        assert_eq!(seen_after(events(0), &replies), events(0));
+    }
 }
