@@ -7,6 +7,7 @@ use common::gate::Gate;
 use crdt::OpId;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
+use protocol::disk_space::Room;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::retries::RetryWindow;
 use protocol::storage::Table;
@@ -68,6 +69,43 @@ fn the_only_owner_that_is_left_cuts_its_log_too() {
     fill(&mut cluster, &[a], 10);
     assert!(cluster.manager(a).log_usage().bytes <= CAP);
     heal(&mut cluster, &[a, b]);
+}
+
+#[test]
+fn a_disk_that_fills_up_keeps_the_log_for_full_owners_that_a_majority_needs() {
+    for (full_peers, cut_vnodes) in [(1, 1), (2, 0)] {
+        let mut config = config();
+        config.limits.event_log_bytes = 100 * CAP;
+        let mut cluster = StepCluster::new(3, 3, config);
+        let owners: [NodeId; 3] = cluster.nodes();
+        for &peer in &owners[1..=full_peers] {
+            cluster.set_room(peer, Room::Scarce);
+        }
+        fill(&mut cluster, &owners[..1], 20);
+        cluster.set_free_bytes(owners[0], 5 * CAP);
+        cluster.advance(20);
+        let usage = cluster.manager(owners[0]).log_usage();
+        assert_eq!(usage.cut_vnodes, cut_vnodes, "{usage:?}");
+    }
+}
+
+#[test]
+fn full_owners_cannot_make_a_log_grow_beyond_the_configured_limit() {
+    for (room, cut_vnodes) in [(Room::Ample, 1), (Room::Scarce, 0)] {
+        let mut cluster = capped(3);
+        let [a, b, c] = cluster.nodes();
+        cluster.set_room(b, Room::Scarce);
+        cluster.set_room(c, Room::Scarce);
+        (0..1_000).for_each(|key| cluster.put(a, &key.to_string()).unwrap());
+        // Without room for new data, the log has stopped growing.
+        cluster.set_room(a, room);
+        cluster.advance(30);
+        assert_eq!(cluster.manager(a).log_usage().cut_vnodes, cut_vnodes);
+        for owner in [a, b, c] {
+            cluster.set_room(owner, Room::Ample);
+        }
+        heal(&mut cluster, &[a, b, c]);
+    }
 }
 
 #[test]

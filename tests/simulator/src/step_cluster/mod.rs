@@ -382,6 +382,11 @@ impl StepCluster {
         node.manager.set_room(room);
     }
 
+    /// Tells a running node how many bytes of its disk are free. Its [`Room`] does not change.
+    pub fn set_free_bytes(&mut self, id: NodeId, bytes: u64) {
+        self.node_mut(id).manager.handle_free(bytes);
+    }
+
     /// Tells a running node whether its store is behind with compactions.
     pub fn set_compaction_lag(&mut self, id: NodeId, lags: bool) {
         self.node_mut(id).manager.set_compaction_lag(lags);

@@ -95,6 +95,10 @@ impl VnodeManager {
         // Cuts already in progress will remove part of the excess.
         let being_cut: u64 = self.vnodes.awake().map(Vnode::bytes_to_cut).sum();
         let mut excess = (bytes - limit).saturating_sub(being_cut);
+        // An owner with a full disk cannot do a full sync, and needs the log to take part in reads
+        // and deletes. Only a log that would keep growing beyond the configured limit comes first.
+        let spares_full_owners = !self.vnodes.takes_growth()
+            || bytes <= self.shard().part_of(self.config.limits.event_log_bytes);
         let mut has_begun = false;
         let uncut = self
             .vnodes
@@ -108,9 +112,11 @@ impl VnodeManager {
             let Some(vnode) = self.vnodes.get_mut(&id).filter(|_| excess > 0) else {
                 break;
             };
-            vnode
-                .log_cutter()
-                .begin_cut(now, |peer| self.peers.is_silent(peer));
+            vnode.log_cutter().begin_cut(
+                now,
+                |peer| self.peers.is_silent(peer),
+                |peer| spares_full_owners && self.peers.is_full(peer),
+            );
             excess = excess.saturating_sub(vnode.bytes_to_cut());
             has_begun |= vnode.bytes_to_cut() > 0;
         }

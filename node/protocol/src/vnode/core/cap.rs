@@ -106,16 +106,21 @@ pub(crate) struct LogCutter<'a> {
 impl LogCutter<'_> {
     /// Selects the entries to cut, ignoring owners that lack most of the log and are silent or too
     /// slow. [`LogCutter::cut_log`] then deletes the entries.
-    pub(crate) fn begin_cut(&mut self, now: Time, is_silent: impl Fn(NodeId) -> bool) {
+    pub(crate) fn begin_cut(
+        &mut self,
+        now: Time,
+        is_silent: impl Fn(NodeId) -> bool,
+        may_be_spared: impl Fn(NodeId) -> bool,
+    ) {
         let logged = self.state.clock.missing_from(self.state.log.unlogged());
         self.cuts.kept = self.cuts.kept.intersection(&logged);
         self.cuts.unsettled.retain(|_, dot| logged.contains(*dot));
         if !self.cuts.has_too_many_gaps() {
             let logged = logged.difference(&self.cuts.kept);
-            let due = self
-                .state
-                .owners
-                .durable_without_laggards(now, &logged, is_silent);
+            let due =
+                self.state
+                    .owners
+                    .durable_without_laggards(now, &logged, is_silent, may_be_spared);
             self.cuts.due = due.unwrap_or_default();
         }
     }

@@ -404,18 +404,28 @@ impl Owners {
 
     /// Returns the `logged` events that all owners except laggards hold durably; `None` if no owner
     /// is a laggard or new. A laggard lacks most of the logged events, and either `is_silent` or
-    /// has overdue events.
+    /// has overdue events. A laggard that `may_be_spared` is awaited if the region would otherwise
+    /// be left without a majority.
     pub(crate) fn durable_without_laggards(
         &self,
         now: Time,
         logged: &DotSet,
         is_silent: impl Fn(NodeId) -> bool,
+        may_be_spared: impl Fn(NodeId) -> bool,
     ) -> Option<DotSet> {
         let is_left_behind = |(node, view): &(NodeId, &PeerView)| {
             logged.difference(view.clock.dots()).len() > logged.len() / 2
                 && (is_silent(*node) || self.history.overdue_in(now, &view.clock) > 0)
         };
-        let (left, awaited): (Vec<_>, Vec<_>) = self.peers().partition(is_left_behind);
+        let (mut left, mut awaited): (Vec<_>, Vec<_>) = self.peers().partition(is_left_behind);
+        let [near_left, near_awaited] = [&left, &awaited]
+            .map(|peers| peers.iter().filter(|(_, view)| !view.is_distant).count());
+        // In a tie, this vnode completes the majority.
+        if near_left > near_awaited {
+            awaited.extend(
+                left.extract_if(.., |(node, view)| !view.is_distant && may_be_spared(*node)),
+            );
+        }
         let held = awaited
             .iter()
             .map(|(_, view)| &view.durable)

@@ -21,7 +21,7 @@ pub(super) fn cut_for(owner: &mut Owner, lagging: &[NodeId]) {
     owner
         .vnode
         .log_cutter()
-        .begin_cut(Time::default(), |node| lagging.contains(&node));
+        .begin_cut(Time::default(), |node| lagging.contains(&node), |_| false);
     while owner.commit(|vnode, stage, limits| vnode.log_cutter().cut_log(limits, stage).unwrap())
         > 0
     {}
