@@ -95,22 +95,38 @@ fn a_full_region_deletes_a_strong_key_through_another_region() {
         ReplicaCount::DEFAULT,
     );
     let mut cluster = StepCluster::with_strong_keys(9, ring, VnodeManagerConfig::default());
-    let write = |cluster: &mut StepCluster, node, sequence, value: Option<&[u8]>| {
-        let write = StrongAction::Write {
-            value: value.map(|value| value.to_vec().into()),
-            condition: Precondition::None,
-            ttl_ms: None,
-            extended_ttl: None,
-        };
-        let ticket = cluster.send_strong(NodeId(node), "k", sequence, write);
-        cluster
-            .await_strong(ticket)
-            .expect("six of nine owners are healthy");
-    };
     cluster.advance(10);
-    write(&mut cluster, 1, 1, Some(b"old"));
+    assert!(write_strong(&mut cluster, 1, 1, Some(b"old")));
     (1..=3).for_each(|node| cluster.set_room(NodeId(node), Room::Scarce));
     cluster.advance(10);
-    write(&mut cluster, 2, 2, None);
-    write(&mut cluster, 9, 3, Some(b"new"));
+    assert!(write_strong(&mut cluster, 2, 2, None));
+    assert!(write_strong(&mut cluster, 9, 3, Some(b"new")));
+}
+
+#[test]
+fn a_full_owner_votes_for_the_delete_of_a_value_that_it_has_missed() {
+    let config = VnodeManagerConfig::default;
+    let ring = StepCluster::new(3, 3, config()).ring().clone();
+    let mut cluster = StepCluster::with_strong_keys(3, ring, config());
+    let [a, b, c] = cluster.nodes();
+    cluster.advance(10);
+    cluster.set_room(c, Room::Scarce);
+    cluster.advance(10);
+    assert!(write_strong(&mut cluster, a.0, 1, Some(b"missed")));
+    cluster.cut(b);
+    cluster.advance(10);
+    assert!(write_strong(&mut cluster, a.0, 2, None));
+    assert!(!write_strong(&mut cluster, a.0, 3, Some(b"needs space")));
+}
+
+/// Writes or deletes a strong key. Returns whether that has succeeded.
+fn write_strong(cluster: &mut StepCluster, node: u64, sequence: u64, value: Option<&[u8]>) -> bool {
+    let write = StrongAction::Write {
+        value: value.map(|value| value.to_vec().into()),
+        condition: Precondition::None,
+        ttl_ms: None,
+        extended_ttl: None,
+    };
+    let ticket = cluster.send_strong(NodeId(node), "k", sequence, write);
+    cluster.await_strong(ticket).is_ok()
 }

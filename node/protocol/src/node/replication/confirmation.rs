@@ -241,7 +241,7 @@ impl Replication<'_> {
     /// Returns true if the healthy peers alone are a majority of the region's owners. A node with a
     /// full disk then fetches nothing, because each fetch makes the peers' sweeps wait for this
     /// node again.
-    fn has_healthy_majority(&self, id: VnodeId) -> bool {
+    pub(crate) fn has_healthy_majority(&self, id: VnodeId) -> bool {
         let owners = self.vnodes.topology.local_read_owners(id);
         let healthy = owners.iter().filter(|&&owner| self.peers.keeps_up(owner));
         2 * healthy.count() > owners.len()

@@ -1,11 +1,12 @@
 //! Routes each peer's reply, or the failure of a call, to the handler that made the call.
 
-use crate::base::messages::{PeerReply, Run};
+use crate::base::messages::{KeyedRow, PeerReply, Run};
 use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{Call, Purpose, Unanswered};
 use crate::node::vnode_manager::VnodeManager;
 use common::time::Time;
+use crdt::dots::DotSet;
 use ring::NodeId;
 
 impl VnodeManager {
@@ -67,7 +68,10 @@ impl VnodeManager {
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let unanswered = Unanswered::of(reply.as_ref());
-        if !self.vnodes.takes_growth() && call.purpose.brings_rows() {
+        if !self.vnodes.takes_growth()
+            && call.purpose.brings_rows()
+            && !self.is_needed_for_vote(call, reply.as_ref())
+        {
             self.handle_failed_call(call, unanswered, batch.now.time);
             return Ok(());
         }
@@ -116,6 +120,28 @@ impl VnodeManager {
         }
         self.anti_entropy().pull(batch);
         Ok(())
+    }
+
+    /// Returns whether a node with a full disk stores a pulled strong key all the same. An owner
+    /// that has missed a proposal can vote for the key's deletion only after such a pull.
+    fn is_needed_for_vote(&mut self, call: &Call, reply: Option<&PeerReply>) -> bool {
+        let (Purpose::PullKey(id, _), Some(PeerReply::Pulled(pulled))) = (&call.purpose, reply)
+        else {
+            return false;
+        };
+        let events = pulled.bundle.events.iter();
+        // The events that this node would also accept as deltas.
+        let acceptable: DotSet = events
+            .filter(|event| !event.grows())
+            .map(|event| event.dot)
+            .collect();
+        let is_acceptable = |KeyedRow { key, row }: &KeyedRow| {
+            key.strong().is_some() && row.versions().keys().all(|&dot| acceptable.contains(dot))
+        };
+        self.vnodes.conditions.room.takes_writes()
+            && !acceptable.is_empty()
+            && pulled.bundle.rows.iter().all(is_acceptable)
+            && !self.replication().has_healthy_majority(*id)
     }
 
     /// Handles a call that failed or whose reply cannot be used.
