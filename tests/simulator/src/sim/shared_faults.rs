@@ -14,6 +14,7 @@ use super::requests::Caller;
 use super::sickness::{Sickness, key_in};
 use super::simulation::Simulation;
 use crate::invariants::Violation;
+use protocol::disk_space::RoomGauge;
 use ring::VnodeId;
 use wire::{Mutation, Request, Response, StrongAction};
 
@@ -81,9 +82,21 @@ impl Simulation {
             self.nodes[owner].free_bytes = self.random.u64(RESERVE / 2..RESERVE);
             self.run_until(self.queue.now() + 3 * SECOND)?;
         }
+        // A failed write may be at exactly half of the owners. If the other half keep their last
+        // space for deletes, no majority agrees on the key. A delete need not see that write.
+        let gauge = RoomGauge::new(RESERVE);
+        let cannot_fetch =
+            |&&owner: &&usize| !gauge.has_room_for_reads(self.nodes[owner].free_bytes);
+        let half = owners.len() / 2;
+        let may_tie =
+            2 * half == owners.len() && owners.iter().filter(cannot_fetch).count() >= half;
         for round in 0..owners.len() as u64 {
             let read = self.monotonic_read(vnode, round);
-            self.expect_success(owners, &read)?;
+            let was_acknowledged = 2 * round < owners.len() as u64;
+            let is_readable = was_acknowledged || !may_tie;
+            if is_readable {
+                self.expect_success(owners, &read)?;
+            }
             for mut delete in self.writes_of_round(vnode, round) {
                 if let Request::Write(write) = &mut delete {
                     write.items[0].edits[0].mutation = Mutation::Delete;
@@ -94,9 +107,10 @@ impl Simulation {
                 }
                 self.expect_success(owners, &delete)?;
             }
-            if let Response::Read(shown) = self.expect_success(owners, &read)?
+            if is_readable
+                && let Response::Read(shown) = self.expect_success(owners, &read)?
                 && shown.state.is_something()
-                && 2 * round < owners.len() as u64
+                && was_acknowledged
             {
                 return Err(("removals", format!("{read:?} shows a deleted write")));
             }
