@@ -170,6 +170,13 @@ impl Absorber<'_> {
             self.state.put_row(key, row, stage);
         }
         for event in &new {
+            if let Some(before) = before.get(&event.row) {
+                self.state
+                    .rows
+                    .lifetimes
+                    .removals
+                    .handle_event(event, before);
+            }
             let row = rows.get(&event.row);
             let is_unsettled = row.is_some_and(|row| !row.context().is_empty());
             self.state.log_event(

@@ -62,6 +62,9 @@ impl Vnode {
                 }
                 // A large value that the delta overwrites need not be read from the disk.
                 let outline = stage.overwritten(key.as_bytes(), &|dot| change.overwrites(dot));
+                // `RecentRemovals` needs the end of a swept lifetime, and an outline has no bodies.
+                let outline =
+                    outline.filter(|_| event.operation.is_some() || key.lifetime().is_none());
                 let before = outline.map_or_else(|| stage.row(key), Ok)?;
                 if !self.state.records.may_have_aliases(key) {
                     self.state.apply(event, before, delta, origin, stage);

@@ -23,7 +23,7 @@ use common::gate::Feature;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
-use crdt::{OpId, Row};
+use crdt::{Context, OpId, Row};
 use wire::Expiry;
 
 /// The lifetimes of the key that is being planned.
@@ -37,6 +37,8 @@ pub(super) struct KeyLifetimes {
     changed: Vec<Lifetime>,
     /// A lifetime that the write opens while an owner is absent, and the time of the first attempt.
     opened: Option<(LifetimeId, u64)>,
+    /// A removed lifetime whose row a retry writes again, and the removed versions of that row.
+    restored: Option<(LifetimeId, Context)>,
 }
 
 impl KeyLifetimes {
@@ -136,6 +138,20 @@ impl Planner<'_> {
             }
         } else if target.grows() {
             let end = first_end(expiry.if_new, began_ms);
+            let opens = open.is_empty();
+            if command.age_ms > 0 {
+                let removed = rows
+                    .lifetimes
+                    .removals
+                    .joinable_at(&target.prefix, began_ms);
+                lifetimes.restored = removed.filter(|&(id, _)| !lifetimes.before.contains(id));
+                open.extend(
+                    lifetimes
+                        .restored
+                        .iter()
+                        .map(|&(id, _)| Lifetime { id, end }),
+                );
+            }
             for lifetime in &mut open {
                 mutant!(DeletedEndInherited => continue);
                 // "Unset" would lose against the old end if another owner closes the lifetime.
@@ -147,7 +163,7 @@ impl Planner<'_> {
                     end => end,
                 };
             }
-            if open.is_empty() {
+            if opens {
                 let id = new_id(command.operation, end, &lifetimes.before);
                 open.push(Lifetime { id, end });
                 let is_noted = rows.lifetimes.absence.is_some()
@@ -179,12 +195,19 @@ impl Planner<'_> {
         mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
         mutant!(OpeningRemoves => self.remove_ended(key)?);
         let KeyLifetimes {
-            changed, opened, ..
+            changed,
+            opened,
+            restored,
+            ..
         } = std::mem::take(&mut self.lifetimes);
         for lifetime in changed {
             let key = key.lifetime(lifetime.id);
             let row = self.stage.row(&key)?;
-            let replaced = versions_of(&row);
+            let replaced = match &restored {
+                // Another owner may not have the removal yet.
+                Some((id, removed)) if *id == lifetime.id => removed.clone(),
+                Some(_) | None => versions_of(&row),
+            };
             let opened_ms = match opened {
                 Some((id, opened_ms)) if id == lifetime.id => Some(opened_ms),
                 Some(_) | None => extremum::opened_ms(&row),
