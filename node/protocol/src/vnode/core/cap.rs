@@ -110,7 +110,7 @@ impl LogCutter<'_> {
         &mut self,
         now: Time,
         is_silent: impl Fn(NodeId) -> bool,
-        may_be_spared: impl Fn(NodeId) -> bool,
+        may_be_awaited: impl Fn(NodeId) -> bool,
     ) {
         let logged = self.state.clock.missing_from(self.state.log.unlogged());
         self.cuts.kept = self.cuts.kept.intersection(&logged);
@@ -120,7 +120,7 @@ impl LogCutter<'_> {
             let due =
                 self.state
                     .owners
-                    .durable_without_laggards(now, &logged, is_silent, may_be_spared);
+                    .durable_without_laggards(now, &logged, is_silent, may_be_awaited);
             self.cuts.due = due.unwrap_or_default();
         }
     }

@@ -404,14 +404,14 @@ impl Owners {
 
     /// Returns the `logged` events that all owners except laggards hold durably; `None` if no owner
     /// is a laggard or new. A laggard lacks most of the logged events, and either `is_silent` or
-    /// has overdue events. A laggard that `may_be_spared` is awaited if the region would otherwise
-    /// be left without a majority.
+    /// has overdue events. A laggard that `may_be_awaited` still counts if the region would
+    /// otherwise be left without a majority.
     pub(crate) fn durable_without_laggards(
         &self,
         now: Time,
         logged: &DotSet,
         is_silent: impl Fn(NodeId) -> bool,
-        may_be_spared: impl Fn(NodeId) -> bool,
+        may_be_awaited: impl Fn(NodeId) -> bool,
     ) -> Option<DotSet> {
         let is_left_behind = |(node, view): &(NodeId, &PeerView)| {
             logged.difference(view.clock.dots()).len() > logged.len() / 2
@@ -423,7 +423,7 @@ impl Owners {
         // In a tie, this vnode completes the majority.
         if near_left > near_awaited {
             awaited.extend(
-                left.extract_if(.., |(node, view)| !view.is_distant && may_be_spared(*node)),
+                left.extract_if(.., |(node, view)| !view.is_distant && may_be_awaited(*node)),
             );
         }
         let held = awaited
