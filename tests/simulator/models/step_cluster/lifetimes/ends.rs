@@ -73,12 +73,13 @@ fn a_value_that_has_lost_does_not_show_again_when_the_winner_expires() {
 #[test]
 fn a_late_attempt_in_a_swept_lifetime_does_not_undo_a_later_end() {
     // The first owner sweeps the lifetime of the deleted key during one of these delays.
-    for delay in 0..15 {
+    for (delay, seconds_cut) in (0..15).flat_map(|delay| [(delay, 0), (delay, 3)]) {
         let mut owners = Owners::new();
         owners.add(0, "deleted", After(LATE));
         owners.delete(0);
         owners.cluster.advance_in_steps(delay, 100);
         owners.cut(2);
+        owners.cluster.advance(seconds_cut);
         let mut write = owners.command("k", Some(add("x")), After(LATE));
         owners.send(2, write.clone());
         owners.cluster.advance(1);
@@ -87,8 +88,8 @@ fn a_late_attempt_in_a_swept_lifetime_does_not_undo_a_later_end() {
         owners.expire(1, After(10 * SOON));
         owners.heal();
         owners.cluster.advance(5);
-        assert_eq!(owners.elements(), ["x"], "{delay}");
+        assert_eq!(owners.elements(), ["x"], "{delay}, {seconds_cut}");
         owners.cluster.advance(20);
-        assert!(owners.elements().is_empty(), "{delay}");
+        assert!(owners.elements().is_empty(), "{delay}, {seconds_cut}");
     }
 }

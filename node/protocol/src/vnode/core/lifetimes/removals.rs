@@ -10,9 +10,10 @@ use std::collections::VecDeque;
 use crate::base::event::Event;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::storage::versions_of;
+use crate::vnode::owners::Owners;
 use crdt::kinds::extremum;
 use crdt::window::WindowId as LifetimeId;
-use crdt::{Context, Row};
+use crdt::{Context, Dot, Row};
 
 /// The latest removals in a vnode, newest first.
 #[derive(Debug, Default)]
@@ -21,6 +22,7 @@ pub(in crate::vnode::core) struct RecentRemovals(VecDeque<Removal>);
 #[derive(Debug)]
 struct Removal {
     row: RowKey,
+    dot: Dot,
     at_ms: u64,
     versions: Context,
 }
@@ -36,6 +38,7 @@ impl RecentRemovals {
             self.0.truncate(MAX_REMOVALS - 1);
             self.0.push_front(Removal {
                 row: event.row.clone(),
+                dot: event.dot,
                 at_ms,
                 versions: versions_of(before),
             });
@@ -48,14 +51,18 @@ impl RecentRemovals {
         &self,
         key: &KeyPrefix,
         began_ms: u64,
+        owners: &Owners,
     ) -> Option<(LifetimeId, Context)> {
         let removal = self.0.iter().find(|removal| {
-            removal.row.is_of(key) && began_ms <= removal.at_ms.saturating_add(IN_TRANSIT_MS)
+            // An owner that is cut off keeps the lifetime, however old the removal is.
+            removal.row.is_of(key)
+                && (began_ms <= removal.at_ms.saturating_add(IN_TRANSIT_MS)
+                    || !owners.is_durable_everywhere(removal.dot))
         })?;
         Some((removal.row.lifetime()?, removal.versions.clone()))
     }
 }
 
 const MAX_REMOVALS: usize = 32;
-/// How long a removal may take to reach a majority, which every attempt consults.
+/// How long a removal may take to reach the owners that are connected.
 const IN_TRANSIT_MS: u64 = 100;

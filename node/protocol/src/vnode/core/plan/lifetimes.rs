@@ -140,10 +140,8 @@ impl Planner<'_> {
             let end = first_end(expiry.if_new, began_ms);
             let opens = open.is_empty();
             if command.age_ms > 0 {
-                let removed = rows
-                    .lifetimes
-                    .removals
-                    .joinable_at(&target.prefix, began_ms);
+                let removals = &rows.lifetimes.removals;
+                let removed = removals.joinable_at(&target.prefix, began_ms, &self.vnode.owners);
                 lifetimes.restored = removed.filter(|&(id, _)| !lifetimes.before.contains(id));
                 open.extend(
                     lifetimes
