@@ -233,7 +233,7 @@ impl Simulation {
             return;
         };
         let id = self.nodes[node].id;
-        let roles = state
+        let mut roles = state
             .ring
             .map(|ring| ring.roles().clone())
             .unwrap_or_default();
@@ -244,7 +244,21 @@ impl Simulation {
                 data_loss: !self.plan.has_votes(),
                 fewer_copies: true,
             };
-            self.stage(by, vec![RoleChange::Remove { node: id.0 }], accepted);
+            let mut changes = vec![RoleChange::Remove { node: id.0 }];
+            // A node with an old disk may have hidden that all others were told to leave. The
+            // cluster refuses to remove its last owner, and advises a join.
+            roles.join(&state.plan.staged(&roles));
+            if roles
+                .iter()
+                .all(|(other, role)| other == id || !role.may_own())
+            {
+                changes.push(RoleChange::Join {
+                    node: self.nodes[by].id.0,
+                    weight: Some(100),
+                    zone: None,
+                });
+            }
+            self.stage(by, changes, accepted);
         }
     }
 
