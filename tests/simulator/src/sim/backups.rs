@@ -108,7 +108,10 @@ impl Simulation {
             return;
         }
         if self.backups.run.is_none() && self.is_reading_changes() && self.restores.is_idle() {
-            let counts = self.plan.counts();
+            // Faults can prevent the creation of a bucket, and no node then has vnodes for its n.
+            let subjects = &self.ledger.subjects;
+            let mut counts = self.plan.counts();
+            counts.retain(|&n| n == self.plan.n || subjects.iter().any(|key| key.vnode.n == n));
             let partitions = (0..bits().partition_count()).map(PartitionId);
             let left = partitions
                 .flat_map(|partition| counts.iter().map(move |&n| VnodeId { n, partition }));
