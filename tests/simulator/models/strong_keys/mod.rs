@@ -47,6 +47,11 @@ fn two_owners_that_cannot_talk_do_not_depose_each_other_in_turn() {
 }
 
 #[test]
+fn the_late_answer_of_a_slow_proposer_counts() {
+    assert_eq!(Player::play(&trace("overdue")), Ok(()));
+}
+
+#[test]
 fn a_silent_holders_lease_ends_whatever_happens_to_its_proposer() {
     for name in ["takeovers", "unasked", "orphaned", "restless", "inherited"] {
         assert_eq!(Player::play(&trace(name)), Ok(()), "{name}");

@@ -93,6 +93,7 @@ impl Player {
             ["power", at] => cluster.lose_power(node(at)),
             ["wipe", at] => cluster.replace_disk(node(at)),
             ["stall", at] => cluster.stall_disk(node(at)),
+            ["resume", at] => cluster.resume_disk(node(at)),
             ["older", at] => cluster.add_uptime(node(at), Duration::from_secs(600)),
             ["clock", at, minutes] => {
                 let ahead_ms = minutes.parse::<i64>().expect("a number") * 60_000;

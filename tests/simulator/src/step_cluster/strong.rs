@@ -153,9 +153,21 @@ impl StepCluster {
         }
     }
 
-    /// Lets no sync of a node end, until it restarts.
+    /// Lets no sync of a node end, until it restarts or its disk resumes.
     pub fn stall_disk(&mut self, node: NodeId) {
         self.node_mut(node).is_disk_stuck = true;
+    }
+
+    /// Ends the sync that hangs at a node.
+    ///
+    /// # Panics
+    /// If a fault was injected into its disk.
+    pub fn resume_disk(&mut self, node: NodeId) {
+        let node = self.node_mut(node);
+        node.is_disk_stuck = false;
+        let synced = node.engine.barrier(wire::Durability::Synced);
+        synced.expect("no fault is injected");
+        node.manager.handle_sync(true);
     }
 
     /// Sets the steady clock of a node ahead, as if it had run for so much longer than the others.

@@ -8,6 +8,7 @@
 //!
 //! A requeued command is a retry: the operation's record ensures that a write applies only once.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::ASK_AGAIN;
@@ -36,6 +37,8 @@ pub(super) struct Job {
     pub(super) wakes_at: Time,
     /// The command was proposed or forwarded, so a failure leaves its outcome unknown.
     may_be_applied: bool,
+    /// The forwards without a reply, including those that the job no longer waits for.
+    open_forwards: BTreeSet<(NodeId, u64)>,
     step: Step,
 }
 
@@ -102,6 +105,7 @@ impl Owner<'_, '_> {
             until,
             wakes_at: Time::NEVER,
             may_be_applied: false,
+            open_forwards: BTreeSet::new(),
             step,
         };
         self.state.last_job += 1;
@@ -295,6 +299,7 @@ impl Owner<'_, '_> {
                     .saturating_add(job.command.action.wait()),
             );
             job.step = Step::Forwarded { call, overdue_at };
+            job.open_forwards.insert(call);
             job.may_be_applied = true;
             next.wake(overdue_at);
         } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
@@ -323,6 +328,7 @@ impl Owner<'_, '_> {
         let Some(mut job) = self.state.jobs.remove(&number) else {
             return;
         };
+        let was_forward = job.open_forwards.remove(&call);
         match (&mut job.step, reply) {
             (Step::Voting(round, _), Some(PeerReply::Refused(Refusal::Dropped)))
                 if round.calls.awaits(call) =>
@@ -332,6 +338,14 @@ impl Owner<'_, '_> {
             (Step::Voting(round, _), reply) => self.count(round, call, reply),
             (Step::Forwarded { call: made, .. }, reply) if *made == call => {
                 job.step = self.after_forward(call.0, reply);
+            }
+            // A proposer that is slow but active is not deposed. If only the latest forward
+            // counted, the job would alternate between that proposer and a relay for ever.
+            (
+                Step::Queued | Step::Forwarded { .. },
+                Some(PeerReply::Strong(StrongReply::Decided(Ok(answer)))),
+            ) if was_forward && is_final(&job.command.action, &answer) => {
+                job.step = Step::Done(Ok(answer));
             }
             (Step::Queued | Step::Forwarded { .. } | Step::Parked(_) | Step::Done(_), _) => {}
         }
@@ -373,6 +387,12 @@ impl Owner<'_, '_> {
             Origin::Maintenance => None,
         });
     }
+}
+
+/// Returns false if `answer` refuses a lease, which a later attempt could still acquire.
+fn is_final(action: &StrongAction, answer: &StrongResponse) -> bool {
+    let acquires = matches!(action, StrongAction::Lease(LeaseAction::Acquire { .. }));
+    !acquires || answer.own_token().is_some()
 }
 
 /// How long housekeeping waits for the answer to its own commands.
