@@ -24,6 +24,12 @@ fn fixed_seeds_violate_no_invariant() {
     assert_eq!(unreached, [""; 0]);
 }
 
+/// In this run, five of nine owners remain in three regions, and all get commands at once.
+#[test]
+fn a_bare_majority_across_regions_agrees_on_a_proposer() {
+    RUNNER.run_all([11_660_884]);
+}
+
 #[test]
 fn the_fixed_seeds_draw_every_pair_of_features_that_any_seed_does() {
     let pairs_of = |seeds: Range<u64>| {

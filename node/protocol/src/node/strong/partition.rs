@@ -41,6 +41,8 @@ pub(super) struct Partition {
     pub(super) relays_until: Time,
     /// The earliest start of a takeover after losing to a competing claim.
     pub(super) claims_again_at: Time,
+    /// When a claim of this node has last lost.
+    pub(super) outvoted_at: Option<Time>,
     /// When a round of this node has last reached a quorum.
     pub(super) decided_at: Time,
     /// When the first owner may take the term back from another proposer.
@@ -100,6 +102,7 @@ impl Partition {
             heard: None,
             suspect: None,
             claims_again_at: Time::default(),
+            outvoted_at: None,
             decided_at: Time::default(),
             relays_until: Time::default(),
             returns_at: now.after(RETURN_AFTER),

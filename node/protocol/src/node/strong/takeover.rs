@@ -301,11 +301,8 @@ impl Owner<'_, '_> {
             Role::Claiming(mut candidacy) if candidacy.round.calls.awaits(call) => {
                 let is_outvoted =
                     matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
-                // Stagger the retries, or two owners claiming in lockstep would keep outvoting each
-                // other.
-                if reply == Some(PeerReply::Strong(StrongReply::Outvoted(None))) {
-                    let view = &self.state.view;
-                    self.state.claims_again_at = self.now().after(view.share_of(view.patience / 2));
+                if let Some(PeerReply::Strong(StrongReply::Outvoted(winner))) = reply {
+                    self.back_off(winner);
                 }
                 self.count(&mut candidacy.round, call, reply);
                 if !is_outvoted {
@@ -317,6 +314,22 @@ impl Owner<'_, '_> {
                 self.state.role = role;
             }
         }
+    }
+
+    /// Delays the next claim after a lost one. Each owner has another delay, or owners that claim
+    /// in lockstep would keep outvoting each other.
+    fn back_off(&mut self, winner: Option<NodeId>) {
+        let now = self.now();
+        let view = &self.state.view;
+        let previous_loss = self.state.outvoted_at.replace(now);
+        let longest = match (previous_loss, winner) {
+            // With many owners, short delays differ by less than a round trip, and the supposed
+            // winner has often lost too.
+            (Some(at), _) if now.since(at) < 4 * view.patience => 2 * view.patience,
+            (_, None) => view.patience / 2,
+            (_, Some(_)) => return,
+        };
+        self.state.claims_again_at = now.after(view.share_of(longest));
     }
 
     /// Returns the survey reply if `from` would vote for this node's claim. If `from` is busy with
