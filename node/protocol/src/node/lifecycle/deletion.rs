@@ -22,12 +22,21 @@ impl Vnodes {
         }
         // The layouts decide and not the buckets: this node may not know the newest bucket yet.
         known.retain(|id| !self.topology.is_owner(*id));
+        self.last_dropped = known.len();
         for id in known {
             self.slots.remove(id);
             self.indexes.forget(id);
             self.field_indexes.forget(id);
             delete_all(id, self.topology.bits(), &mut batch.stage);
             batch.touched.push(id);
+        }
+    }
+
+    /// Deletes the unowned vnodes again if a batch has failed since their deletion.
+    pub(crate) fn retry_drop(&mut self, batch: &mut Batch<'_>) {
+        let may_have_failed = self.last_dropped > 0 && !self.has_looked_for_leftovers;
+        if may_have_failed && self.conditions.room.takes_writes() {
+            self.drop_unowned(batch);
         }
     }
 }

@@ -47,6 +47,8 @@ pub(crate) struct Vnodes {
     may_lack_writes: bool,
     /// The store has been searched for unowned vnodes left by an earlier process.
     pub(super) has_looked_for_leftovers: bool,
+    /// The number of unowned vnodes whose deletion was last staged.
+    pub(super) last_dropped: usize,
     pub(super) random: fastrand::Rng,
     pub(crate) pass: Pass,
     pub(super) indexes: Indexes,
@@ -82,6 +84,7 @@ impl Vnodes {
             dropped: DroppedBuckets::default(),
             may_lack_writes,
             has_looked_for_leftovers: false,
+            last_dropped: 0,
             random,
             pass: Pass::default(),
             indexes: Indexes::default(),

@@ -263,6 +263,10 @@ impl VnodeManager {
             }
         }
         handled?;
+        // If the disk refuses the deletion again, no request should fail with it.
+        if self.pending.is_empty() {
+            self.vnodes.retry_drop(batch);
+        }
         self.rights().retry(batch)?;
         self.strong().drive(batch)?;
         // Polls scan by the index, and write only to the reserved bucket, which is not indexed.
