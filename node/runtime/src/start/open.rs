@@ -166,7 +166,7 @@ fn open_rocksdb(
     let has_hole =
         last == LastShutdown::MachineCrash && engine.as_ref().is_err_and(StoreError::is_corruption);
     if has_hole {
-        tracing::warn!("after a power failure, the log is used up to its first unreadable record");
+        tracing::warn!("after a power failure, the log is used up to its first lost record");
         engine = open(LogRecovery::Beginning);
     }
     let engine = engine.map_err(|error| failed(directory, error))?;

@@ -7,9 +7,10 @@
 //! ```
 //!
 //! All column families share one log, in the order of the batches. After a crash, a start keeps
-//! everything before the first damage in the log, as far as [`LogRecovery`] allows damage. Before
-//! RocksDB flushes one family ahead of the others, it syncs the log. So a table never holds a part
-//! of a batch whose other part is lost.
+//! everything before the first damage in the log, as far as [`LogRecovery`] allows damage. The log
+//! has several files, and a hole in them counts as damage (`log_holes`). Before RocksDB flushes one
+//! family ahead of the others, it syncs the log. So a table never holds a part of a batch whose
+//! other part is lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,6 +50,7 @@ mod errors;
 mod file_sizes;
 mod in_memory;
 mod index_cache;
+mod log_holes;
 mod options;
 mod reclaim;
 mod record_headers;
@@ -88,6 +90,11 @@ impl RocksEngine {
         refuse_headless(database)?;
         // RocksDB creates a missing directory, and reports unreadable files with more detail.
         record_headers::invalidate_recycled_types(database).ok();
+        log_holes::expose(database).map_err(|error| StoreError::Io {
+            action: "check the logs of",
+            path: database.to_path_buf(),
+            detail: error.to_string(),
+        })?;
         let unfinished = UnfinishedBlobs::find(database);
         let cache = config.cache();
         let tables = Table::ALL.map(|table| (table.name(), table)).into_iter();

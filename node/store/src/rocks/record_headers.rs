@@ -31,32 +31,56 @@ fn invalidate_in(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     let mut block = Vec::new();
     let mut offset = 0;
-    while (&file).take(BLOCK).read_to_end(&mut block)? > 0 {
-        if let Some(at) = first_recycled_type(&block) {
+    while (&file).take(BLOCK as u64).read_to_end(&mut block)? > 0 {
+        // RocksDB drops the rest of a block after a bad checksum, so only the first match matters.
+        if let Some(header) = headers(&block).find(Header::is_recycled) {
             let file = File::options().write(true).open(path)?;
-            file.write_all_at(&[UNKNOWN_TYPE], offset + at as u64)?;
+            file.write_all_at(&[UNKNOWN_TYPE], offset + header.type_offset() as u64)?;
         }
-        offset += BLOCK;
+        offset += BLOCK as u64;
         block.clear();
     }
     Ok(())
 }
 
-/// RocksDB drops the rest of a block after a bad checksum, so only the first match matters.
-fn first_recycled_type(block: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    loop {
-        let &[.., low, high, kind] = block.get(at..)?.first_chunk::<HEADER>()?;
-        if matches!(kind, 5..=8 | 11 | 131) {
-            return Some(at + HEADER - 1);
-        }
-        at += HEADER + usize::from(u16::from_le_bytes([low, high]));
+/// The header of a record in a block.
+#[derive(Debug)]
+pub(super) struct Header {
+    /// Where in the block the header begins.
+    pub(super) offset: usize,
+    /// The bytes of the payload.
+    pub(super) length: usize,
+    pub(super) kind: u8,
+}
+
+impl Header {
+    pub(super) fn type_offset(&self) -> usize {
+        self.offset + HEADER - 1
+    }
+
+    fn is_recycled(&self) -> bool {
+        matches!(self.kind, 5..=8 | 11 | 131)
     }
 }
 
-const BLOCK: u64 = 32 << 10;
-const HEADER: usize = 7;
-const UNKNOWN_TYPE: u8 = 0x7f;
+/// Returns the headers in a block, without verifying them.
+pub(super) fn headers(block: &[u8]) -> impl Iterator<Item = Header> {
+    let header_at = |offset: usize| {
+        let &[.., low, high, kind] = block.get(offset..)?.first_chunk::<HEADER>()?;
+        Some(Header {
+            offset,
+            length: u16::from_le_bytes([low, high]).into(),
+            kind,
+        })
+    };
+    std::iter::successors(header_at(0), move |last| {
+        header_at(last.offset + HEADER + last.length)
+    })
+}
+
+pub(super) const BLOCK: usize = 32 << 10;
+pub(super) const HEADER: usize = 7;
+pub(super) const UNKNOWN_TYPE: u8 = 0x7f;
 
 #[cfg(test)]
 mod tests {
