@@ -4,6 +4,8 @@
 use bytes::Bytes;
 
 use crate::step_cluster::five;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
 use protocol::coordinator::OperationError;
 use protocol::messages::{Again, Kept, PeerReply, PeerRequest, Refusal, Replicate};
 use protocol::repair::hints::HintConfig;
@@ -193,6 +195,26 @@ fn a_stand_in_refuses_hints_over_its_limits_and_accepts_them_again_after_deliver
         let written = cluster.write_at(stand_in, command(9, Action::Put(Bytes::new())), true);
         assert!(written.is_ok());
     }
+}
+
+#[test]
+fn overwritten_values_take_no_space_for_hints() {
+    let mut cluster = five(HintConfig {
+        bytes: 100_000,
+        ..HintConfig::default()
+    });
+    let [first, _, third, stand_in, _] = cluster.nodes();
+    cluster.cut(third);
+    for sequence in 1..=100 {
+        let value = Update::Assign(vec![7; 10_000].into());
+        let changes = cluster.write(first, sequence, Action::one(Leaf::Register, value));
+        let reply = cluster.ask(first, stand_in, PeerRequest::Keep(Kept::Changes(changes)));
+        assert_eq!(reply, Some(PeerReply::Acked), "write {sequence}");
+    }
+    cluster.advance(3);
+    let counted = cluster.manager(stand_in).hints().total();
+    cluster.restart(stand_in);
+    assert_eq!(counted, cluster.manager(stand_in).hints().total());
 }
 
 #[test]

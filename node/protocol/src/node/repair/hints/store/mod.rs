@@ -81,7 +81,12 @@ impl StoreSize {
 
     fn add(&mut self, table: Option<Table>, key: &[u8], value: &[u8]) {
         self.events += u64::from(table == Some(Table::Dotlog));
-        self.bytes += u64::try_from(key.len() + value.len()).unwrap_or(u64::MAX);
+        self.bytes += bytes_of(key, value);
+    }
+
+    fn subtract(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        self.events = self.events.saturating_sub((table == Table::Dotlog).into());
+        self.bytes = self.bytes.saturating_sub(bytes_of(key, value));
     }
 }
 
@@ -108,7 +113,9 @@ impl HintStore {
     /// Stages the head entry and the first checkpoint of a new hint store.
     pub(super) fn create(&mut self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
         let since = self.size.since_ms.to_be_bytes().to_vec();
-        stage.put(Table::Hints, key_of(self.vnode.id(), None, &[]), since);
+        let head = key_of(self.vnode.id(), None, &[]);
+        self.size.add(None, &head, &since);
+        stage.put(Table::Hints, head, since);
         self.change(stage, |vnode, stage| {
             vnode.checkpoint(stage);
             Ok(())
@@ -146,17 +153,26 @@ impl HintStore {
             let done = change(&mut self.vnode, &mut own)?;
             (done, own.into_changes())
         };
+        // The old entries are read before anything is staged, because a read can fail.
+        let mut size = self.size;
+        for (table, key, _) in changes.iter() {
+            let at = key_of(id, Some(table), key);
+            if let Some(replaced) = stage.get(Table::Hints, &at)? {
+                size.subtract(table, &at, &replaced);
+            }
+        }
         for (table, key, value) in changes.iter() {
             debug_assert_ne!(table, Table::Hints, "a hint store has no hints of its own");
             let at = key_of(id, Some(table), key);
             match value {
                 Some(value) => {
-                    self.size.add(Some(table), &at, value);
+                    size.add(Some(table), &at, value);
                     stage.put(Table::Hints, at, value.to_vec());
                 }
                 None => stage.delete(Table::Hints, at),
             }
         }
+        self.size = size;
         Ok(done)
     }
 
@@ -170,6 +186,10 @@ impl HintStore {
         let own = OwnTables { id, under: stage };
         read(&self.vnode, &Stage::new(&own))
     }
+}
+
+fn bytes_of(key: &[u8], value: &[u8]) -> u64 {
+    u64::try_from(key.len() + value.len()).unwrap_or(u64::MAX)
 }
 
 /// Lists the hint stores on disk, with an error if the list may be incomplete. An unreadable entry
