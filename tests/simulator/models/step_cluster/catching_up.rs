@@ -98,6 +98,21 @@ fn after_a_power_failure_a_node_stops_waiting_for_an_unreachable_owner() {
 }
 
 #[test]
+fn a_failed_batch_does_not_repeat_the_catch_up_after_a_power_failure() {
+    let (mut cluster, [restarted, silent, _]) = with_unshared_write();
+    cluster.freeze(silent);
+    cluster.lose_power(restarted);
+    cluster.fail_batch(restarted);
+    assert!(is_catching_up(&cluster, restarted));
+    cluster.heal();
+    cluster.advance(15);
+    assert!(!is_catching_up(&cluster, restarted));
+    cluster.freeze(silent);
+    cluster.fail_batch(restarted);
+    assert!(!is_catching_up(&cluster, restarted));
+}
+
+#[test]
 fn the_vnodes_of_a_new_n_count_for_reads_at_once_although_an_owner_is_silent() {
     let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
     cluster.advance(5);

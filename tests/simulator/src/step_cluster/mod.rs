@@ -375,6 +375,13 @@ impl StepCluster {
         self.set_topology(id);
     }
 
+    /// Restarts the vnodes of a node from its store, as after a batch that could not be written.
+    pub fn fail_batch(&mut self, id: NodeId) {
+        let node = self.node_mut(id);
+        node.manager.handle_failure(Refusal::DiskFull, &node.engine);
+        self.handle(id, Input::Tick);
+    }
+
     /// Sets how much free space a node's disk has.
     pub fn set_room(&mut self, id: NodeId, room: Room) {
         let node = self.node_mut(id);
@@ -385,6 +392,11 @@ impl StepCluster {
     /// Tells a running node how many bytes of its disk are free. Its [`Room`] does not change.
     pub fn set_free_bytes(&mut self, id: NodeId, bytes: u64) {
         self.node_mut(id).manager.handle_free(bytes);
+    }
+
+    /// Tells a running node whether reads and catch-ups may still fetch rows into its reserve.
+    pub fn set_room_for_reads(&mut self, id: NodeId, has_room: bool) {
+        self.node_mut(id).manager.set_room_for_reads(has_room);
     }
 
     /// Tells a running node whether its store is behind with compactions.

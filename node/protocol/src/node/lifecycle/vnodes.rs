@@ -364,8 +364,12 @@ impl Vnodes {
     /// slot as damaged or unreadable and returns `None`.
     fn start(&mut self, id: VnodeId, now: Time, source: &dyn Source) -> Option<Vnode> {
         let before = self.slots.take(id);
-        let is_catching_up = before.as_deref().is_some_and(Vnode::is_catching_up);
-        let loaded = self.load(id, self.may_lack_writes || is_catching_up, source);
+        // A finished catch-up stays finished. If its last batches were lost, so was the deletion of
+        // the stored marker.
+        let may_lack_writes = before
+            .as_deref()
+            .map_or(self.may_lack_writes, Vnode::is_catching_up);
+        let loaded = self.load(id, may_lack_writes, source);
         match loaded {
             Ok(loaded) => loaded.map(|mut vnode| {
                 if let Some(before) = before {
