@@ -22,6 +22,7 @@ pub struct Query<T> {
     pr: Option<u8>,
     is_local: bool,
     is_monotonic: bool,
+    precedes_removal: bool,
     may_take_slices: bool,
     node: Option<NodeId>,
     timeout: Option<Duration>,
@@ -55,6 +56,7 @@ impl<T> Query<T> {
             pr: None,
             is_local: false,
             is_monotonic: false,
+            precedes_removal: false,
             may_take_slices: false,
             node: None,
             timeout: None,
@@ -121,6 +123,14 @@ impl<T> Query<T> {
         self
     }
 
+    /// Says that a removal depends on this read. An owner with a full disk may then fetch the key
+    /// into the space that it keeps for deletes. Nodes before 0.6.0 refuse such a read with
+    /// [`BadRequest`](crate::ErrorKind::BadRequest).
+    pub fn before_removal(mut self) -> Self {
+        self.precedes_removal = true;
+        self
+    }
+
     /// Reads only the replica of the node that is asked. This is for tests and inspection, together
     /// with [`on_node`](Query::on_node).
     pub fn local(mut self) -> Self {
@@ -155,6 +165,7 @@ impl<T: 'static> IntoFuture for Query<T> {
                 pr,
                 is_local,
                 is_monotonic,
+                precedes_removal,
                 may_take_slices,
                 node,
                 timeout,
@@ -182,6 +193,7 @@ impl<T: 'static> IntoFuture for Query<T> {
                 pr,
                 monotonic: is_monotonic,
                 scope: target.scope,
+                precedes_removal,
             };
 
             let (node, response) = if may_take_slices {

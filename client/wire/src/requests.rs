@@ -217,7 +217,7 @@ impl Request {
 }
 
 /// Reads a key, or a part of it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ReadRequest {
     /// The bucket's name.
     pub bucket: String,
@@ -244,8 +244,41 @@ pub struct ReadRequest {
     #[serde(default)]
     pub monotonic: bool,
     /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
-    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    #[serde(default)]
     pub scope: Scope,
+    /// Whether a removal depends on this read. An owner with a full disk may then fetch the key
+    /// into the space that is kept for deletes. Older nodes refuse this field.
+    #[serde(default)]
+    pub precedes_removal: bool,
+}
+
+/// Omits empty trailing fields, which older nodes would reject.
+impl Serialize for ReadRequest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.precedes_removal {
+            true => 12,
+            false if self.scope.is_local() => 10,
+            false => 11,
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.bucket)?;
+        fields.serialize_element(&self.key)?;
+        fields.serialize_element(&self.path)?;
+        fields.serialize_element(&self.kind)?;
+        fields.serialize_element(&self.part)?;
+        fields.serialize_element(&self.r)?;
+        fields.serialize_element(&self.local)?;
+        fields.serialize_element(&self.timeout_ms)?;
+        fields.serialize_element(&self.pr)?;
+        fields.serialize_element(&self.monotonic)?;
+        if length > 10 {
+            fields.serialize_element(&self.scope)?;
+        }
+        if length > 11 {
+            fields.serialize_element(&self.precedes_removal)?;
+        }
+        fields.end()
+    }
 }
 
 /// The part of a key or field to read.

@@ -56,6 +56,7 @@ async fn a_truncated_or_too_long_request_is_answered_with_an_error() -> anyhow::
         pr: None,
         monotonic: false,
         scope: starling::Scope::Local,
+        precedes_removal: false,
     }))?;
     let longer = [&whole[..], b"!"].concat();
     let cut = (0..whole.len()).map(|length| whole[..length].to_vec());

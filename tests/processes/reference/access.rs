@@ -471,6 +471,7 @@ fn reads() -> [Request; 7] {
         pr: None,
         monotonic: false,
         scope: starling::Scope::Local,
+        precedes_removal: false,
     };
     let page = Page {
         limit: 1,

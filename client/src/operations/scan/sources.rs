@@ -181,6 +181,7 @@ fn page_request(target: &KeyTarget, kind: Kind, part: fn(Page) -> Part) -> PageR
             pr: None,
             monotonic: false,
             scope,
+            precedes_removal: false,
         })
     })
 }

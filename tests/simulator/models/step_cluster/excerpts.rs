@@ -79,6 +79,7 @@ impl Map {
             pr: None,
             monotonic,
             scope: Scope::Local,
+            precedes_removal: false,
         });
         match self.cluster.request(NodeId(at), &request) {
             Response::Read(read) => read,

@@ -119,6 +119,7 @@ fn get(number: u64) -> ReadRequest {
         pr: None,
         monotonic: false,
         scope: Scope::Local,
+        precedes_removal: false,
     }
 }
 

@@ -51,6 +51,7 @@ impl Simulation {
                 pr: None,
                 monotonic: asked.is_monotonic,
                 scope: asked.scope,
+                precedes_removal: false,
             })
         } else {
             SessionWork::Write(WriteRequest {

@@ -136,6 +136,7 @@ impl Simulation {
                     pr: None,
                     monotonic: false,
                     scope: Scope::Local,
+                    precedes_removal: false,
                 });
             }
         };

@@ -246,6 +246,7 @@ impl Simulation {
                 pr: None,
                 monotonic: false,
                 scope: Scope::Local,
+                precedes_removal: false,
             };
             (vec![self.owner_of_document(key)], Request::Read(read))
         } else {

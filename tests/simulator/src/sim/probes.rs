@@ -95,6 +95,7 @@ impl Probe {
                 pr: None,
                 monotonic: false,
                 scope: Scope::Local,
+                precedes_removal: false,
             }),
             Wish::Write => {
                 let put = Mutation::Put(vec![1].into());

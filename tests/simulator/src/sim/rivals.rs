@@ -71,6 +71,7 @@ impl SharedKey {
             pr: None,
             monotonic: false,
             scope: Scope::Local,
+            precedes_removal: false,
         })
     }
 }

@@ -178,6 +178,7 @@ pub(crate) fn whole_read(bucket: &str, subject: &TestKey) -> ReadRequest {
         pr: None,
         monotonic: false,
         scope: Scope::Local,
+        precedes_removal: false,
     }
 }
 

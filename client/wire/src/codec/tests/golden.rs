@@ -30,6 +30,7 @@ fn read_request() -> Request {
         pr: Some(1),
         monotonic: true,
         scope: crate::Scope::Local,
+        precedes_removal: false,
     })
 }
 

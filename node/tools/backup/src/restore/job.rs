@@ -143,6 +143,7 @@ impl Job<'_> {
                 pr: None,
                 monotonic: false,
                 scope: Scope::Local,
+                precedes_removal: false,
             })
         })
         .await

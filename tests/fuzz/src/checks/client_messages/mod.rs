@@ -208,6 +208,7 @@ pub(super) fn read(kind: Kind, part: Part) -> ReadRequest {
         pr: None,
         monotonic: false,
         scope: wire::Scope::Local,
+        precedes_removal: false,
     }
 }
 

@@ -209,6 +209,7 @@ impl Simulation {
                 pr: None,
                 monotonic: false,
                 scope: Scope::Local,
+                precedes_removal: false,
             });
         }
         let mut edits = current.wish.edits.clone();

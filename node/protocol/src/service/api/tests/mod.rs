@@ -132,6 +132,7 @@ pub(crate) fn read(bucket: &str, kind: Kind) -> ReadRequest {
         pr: None,
         monotonic: false,
         scope: wire::Scope::Local,
+        precedes_removal: false,
     }
 }
 
