@@ -29,6 +29,11 @@ pub enum Problem {
     DiskFull,
     /// Writes that grow the store are refused.
     DiskNearlyFull,
+    /// The disk is full or nearly full, which may keep vnodes from catching up.
+    FullWhileCatchingUp {
+        /// The disk is only nearly full.
+        takes_deletes: bool,
+    },
     /// The node does not know which layout to read from.
     AwaitingLayout,
     /// The node has no role, so it gets no data.
@@ -96,8 +101,11 @@ impl Problem {
             Self::CertificateExpired { .. } => "certificate_expired",
             Self::NoCluster | Self::Unformed(_) => "no_cluster",
             Self::StoreFailed(_) => "store_failed",
-            Self::DiskFull => "disk_full",
-            Self::DiskNearlyFull => "disk_nearly_full",
+            Self::DiskNearlyFull
+            | Self::FullWhileCatchingUp {
+                takes_deletes: true,
+            } => "disk_nearly_full",
+            Self::DiskFull | Self::FullWhileCatchingUp { .. } => "disk_full",
             Self::AwaitingLayout => codes::AWAITING_LAYOUT,
             Self::Guest => codes::GUEST,
             Self::Left => codes::LEFT,
@@ -136,6 +144,7 @@ impl Problem {
             Self::DiskNearlyFull => "the disk is nearly full: writes that grow the store are \
                                      refused until there is space, but reads and deletes still work"
                 .to_owned(),
+            Self::FullWhileCatchingUp { takes_deletes } => full_while_catching_up(*takes_deletes),
             Self::AwaitingLayout => {
                 "this node started with an empty disk during a ring change; it stores writes, and \
                  clients use the other owners"
@@ -226,6 +235,10 @@ impl Problem {
             Self::DiskFull | Self::DiskNearlyFull => {
                 "free up space on its disk; it then accepts writes again automatically"
             }
+            Self::FullWhileCatchingUp { .. } => {
+                "free up space on its disk, or restart it with a smaller storage.reserve; until \
+                 then, keep all other nodes running"
+            }
             Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
             Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
             Self::Guest => "give it a share with `starling ring join NODE --apply`",
@@ -280,6 +293,7 @@ impl Problem {
             | Self::StoreFailed(_)
             | Self::DiskFull
             | Self::DiskNearlyFull
+            | Self::FullWhileCatchingUp { .. }
             | Self::Guest
             | Self::Left
             | Self::Removed
@@ -331,6 +345,22 @@ fn some_of(names: &[String]) -> String {
         }
         _ => names.join(", "),
     }
+}
+
+fn full_while_catching_up(takes_deletes: bool) -> String {
+    let (state, refused, possible) = match takes_deletes {
+        true => (
+            "nearly full",
+            "writes that grow the store",
+            "reads and deletes",
+        ),
+        false => ("full", "all writes", "reads"),
+    };
+    format!(
+        "the disk is {state}, and may lack the space to catch up: {refused} are refused; where \
+         too few other owners have caught up, {possible} need an answer from every owner, and \
+         strong keys, finds, watches and backups fail"
+    )
 }
 
 fn long_event_log(owner: &str, percent: u64, cut_vnodes: u64) -> String {

@@ -104,6 +104,9 @@ impl Readiness {
         let failure = statistics.failure.clone().map(Problem::StoreFailed);
         let disk = match statistics.room {
             Room::Ample => None,
+            Room::Scarce | Room::Spent if catching_up > 0 => Some(Problem::FullWhileCatchingUp {
+                takes_deletes: statistics.room.takes_writes(),
+            }),
             Room::Scarce => Some(Problem::DiskNearlyFull),
             Room::Spent => Some(Problem::DiskFull),
         };
@@ -170,6 +173,7 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
         | Problem::LongEventLog { .. }
         | Problem::RenewalRefused(_)
         | Problem::CertificateEnds { .. } => true,
+        Problem::FullWhileCatchingUp { takes_deletes } => *takes_deletes,
         Problem::CatchingUp { .. } | Problem::Damaged(_) => are_few_unusable,
         Problem::Stopping
         | Problem::Duplicate

@@ -78,9 +78,12 @@ fn all_problems_are_listed_most_severe_first() {
     };
     let failed = Problem::StoreFailed("a file cannot be opened".to_owned());
     let catching_up = Problem::CatchingUp { vnodes: 1, all: 10 };
+    let full = Problem::FullWhileCatchingUp {
+        takes_deletes: false,
+    };
     assert_eq!(
         Readiness::of(state, &statistics).problems,
-        [Problem::Duplicate, failed, Problem::DiskFull, catching_up]
+        [Problem::Duplicate, failed, full, catching_up]
     );
     statistics.failure = None;
     statistics.room = Room::Ample;
@@ -89,6 +92,26 @@ fn all_problems_are_listed_most_severe_first() {
         shown.starts_with("ready: 10 vnodes, 1 of them catching up\n"),
         "{shown}"
     );
+}
+
+#[test]
+fn a_full_node_promises_reads_only_after_it_has_caught_up() {
+    for (room, code) in [
+        (Room::Scarce, "disk_nearly_full"),
+        (Room::Spent, "disk_full"),
+    ] {
+        for catching_up in [0, 1] {
+            let statistics = Statistics {
+                vnodes: 10,
+                catching_up,
+                room,
+                ..Statistics::default()
+            };
+            let disk = &Readiness::of(SERVING, &statistics).problems[0];
+            assert_eq!(disk.code(), code);
+            assert_eq!(disk.to_string().contains("still work"), catching_up == 0);
+        }
+    }
 }
 
 #[test]
