@@ -128,11 +128,11 @@ impl RoomGauge {
         self.room.takes_writes() && free >= log_bytes.saturating_add(Self::LEAST / 4)
     }
 
-    /// Whether reads may still pull rows from peers. Of the space between the reserve and the point
-    /// where all writes stop, reads may use the upper half. The lower half is kept for deletes.
+    /// Whether reads may still pull rows from peers. The last eighth of the reserve above the point
+    /// where all writes stop is kept for deletes.
     #[must_use]
     pub fn has_room_for_reads(&self, free: u64) -> bool {
-        free >= self.reserve / 8 * 5
+        free >= self.reserve / 8 * 3
     }
 
     /// The result of the last measurement.

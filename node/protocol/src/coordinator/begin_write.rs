@@ -70,8 +70,10 @@ impl Coordinator {
             false => usual.min(out.pace.hedge_delay()),
         };
         let ask_all_at = now.after(patience);
+        let catch_up = self.full_disks.catch_up(now, &owners);
         let clock_query =
-            ClockQuery::begin(now, ticket, operation, owners, reachable, ask_all_at, out);
+            ClockQuery::begin(now, ticket, operation, owners, reachable, ask_all_at, out)
+                .with_catch_up(catch_up);
         InFlight::ClockQuery(Box::new(clock_query))
     }
 
@@ -109,6 +111,7 @@ impl Coordinator {
         let routes = Routes {
             here: self.node,
             relays,
+            full: self.full_disks.at(now),
             owners,
             reachable,
             stand_ins: ring.map_or_else(Vec::new, |ring| {

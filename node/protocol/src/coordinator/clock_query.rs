@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use crate::base::command::{QuorumClocks, Rejected};
 use crate::base::keys::bucket_of;
 use crate::base::messages::{ReadRows, RowsRead, Selection};
+use crate::coordinator::full_disks::RequestCatchUp;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, WriteOperation};
@@ -53,6 +54,8 @@ pub(crate) struct ClockQuery {
     /// When to ask all remaining owners. `None` afterwards.
     ask_all_at: Option<Time>,
     replies: BTreeMap<NodeId, RowsRead>,
+    /// `None` unless an owner has a full disk.
+    catch_up: Option<Box<RequestCatchUp>>,
     /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
     /// answered.
     pulls: Option<Vec<NodeId>>,
@@ -120,6 +123,7 @@ impl ClockQuery {
             outstanding: NodeSet::default(),
             ask_all_at: Some(ask_all_at),
             replies: BTreeMap::new(),
+            catch_up: None,
             pulls: None,
             unrelated: DotSet::default(),
             failed: (possible < required).then_some(OperationError::Unavailable {
@@ -131,6 +135,10 @@ impl ClockQuery {
             clock_query.ask_quorum(now, out);
         }
         clock_query
+    }
+
+    pub(super) fn with_catch_up(self, catch_up: Option<Box<RequestCatchUp>>) -> Self {
+        Self { catch_up, ..self }
     }
 
     fn ask_quorum(&mut self, now: Time, out: &mut Outbox) {
@@ -150,8 +158,11 @@ impl ClockQuery {
 
     fn ask_all(&mut self, now: Time, out: &mut Outbox) {
         self.ask_all_at = None;
+        let catch_up = self.catch_up.as_deref();
+        let needs_all =
+            !self.sought.is_empty() || catch_up.is_some_and(RequestCatchUp::needs_all_owners);
         for owner in self.reachable.clone() {
-            if !self.sought.is_empty() || self.is_in_scope(owner) {
+            if needs_all || self.is_in_scope(owner) {
                 self.ask(now, owner, out);
             }
         }
@@ -197,6 +208,9 @@ impl ClockQuery {
             Ok(reply) => {
                 self.sought = self.sought.difference(reply.clock.dots());
                 self.replies.insert(from, reply);
+                if let Some(catch_up) = &mut self.catch_up {
+                    catch_up.update(&mut self.replies);
+                }
             }
             // Without the local clock, the coordinator cannot tell which events to pull.
             Err(error) if from == self.here => return self.fail(error),

@@ -18,6 +18,7 @@ mod clock_query;
 mod clocks_first;
 mod conditions;
 mod config;
+mod full_disks;
 mod in_flight;
 mod inspect;
 mod join;
@@ -54,6 +55,7 @@ use admission::Admission;
 use clocks_first::ClocksFirst;
 use common::quorum::Quorum;
 use common::time::{Moment, Time};
+use full_disks::FullDisks;
 use in_flight::InFlight;
 use inspect::Inspect;
 use outbox::Outbox;
@@ -89,6 +91,7 @@ pub struct Coordinator {
     last_before_ring: u64,
     last_begun: u64,
     peers: Reachability,
+    full_disks: FullDisks,
     admission: Admission,
     in_flight: BTreeMap<u64, InFlight>,
     /// Each operation's next timeout, by ticket. `timeouts` has the same entries by time.
@@ -112,6 +115,7 @@ impl Coordinator {
             last_before_ring: 0,
             last_begun: 0,
             peers: Reachability::default(),
+            full_disks: FullDisks::default(),
             admission: Admission::default(),
             in_flight: BTreeMap::new(),
             timeout_of: FxHashMap::default(),
@@ -366,6 +370,7 @@ impl Coordinator {
             self.peers.sort_owners(here, vnode, all, rank)
         });
         let parts = ReadParts {
+            catch_up: self.full_disks.catch_up(now, &owners),
             live: owners,
             reachable,
             session,
@@ -409,6 +414,9 @@ impl Coordinator {
                 self.polls.finish(ticket, result, &mut self.outbox);
             }
             Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
+            Output::DiskSpace { node, is_full } => {
+                self.full_disks.handle_report(now.time, node, is_full);
+            }
             Output::Archives { vnode, archives } => self.outbox.set_archive(vnode, archives.used()),
             // The server handles these outputs itself.
             Output::Answer { .. }

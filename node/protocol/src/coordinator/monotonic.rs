@@ -21,7 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::base::messages::{Again, Need, PeerRequest, RowsRead};
+use crate::base::messages::{Again, PeerRequest, RowsRead};
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
 use crate::mutants::mutant;
@@ -227,7 +227,7 @@ impl Confirmation {
         }
         let vnode = self.operation.vnode;
         let dots = self.seen.clone();
-        let need = Need::of_read(&self.operation.selection).filter(|_| out.has_narrow_pulls);
+        let need = self.operation.need().filter(|_| out.has_narrow_pulls);
         if is_here {
             let again = Again {
                 vnode,

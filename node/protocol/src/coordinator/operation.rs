@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use crate::base::excerpts::Unread;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{
-    Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
+    Need, Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
 };
 use crate::vnode::core::{Command, Rejected};
 use common::quorum::Quorum;
@@ -139,6 +139,8 @@ pub struct ReadOperation {
     /// For a monotonic read: how durably `r` owners must hold the answer before the client is
     /// answered. `r` is a majority in that case.
     pub monotonic: Option<Durability>,
+    /// A removal depends on this read, so full owners may use the space that is kept for deletes.
+    pub precedes_removal: bool,
     /// The time until which the client waits.
     pub deadline: Time,
 }
@@ -160,6 +162,7 @@ impl ReadOperation {
             repair: None,
             session: None,
             monotonic: None,
+            precedes_removal: false,
             deadline,
         }
     }
@@ -171,6 +174,13 @@ impl ReadOperation {
             && self.scope == Some(Scope::Local)
             && self.session.is_none()
             && self.monotonic.is_none()
+    }
+
+    /// Returns the rows that an owner with a full disk may pull for this read.
+    pub(super) fn need(&self) -> Option<Box<Need>> {
+        let mut need = Need::of_read(&self.selection)?;
+        need.is_removal = self.precedes_removal;
+        Some(need)
     }
 
     /// Builds the request for an owner, which omits values longer than `bodies_up_to`. `None`

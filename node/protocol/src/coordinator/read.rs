@@ -21,6 +21,7 @@ use super::abridged;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{ReadRows, RowsRead};
 use crate::coordinator::answer::answer;
+use crate::coordinator::full_disks::RequestCatchUp;
 use crate::coordinator::monotonic::Unconfirmed;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
@@ -41,7 +42,7 @@ pub(crate) struct Read {
     live: LiveOwners,
     /// The owners that may be asked, best first.
     owners: Vec<NodeId>,
-    /// The owners outside of the scope, which are asked only for a session's missing events.
+    /// The owners outside of the scope, which are asked only for events that the others lack.
     beyond: Vec<NodeId>,
     /// How many of the `owners` have been asked.
     asked: usize,
@@ -71,6 +72,8 @@ pub(crate) struct Read {
     /// The reachable owners of all live layouts, which confirm the answer of a monotonic read.
     /// `None` for other reads.
     confirmed_by: Option<Vec<NodeId>>,
+    /// `None` unless an owner has a full disk.
+    catch_up: Option<Box<RequestCatchUp>>,
     /// Set while unconfirmed versions hold back the answer.
     version_check: Option<Box<VersionCheck>>,
     refused: Option<OperationError>,
@@ -84,6 +87,7 @@ pub(crate) struct ReadParts {
     pub(crate) reachable: Vec<NodeId>,
     pub(crate) session: Option<MissingEvents>,
     pub(crate) confirmed_by: Option<Vec<NodeId>>,
+    pub(crate) catch_up: Option<Box<RequestCatchUp>>,
     /// The longest value, in bytes, that owners other than the first send.
     pub(crate) bodies_up_to: u32,
 }
@@ -110,6 +114,7 @@ impl Read {
             reachable: mut owners,
             session,
             confirmed_by,
+            catch_up,
             bodies_up_to,
         } = parts;
         // The local replica needs no round trip. The sort is stable, so the other owners
@@ -157,6 +162,7 @@ impl Read {
             wants_all_values: false,
             asked_for_values: BTreeSet::new(),
             confirmed_by,
+            catch_up,
             version_check: None,
             refused,
             timed_out: false,
@@ -203,9 +209,16 @@ impl Read {
                 self.ask_next();
             }
         }
+        if let Some(catch_up) = &mut self.catch_up {
+            catch_up.update(&mut self.replies);
+        }
         let r = Quorum::Read(self.operation.r);
         self.counted = self.live.count(r, |node| self.has_counted(node));
         if self.counted < self.operation.r {
+            if self.outstanding.is_empty() && self.needs_all_owners() {
+                self.owners.append(&mut self.beyond);
+                (self.asked..self.owners.len()).for_each(|_| self.ask_next());
+            }
             return;
         }
         if self.has_session_events() {
@@ -350,6 +363,7 @@ impl Read {
         replies.retain(|node, _| !owners.contains(node));
         if counted >= self.operation.r
             && self.session.is_none()
+            && !self.needs_all_owners()
             && large_values::missing_values(&replies).is_empty()
         {
             (self.replies, self.counted) = (replies, counted);
@@ -525,6 +539,11 @@ impl Read {
             )
         });
         self.owners.append(&mut left);
+    }
+
+    fn needs_all_owners(&self) -> bool {
+        let catch_up = self.catch_up.as_deref();
+        catch_up.is_some_and(RequestCatchUp::needs_all_owners)
     }
 
     fn has_counted(&self, owner: NodeId) -> bool {

@@ -1,6 +1,7 @@
 //! The possible destinations of a write, and the checks that a quorum is within reach.
 
 use crate::base::command::Target;
+use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::{OperationError, Tally, WriteOperation};
 use crate::vnode::core::{Action, Sending};
@@ -17,6 +18,8 @@ pub(crate) struct Routes<'a> {
     pub(crate) reachable: &'a [NodeId],
     /// The other reachable nodes that may stand in for owners, best first. Empty in a strict write.
     pub(crate) stand_ins: Vec<NodeId>,
+    /// The nodes that refuse writes which add data.
+    pub(super) full: NodeSet,
     /// `None` if there is only one region.
     pub(crate) relays: Option<Box<Relays>>,
 }
@@ -72,6 +75,23 @@ pub(crate) fn unavailable(
         stand_ins,
         required: operation.w,
     })
+}
+
+/// Returns true if the write adds data, and cannot reach its quorum without the `full` nodes.
+pub(super) fn lacks_space(
+    operation: &WriteOperation,
+    tally: &Tally,
+    stand_ins: &[NodeId],
+    stands_in: bool,
+    full: &NodeSet,
+) -> bool {
+    if full.is_empty() || !operation.command.grows() {
+        return false;
+    }
+    let mut tally = tally.clone();
+    full.iter().for_each(|node| tally.fail(node));
+    let with_space = stand_ins.iter().filter(|&&node| !full.contains(node));
+    unavailable(operation, &tally, with_space.count(), stands_in).is_some()
 }
 
 /// Converts a number of nodes to the type of quorums, saturating.

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::base::keys::RowKey;
-use crate::base::messages::{Again, KeyedRow, Need, PeerRequest, RowsRead, Selection};
+use crate::base::messages::{Again, KeyedRow, PeerRequest, RowsRead, Selection};
 use crate::coordinator::ReadOperation;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read_repair::dots;
@@ -90,7 +90,7 @@ impl VersionCheck {
         let (here, vnode) = (out.node(), operation.vnode);
         let mut pulls = 0;
         for (holder, dots) in unconfirmed {
-            let need = Need::of_read(&operation.selection).filter(|_| out.has_narrow_pulls);
+            let need = operation.need().filter(|_| out.has_narrow_pulls);
             if holder == here {
                 let others = replies.keys().copied().filter(|&node| node != here);
                 let others: Vec<NodeId> = others.collect();

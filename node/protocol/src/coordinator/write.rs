@@ -13,7 +13,7 @@ use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::{
-    Routes, changes_bounded_counter, count, dots_of, needs_owner, unavailable,
+    Routes, changes_bounded_counter, count, dots_of, lacks_space, needs_owner, unavailable,
 };
 use crate::coordinator::session::{CatchUp, MissingEvents};
 use crate::coordinator::stand_ins::StandIns;
@@ -89,6 +89,7 @@ impl Write {
             owners,
             reachable,
             mut stand_ins,
+            mut full,
             relays,
         } = routes;
         let stands_in = !owners.read().contains(here);
@@ -116,6 +117,11 @@ impl Write {
             tally.fail(node);
         }
         let mut failed = unavailable(&operation, &tally, stand_ins.len(), stands_in);
+        // The vnode refuses such a write only after its search for earlier attempts, and knows its
+        // own disk better.
+        full.remove(here);
+        operation.command.lacks_space =
+            lacks_space(&operation, &tally, &stand_ins, stands_in, &full);
         let missing = MissingEvents::new(now, operation.session.as_ref(), &owners, out);
         if stands_in && missing.is_some() {
             failed = failed.or(Some(OperationError::SessionBehind));

@@ -35,6 +35,7 @@ impl<C: Client, P> Server<C, P> {
             | Output::Held { .. }
             | Output::Decided { .. }
             | Output::Polled { .. }
+            | Output::DiskSpace { .. }
             | Output::Behind { .. } => self.coordinator.handle_output(now, output),
             Output::Found { ticket, result } => self.finish_find(now.time, ticket, result),
             Output::PhaseDone(phase) => {

@@ -105,7 +105,7 @@ impl Outlets {
             Output::Answer { call, .. } => of(*call),
             Output::Call { .. } => Some(shard),
             Output::PhaseDone(_) => Some(0),
-            Output::Behind { .. } | Output::Archives { .. } => None,
+            Output::Behind { .. } | Output::DiskSpace { .. } | Output::Archives { .. } => None,
         }
     }
 }

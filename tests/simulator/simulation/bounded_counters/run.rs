@@ -301,6 +301,7 @@ impl CounterRun {
                 | Output::Polled { .. }
                 | Output::Found { .. }
                 | Output::Behind { .. }
+                | Output::DiskSpace { .. }
                 | Output::Archives { .. }
                 | Output::PhaseDone(_) => {}
             }

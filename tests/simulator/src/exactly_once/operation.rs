@@ -54,6 +54,7 @@ impl RetriedOperation {
             read_back: None,
             keeps_results: false,
             can_hear: false,
+            lacks_space: false,
             heard: None,
             finished: None,
             queued_ms: 0,

@@ -140,7 +140,7 @@ impl VnodeManagers {
         for manager in &mut self.shards {
             manager.handle_free(free_bytes);
             manager.set_room(gauge.room());
-            manager.set_room_for_reads(gauge.has_room_for_reads(free_bytes));
+            manager.set_room_for_reads(gauge.has_room_for_reads(manager.free_for_reads()));
         }
     }
 

@@ -218,7 +218,10 @@ fn is_for_server(output: &Output) -> bool {
         | Output::Polled { ticket, .. }
         | Output::Found { ticket, .. }
         | Output::Answer { call: ticket, .. } => ticket >= FIRST_TICKET,
-        Output::Call { .. } | Output::Behind { .. } | Output::Archives { .. } => true,
+        Output::Call { .. }
+        | Output::Behind { .. }
+        | Output::DiskSpace { .. }
+        | Output::Archives { .. } => true,
         Output::PhaseDone(_) => false,
     }
 }

@@ -44,6 +44,8 @@ pub struct Command {
     pub keeps_results: bool,
     /// Whether the quorum includes other owners, so that the vnode can ask for a clock query.
     pub can_hear: bool,
+    /// Whether other owners with full disks would keep new data from reaching the quorum.
+    pub lacks_space: bool,
     /// The result of the coordinator's clock query. `None` if there was no query.
     pub heard: Option<Box<QuorumClocks>>,
     /// The client's finished operations. `None` unless the client will also report on this write.
@@ -209,6 +211,7 @@ impl Command {
             read_back: None,
             keeps_results: false,
             can_hear: false,
+            lacks_space: false,
             heard: None,
             finished: None,
         }

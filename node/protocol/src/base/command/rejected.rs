@@ -49,6 +49,8 @@ pub enum Rejected {
     NotOfKind,
     /// There is too little free disk space: see [`Room`](crate::base::disk_space::Room).
     DiskFull,
+    /// Too many other owners have a full disk for the write to reach its quorum.
+    OwnersFull,
     /// This node holds too few rights of a bounded counter to spend that much now.
     Insufficient {
         /// The amount to spend.

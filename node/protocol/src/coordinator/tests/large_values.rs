@@ -37,6 +37,7 @@ fn begun() -> Read {
         ask_next_after: Duration::from_millis(50),
     };
     let parts = ReadParts {
+        catch_up: None,
         live: LiveOwners::of(&ring(), vnode()).unwrap(),
         reachable: vec![FIRST, SECOND, THIRD],
         session: None,

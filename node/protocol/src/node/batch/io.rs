@@ -272,6 +272,9 @@ pub enum Output {
         peer: NodeId,
         vnodes: BTreeSet<VnodeId>,
     },
+    /// Whether the disk of this node or of a peer refuses writes that add data. Repeated with each
+    /// comparison of clocks for as long as the disk is full.
+    DiskSpace { node: NodeId, is_full: bool },
     /// A vnode's archives have changed, and the coordinator and the API must be updated.
     Archives {
         vnode: VnodeId,

@@ -28,7 +28,7 @@ use crate::node::lifecycle::slots::Unreadable;
 use crate::node::lifecycle::topology::Topology;
 use crate::node::shards::Shard;
 use crate::vnode::core::{Conditions, Limits, Vnode, VnodeSetup};
-use crate::vnode::owners::CatchUp;
+use crate::vnode::owners::{CatchUp, PeerView};
 use common::time::Time;
 use crdt::Clock;
 use ring::{NodeId, ReplicaCount, VnodeId};
@@ -42,6 +42,8 @@ pub(crate) struct Vnodes {
     pub(crate) conditions: Conditions,
     /// When the vnodes could last store new values, which a full disk prevents.
     pub(crate) grew_at: Time,
+    /// The bytes that were pulled into the disk's reserve since there was last ample space.
+    pub(crate) fetched_bytes: u64,
     dropped: DroppedBuckets,
     /// The last shutdown may have lost acknowledged writes: the machine crashed.
     may_lack_writes: bool,
@@ -81,6 +83,7 @@ impl Vnodes {
             topology: Topology::new(node, shard),
             conditions,
             grew_at: Time::default(),
+            fetched_bytes: 0,
             dropped: DroppedBuckets::default(),
             may_lack_writes,
             has_looked_for_leftovers: false,
@@ -101,6 +104,27 @@ impl Vnodes {
     /// Returns true if there is enough free disk space for writes that grow the store.
     pub(crate) fn takes_growth(&self) -> bool {
         self.conditions.room.takes_growth()
+    }
+
+    /// Returns true if the disk has space for the pulls of at least some vnodes.
+    pub(crate) fn has_room_for_pulls(&self) -> bool {
+        let conditions = &self.conditions;
+        self.takes_growth() || (conditions.room.takes_writes() && conditions.has_room_for_reads)
+    }
+
+    /// Returns true if anti-entropy may pull the missing events of a vnode. The reserve of a full
+    /// disk is only for a catch-up that one pull from each owner can finish: a longer one could use
+    /// up the space without ever ending.
+    pub(crate) fn has_room_for(&self, vnode: &Vnode, limits: &Limits) -> bool {
+        let is_near = |(_, view): (NodeId, &PeerView)| {
+            view.clock().missing_from(vnode.clock()).len() <= limits.events_per_pull as u64
+        };
+        self.takes_growth()
+            || (self.has_room_for_pulls()
+                && vnode.is_catching_up()
+                && !vnode.full_sync().is_under_way()
+                && !self.topology.is_receiving(vnode)
+                && vnode.peers().all(is_near))
     }
 
     /// Returns a vnode that serves.

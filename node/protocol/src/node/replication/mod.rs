@@ -233,6 +233,9 @@ impl Replication<'_> {
             .hlc
             .observe(bundle.events.iter().map(|event| event.hlc), batch.now);
         self.vnodes.grew_at = batch.now.time;
+        if !self.vnodes.takes_growth() {
+            self.vnodes.fetched_bytes += bundle.size() as u64;
+        }
         let answers = self
             .vnodes
             .change(id, &self.config.limits, batch, |vnode, _, stage| {

@@ -177,6 +177,7 @@ impl Dispatcher {
             | Output::Held { .. }
             | Output::Decided { .. }
             | Output::Polled { .. }
+            | Output::DiskSpace { .. }
             | Output::Archives { .. } => Some(output),
         }
     }

@@ -199,7 +199,11 @@ impl Owner<'_, '_> {
             return Err(StrongError::Refused(Refusal::Overloaded));
         }
         let decision = draft.write(content, condition);
-        if !self.vnodes.conditions.room.takes(decision.version != 0) {
+        let grows = decision.version != 0;
+        let has_space = |owner| !self.peers.is_full(owner);
+        if !self.vnodes.conditions.room.takes(grows)
+            || (grows && !self.state.view.has_majority(has_space))
+        {
             return Err(StrongError::DiskFull);
         }
         Ok(written(decision, Try::First))

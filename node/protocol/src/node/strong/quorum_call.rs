@@ -105,6 +105,17 @@ impl View {
         self.owners.read().first() == self.here
     }
 
+    /// Returns true if this node and the other owners that `counts` accepts form a majority in
+    /// every live layout.
+    pub(super) fn has_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        let counts = |node| node == self.here || counts(node);
+        let majority = self.owners.majority();
+        mutant!(VotesOfOneLayout => {
+            return self.owners.count(Quorum::Read(majority), counts) >= majority;
+        });
+        self.owners.count(Quorum::Write(majority), counts) >= majority
+    }
+
     /// Returns true if a live layout still lists a removed owner.
     pub(super) fn lacks_an_owner(&self) -> bool {
         self.others.len() + 1 < self.owners.all().len()
@@ -162,13 +173,8 @@ impl<T> QuorumCall<T> {
     /// Returns true if this node and the owners that have answered form a majority in every live
     /// layout.
     pub(super) fn has_quorum(&self) -> bool {
-        let View { here, owners, .. } = &*self.view;
-        let counts = |node| node == *here || self.answers().any(|(peer, _)| peer == node);
-        let majority = owners.majority();
-        mutant!(VotesOfOneLayout => {
-            return owners.count(Quorum::Read(majority), counts) >= majority;
-        });
-        owners.count(Quorum::Write(majority), counts) >= majority
+        let has_answered = |node| self.answers().any(|(peer, _)| peer == node);
+        self.view.has_majority(has_answered)
     }
 
     /// Returns when to ask the next owner again.

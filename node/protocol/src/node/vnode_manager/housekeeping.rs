@@ -100,7 +100,17 @@ impl VnodeManager {
         self.housekeeping.allowance = Allowance::of(bytes, self.shard().count());
     }
 
-    /// Sets whether reads may fetch rows into the reserve of a nearly full disk.
+    /// Returns the measured free bytes, less as many as have been fetched into the reserve. Reads
+    /// are judged by this number, so they use at most half of the space that they found. Each shard
+    /// assumes that the others have fetched as much.
+    #[must_use]
+    pub fn free_for_reads(&self) -> u64 {
+        let shards = self.shard().count() as u64;
+        let fetched = self.vnodes.fetched_bytes.saturating_mul(shards);
+        self.free_bytes.saturating_sub(fetched)
+    }
+
+    /// Sets whether reads and catch-ups may fetch rows into the reserve of a nearly full disk.
     pub fn set_room_for_reads(&mut self, has_room: bool) {
         self.vnodes.conditions.has_room_for_reads = has_room;
     }

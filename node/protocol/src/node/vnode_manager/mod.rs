@@ -159,6 +159,7 @@ impl VnodeManager {
         self.hints.handle_time(batch.now.time);
         if self.vnodes.takes_growth() {
             self.vnodes.grew_at = batch.now.time;
+            self.vnodes.fetched_bytes = 0;
         }
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
@@ -246,8 +247,8 @@ impl VnodeManager {
     }
 
     /// Sets which writes the free disk space allows. When space is low, writes that grow the store
-    /// are refused and anti-entropy stops pulling. When space runs out, every write is refused and
-    /// housekeeping stops.
+    /// are refused, and anti-entropy only finishes short catch-ups. When space runs out, every
+    /// write is refused and housekeeping stops.
     pub fn set_room(&mut self, room: Room) {
         self.vnodes.conditions.room = room;
     }

@@ -70,6 +70,7 @@ impl VnodeManager {
         let unanswered = Unanswered::of(reply.as_ref());
         if !self.vnodes.takes_growth()
             && call.purpose.brings_rows()
+            && !self.is_needed_for_catch_up(call)
             && !self.is_needed_for_vote(call, reply.as_ref())
         {
             self.handle_failed_call(call, unanswered, batch.now.time);
@@ -120,6 +121,15 @@ impl VnodeManager {
         }
         self.anti_entropy().pull(batch);
         Ok(())
+    }
+
+    /// Returns whether a node with a full disk stores the reply to a pull, to finish a catch-up.
+    fn is_needed_for_catch_up(&self, call: &Call) -> bool {
+        let Purpose::Pull(id) = &call.purpose else {
+            return false;
+        };
+        let vnode = self.vnodes.get(id);
+        vnode.is_some_and(|vnode| self.vnodes.has_room_for(vnode, &self.config.limits))
     }
 
     /// Returns whether a node with a full disk stores a pulled strong key all the same. An owner

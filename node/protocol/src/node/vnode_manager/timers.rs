@@ -80,7 +80,7 @@ impl VnodeManager {
     /// Returns when to hand in [`Input::Tick`](crate::node::vnode_manager::Input::Tick).
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
-        let pulls = self.pulls.may_be_due() && self.vnodes.takes_growth();
+        let pulls = self.pulls.may_be_due() && self.vnodes.has_room_for_pulls();
         // Housekeeping runs on anti-entropy's ticks, so a node without peers needs its own timer.
         let is_in_use = self.vnodes.values().next().is_some() || self.vnodes.has_entries_to_sweep();
         let alone = is_in_use.then(|| self.last_tick.after(self.config.compare_every));

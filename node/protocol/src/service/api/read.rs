@@ -100,6 +100,7 @@ impl ClientApi {
             // The samples of two replicas have different rows, which says nothing of the replicas.
             repair: (read.part != Part::Estimate).then_some(location.prefix),
             monotonic: read.monotonic.then_some(Durability::Wal),
+            precedes_removal: read.precedes_removal,
             ..ReadOperation::new(vnode, selection, r, deadline(now, read.timeout_ms)?)
         };
         Ok(Accepted::operation(

@@ -215,6 +215,7 @@ fn write_notes(
             read_back: None,
             keeps_results: false,
             can_hear: false,
+            lacks_space: false,
             heard: None,
             finished: None,
             queued_ms: 0,

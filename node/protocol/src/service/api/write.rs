@@ -124,6 +124,7 @@ impl ClientApi {
                 keeps_results: returns_value
                     && location.cluster.gate.has(Feature::IncrementResults),
                 can_hear: false,
+                lacks_space: false,
                 heard: None,
                 finished: write.finished.filter(|_| may_defer),
                 queued_ms: 0,

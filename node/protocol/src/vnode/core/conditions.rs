@@ -15,7 +15,8 @@ use ring::BucketId;
 pub struct Conditions {
     /// The free disk space, which decides which writes are accepted. Default [`Room::Ample`].
     pub room: Room,
-    /// Reads may fetch rows into the reserve, and still leave room for deletes. Default true.
+    /// Reads and catch-ups may fetch rows into the reserve, and still leave room for deletes.
+    /// Default true.
     pub has_room_for_reads: bool,
     /// How far the time can be relied on. Default [`Certainty::Agreed`].
     pub certainty: Certainty,

@@ -195,6 +195,9 @@ impl Writer<'_> {
         if !conditions.room.takes(command.grows()) {
             return Ok(Err(Rejected::DiskFull));
         }
+        if command.lacks_space {
+            return Ok(Err(Rejected::OwnersFull));
+        }
         if self.state.records.count() >= limits.records {
             return Ok(Err(Rejected::TooManyRecords {
                 limit: limits.records,

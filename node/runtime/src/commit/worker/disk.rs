@@ -166,10 +166,9 @@ impl Worker {
             Ok(free) => {
                 disk.free = Some(free);
                 disk.gauge.handle_free(free);
-                self.parts.manager.handle_free(free);
-                self.parts
-                    .manager
-                    .set_room_for_reads(disk.gauge.has_room_for_reads(free));
+                let manager = &mut self.parts.manager;
+                manager.handle_free(free);
+                manager.set_room_for_reads(disk.gauge.has_room_for_reads(manager.free_for_reads()));
                 let log_bytes = || self.parts.store.borrow().statistics().log_bytes;
                 has_room = disk.stall.is_some() && disk.gauge.allows_reopening(free, log_bytes());
             }

@@ -87,7 +87,8 @@ impl Batches {
             for header in headers(&block) {
                 if (header.kind, header.length) == (0, 0) {
                     // RocksDB skips the rest of the block.
-                    first_zeros.get_or_insert(offset + header.type_offset() as u64);
+                    let type_offset = offset + header.type_offset() as u64;
+                    first_zeros.get_or_insert(type_offset);
                     break;
                 }
                 if let Some(zeros) = first_zeros {

@@ -192,10 +192,11 @@ impl AntiEntropy<'_> {
     /// Starts the pulls and page requests that are due, up to the concurrency limits.
     pub(crate) fn pull(&mut self, batch: &mut Batch<'_>) {
         self.pace.begin_look();
-        if !self.pulls.may_pull || !self.vnodes.takes_growth() {
+        if !self.pulls.may_pull || !self.vnodes.has_room_for_pulls() {
             return;
         }
         let vnodes = self.vnodes.awake().filter(|vnode| vnode.may_pull());
+        let vnodes = vnodes.filter(|vnode| self.vnodes.has_room_for(vnode, &self.config.limits));
         let vnodes = vnodes.map(|vnode| Candidate {
             id: vnode.id(),
             is_being_filled: self.vnodes.topology.is_receiving(vnode),
@@ -323,6 +324,7 @@ impl AntiEntropy<'_> {
         }
         self.pulls.may_pull = true;
         self.update_far_behind(from, &differences.differing, batch);
+        self.report_full_disks(from, &differences, batch);
         let Some(peer) = self.peers.get_mut(&from) else {
             return;
         };
@@ -368,6 +370,19 @@ impl AntiEntropy<'_> {
         }
         self.ring_work.report(self.vnodes, batch);
         self.peers.compare_hurried(self.vnodes, batch);
+    }
+
+    /// Tells the coordinator if this node or `peer` has a full disk, or `peer` has space again.
+    fn report_full_disks(&self, peer: NodeId, differences: &Differences, batch: &mut Batch<'_>) {
+        let fitness = differences.outlook.as_ref().and_then(|it| it.fitness);
+        let is_full = fitness.is_some_and(|fitness| fitness.full_for_ms.is_some());
+        let mut report = |node, is_full| batch.outputs.push(Output::DiskSpace { node, is_full });
+        if is_full || self.peers.is_full(peer) {
+            report(peer, is_full);
+        }
+        if !self.vnodes.takes_growth() {
+            report(self.vnodes.topology.node(), true);
+        }
     }
 
     /// Returns true if the vnode, in use or in quarantine, still has the incarnation `nonce`.

@@ -103,6 +103,9 @@ const DROPPED: &str = "the bucket was just emptied or dropped, and the request r
 const DISK_FULL: &str = "the node's disk is full; nothing was written, but reads and deletes still \
                          work: ask another owner, delete data, or add space; the node then accepts \
                          writes again automatically";
+const OWNERS_FULL: &str = "too many owners of the key have a full disk for the write to reach its \
+                           quorum; nothing was written, but reads and deletes still work: delete \
+                           data, or add space to the nodes that `starling status` names";
 
 fn too_few_answers(answered: u8, required: u8, timed_out: bool) -> Failure {
     if timed_out {
@@ -246,6 +249,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::TimeUnknown => time_unknown(),
         Rejected::StillCopying => still_copying(),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
+        Rejected::OwnersFull => refused(FailureKind::DiskFull, OWNERS_FULL),
         Rejected::TooManyRecords { limit } => busy(
             RECORDS_EXPIRE_MS,
             format!(

@@ -230,6 +230,7 @@ fn rejected() -> Vec<(Rejected, FailureKind)> {
         (Rejected::CounterOverflow, FailureKind::BadRequest),
         (Rejected::NotCurrent, FailureKind::NotCurrent),
         (Rejected::DiskFull, FailureKind::DiskFull),
+        (Rejected::OwnersFull, FailureKind::DiskFull),
         (insufficient(9), FailureKind::Insufficient),
         (insufficient(1), FailureKind::Insufficient),
         (out_of_reach(5), FailureKind::Insufficient),

@@ -352,6 +352,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         read_back: None,
         heard: None,
         can_hear: false,
+        lacks_space: false,
         keeps_results: false,
         finished: None,
         queued_ms: 0,

@@ -1,5 +1,10 @@
 //! All disks are full, and each owner has writes that the others cannot pull.
 
+mod failed_writes;
+mod power_failures;
+
+use std::time::Duration;
+
 use crdt::kinds::counter;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation};
 use protocol::disk_space::Room;
@@ -39,16 +44,31 @@ fn fill(cluster: &mut StepCluster, room: Room) {
     cluster.advance(3);
 }
 
-fn count_monotonically(cluster: &mut StepCluster, at: NodeId) -> i128 {
+/// Returns a read of the counter `k` from two owners.
+fn read(cluster: &StepCluster) -> ReadOperation {
     let key = Selection::Key(cluster.prefix("k"));
-    let read = ReadOperation {
+    let deadline = cluster.now().time.after(Duration::from_secs(1));
+    ReadOperation::new(cluster.vnode(), key, 2, deadline)
+}
+
+fn monotonic_read(cluster: &StepCluster) -> ReadOperation {
+    ReadOperation {
         monotonic: Some(Durability::Wal),
-        ..ReadOperation::new(cluster.vnode(), key, 2, protocol::time::Time::NEVER)
-    };
+        ..read(cluster)
+    }
+}
+
+/// Returns the value of the counter; `None` if the read fails.
+fn count(cluster: &mut StepCluster, at: NodeId, read: ReadOperation) -> Option<i128> {
     match cluster.operate(at, ClientOperation::Read(read)) {
-        OperationResult::Read(Ok(done)) => counter::value(done.rows.values()).unwrap(),
+        OperationResult::Read(done) => counter::value(done.ok()?.rows.values()).ok(),
         other => panic!("{other:?}"),
     }
+}
+
+fn count_monotonically(cluster: &mut StepCluster, at: NodeId) -> i128 {
+    let read = monotonic_read(cluster);
+    count(cluster, at, read).unwrap()
 }
 
 #[test]
