@@ -36,10 +36,47 @@ async fn the_redis_front_stores_and_increments_a_number() -> anyhow::Result<()> 
     cluster.finish()
 }
 
+/// Needs RocksDB: only a store on disk checks the free space.
+#[cfg(feature = "rocksdb")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_redis_front_deletes_a_key_that_full_owners_cannot_fetch_for_a_read()
+-> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let ask = async |cluster: &Cluster, commands: &str| {
+        let request = format!("AUTH {TOKEN}\r\n{commands}\r\nQUIT\r\n");
+        exchange(cluster, "redis --http 127.0.0.1:0", &request).await
+    };
+    ask(&cluster, "SET key old").await?;
+    let set_quorum = cluster.run_line("bucket set redis-0 -w 1").await?;
+    set_quorum.expect(0, &[])?;
+    // With a third of the reserve free, a node takes deletes, and fetches nothing for reads.
+    let reserve = 3 * free_bytes(cluster.directory()).await?;
+    for at in [1, 2] {
+        let node = cluster.node(at);
+        node.stop().await?;
+        node.configure(&format!("reserve = \"{reserve}B\"\n"))?;
+        node.start()?;
+        node.wait_ready().await?;
+    }
+    assert_eq!(ask(&cluster, "SET key new").await?, "+OK\r\n".repeat(3));
+    let replies = ask(&cluster, "DEL key\r\nEXISTS key").await?;
+    assert_eq!(replies, "+OK\r\n:1\r\n:0\r\n+OK\r\n");
+    cluster.finish()
+}
+
+#[cfg(feature = "rocksdb")]
+async fn free_bytes(directory: &std::path::Path) -> anyhow::Result<u64> {
+    let mut df = Command::new("df");
+    df.args(["--output=avail", "--block-size=1"]).arg(directory);
+    let table = String::from_utf8(df.output().await?.stdout)?;
+    Ok(table.lines().last().context("df failed")?.trim().parse()?)
+}
+
 /// Starts a server, sends it a request, and reads until the server closes the connection.
 async fn exchange(cluster: &Cluster, command: &str, request: &str) -> anyhow::Result<String> {
     fs::write(cluster.directory().join("token"), TOKEN)?;
-    let url = cluster.url_as(&cluster.certificates().client("front")?);
+    let name = format!("front-{}", fastrand::u32(..));
+    let url = cluster.url_as(&cluster.certificates().client(&name)?);
     let mut server = Command::new(starling()?)
         .args(command.split(' '))
         .args(["--json", "--listen", "127.0.0.1:0", "--token-file", "token"])

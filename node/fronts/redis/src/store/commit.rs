@@ -13,7 +13,7 @@ use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
 use crate::resp::Reply;
-use starling::{Error, Found, Key, Kind, State};
+use starling::{Error, ErrorKind, Found, Key, Kind, Query, State};
 use views::clock::{Stopwatch, wall};
 
 /// The calls of several jobs on one key, in their order.
@@ -123,10 +123,9 @@ impl Batch<'_> {
             if matches!(step, Step::Write(_) | Step::Delete) {
                 self.store.before_write().await.map_err(Failure::Cluster)?;
             }
-            // Without `monotonic`, a read could see a write in flight, and the next one miss it.
             let next = match step {
                 Step::ReadWhole => {
-                    let found = bucket.state(key, Kind::Map).monotonic().await;
+                    let found = self.read(|| bucket.state(key, Kind::Map)).await;
                     found.map(|found| commit.handle_read(Some(stored(found)), self.missing()))
                 }
                 Step::ReadPages => {
@@ -134,7 +133,7 @@ impl Batch<'_> {
                     Ok(commit.handle_read(Some(found), self.missing()))
                 }
                 Step::ReadExcerpt(ref picks) => {
-                    let found = bucket.excerpt(key, picks.clone()).monotonic().await;
+                    let found = self.read(|| bucket.excerpt(key, picks.clone())).await;
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))
                 }
                 Step::Write(ref write) => {
@@ -168,6 +167,19 @@ impl Batch<'_> {
                 }
             };
         }
+    }
+
+    /// Reads monotonically. Otherwise a read could see a write in flight, and the next one miss it.
+    async fn read<T: 'static>(&self, query: impl Fn() -> Query<T>) -> Result<T, Error> {
+        let removes = |call: &Call| matches!(call.writes, Writes::Delete | Writes::Trim);
+        if self.calls.iter().all(removes) {
+            match query().monotonic().before_removal().await {
+                // The node is older than the front.
+                Err(error) if error.kind() == ErrorKind::BadRequest => {}
+                found => return found,
+            }
+        }
+        query().monotonic().await
     }
 
     /// Returns the state after the write, if that was asked for and could be read.
