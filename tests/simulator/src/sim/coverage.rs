@@ -153,6 +153,7 @@ pub const SOMETIMES: &[&str] = &[
     "a restarted node had what it had missed",
     "a bucket was full",
     "a write was refused for a full disk",
+    "all owners lost power with full disks",
     "a quota was used up",
     "a disk stalled during a drop",
     "the share of a fold was written",

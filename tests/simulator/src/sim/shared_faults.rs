@@ -14,7 +14,7 @@ use super::requests::Caller;
 use super::sickness::{Sickness, key_in};
 use super::simulation::Simulation;
 use crate::invariants::Violation;
-use protocol::disk_space::RoomGauge;
+use protocol::vnode::Vnode;
 use ring::VnodeId;
 use wire::{Mutation, Request, Response, StrongAction};
 
@@ -72,7 +72,8 @@ impl Simulation {
         }
     }
 
-    /// Fills one disk after the other while a client writes. Then each key is read and deleted.
+    /// Fills one disk after the other while a client writes. In some runs the machines then lose
+    /// power. Finally each key is read and deleted.
     fn serve_at_full_owners(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {
         self.ledger.were_all_owners_full = true;
         for (round, &owner) in (0..).zip(owners) {
@@ -80,23 +81,28 @@ impl Simulation {
                 self.ask(owner, &write, ATTEMPT)?;
             }
             self.nodes[owner].free_bytes = self.random.u64(RESERVE / 2..RESERVE);
-            self.run_until(self.queue.now() + 3 * SECOND)?;
+            // Without a pause, the next write begins before its coordinator knows of this disk.
+            let pause = if self.chance(0.3) { 0 } else { 3 * SECOND };
+            self.run_until(self.queue.now() + pause)?;
         }
-        // A failed write may be at exactly half of the owners. If the other half keep their last
-        // space for deletes, no majority agrees on the key. A delete need not see that write.
-        let gauge = RoomGauge::new(RESERVE);
-        let cannot_fetch =
-            |&&owner: &&usize| !gauge.has_room_for_reads(self.nodes[owner].free_bytes);
-        let half = owners.len() / 2;
-        let may_tie =
-            2 * half == owners.len() && owners.iter().filter(cannot_fetch).count() >= half;
+        self.run_until(self.queue.now() + 3 * SECOND)?;
+        if self.plan.has(Feature::MachineCrashes) {
+            self.coverage.count("all owners lost power with full disks");
+            for &owner in owners {
+                self.crash(owner, Crash::Machine);
+            }
+            self.run_until(self.queue.now() + 20 * SECOND)?;
+        }
+        // Only a vnode that has caught up votes, and a long catch-up waits for space.
+        let is_catching_up = |&owner: &usize| {
+            let process = self.nodes[owner].process.as_ref();
+            let replica = process.and_then(|process| process.manager.vnode(vnode));
+            replica.is_none_or(Vnode::is_catching_up)
+        };
+        let can_vote = !owners.iter().any(is_catching_up);
         for round in 0..owners.len() as u64 {
             let read = self.monotonic_read(vnode, round);
-            let was_acknowledged = 2 * round < owners.len() as u64;
-            let is_readable = was_acknowledged || !may_tie;
-            if is_readable {
-                self.expect_success(owners, &read)?;
-            }
+            self.expect_success(owners, &read)?;
             for mut delete in self.writes_of_round(vnode, round) {
                 if let Request::Write(write) = &mut delete {
                     write.items[0].edits[0].mutation = Mutation::Delete;
@@ -104,11 +110,14 @@ impl Simulation {
                     && let StrongAction::Write { value, .. } = &mut strong.action
                 {
                     *value = None;
+                    if !can_vote {
+                        continue;
+                    }
                 }
                 self.expect_success(owners, &delete)?;
             }
-            if is_readable
-                && let Response::Read(shown) = self.expect_success(owners, &read)?
+            let was_acknowledged = 2 * round < owners.len() as u64;
+            if let Response::Read(shown) = self.expect_success(owners, &read)?
                 && shown.state.is_something()
                 && was_acknowledged
             {
