@@ -6,9 +6,10 @@ use std::time::Duration;
 use crate::admission::ROOM;
 use crate::operation_id::is_of_idempotency_key;
 use crate::retry::Access;
+use crate::routing::ClusterMap;
 use wire::{
-    BackupRequest, Kind, LoadRequest, Mutation, Part, Request, SessionWork, StrongAction,
-    StrongRequest, WriteRequest,
+    BackupRequest, Kind, LoadRequest, Mutation, Part, ReadRequest, Request, SessionWork,
+    StrongAction, StrongRequest, WriteRequest,
 };
 
 /// Returns the write that a request carries, if any.
@@ -33,6 +34,38 @@ pub(super) fn may_change_nothing(write: &WriteRequest) -> bool {
                 Mutation::Delete | Mutation::Offer(_) | Mutation::Expire(_)
             )
     })
+}
+
+/// Returns whether the client's zone may choose the coordinator of a request. `default_w` is that
+/// of the client's profile.
+///
+/// A zone must not change what happens to a document. Conditions notice only the writes that pass
+/// their own coordinator, so no write of a map follows the zone. A read of a map does so only if
+/// its quorum overlaps that of the writes, because a near owner could otherwise lack the last one.
+pub(super) fn may_follow_zone(request: &Request, map: &ClusterMap, default_w: Option<u8>) -> bool {
+    let is_of_map = |kind, path: &[_]| kind == Kind::Map || !path.is_empty();
+    if let Some(write) = as_write(request) {
+        let mut edits = write.items.iter().flat_map(|item| &item.edits);
+        return !edits.any(|edit| is_of_map(edit.kind, &edit.path));
+    }
+    let Some(read) = as_read(request).filter(|read| is_of_map(read.kind, &read.path)) else {
+        return true;
+    };
+    map.bucket(&read.bucket).is_some_and(|bucket| {
+        let r = read.r.unwrap_or(bucket.r);
+        r.saturating_add(default_w.unwrap_or(bucket.w)) > bucket.n
+    })
+}
+
+fn as_read(request: &Request) -> Option<&ReadRequest> {
+    match request {
+        Request::Read(read) => Some(read),
+        Request::InSession(session) => match &session.work {
+            SessionWork::Read(read) => Some(read),
+            SessionWork::Write(_) | SessionWork::Scan(_) => None,
+        },
+        _ => None,
+    }
 }
 
 /// Where on the ring the data of a request lies, which decides who owns it.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
 use super::request::{
-    Location, as_write, is_large, location, measured_access, needed_bucket, queued_access, weight,
+    Location, as_write, is_large, location, may_follow_zone, measured_access, needed_bucket,
+    queued_access, weight,
 };
 use crate::admission::CallPermit;
 use crate::clock;
@@ -250,14 +251,13 @@ impl ClientCore {
     /// random one with a role.
     fn nodes_for(&self, route: &Route, request: &Request) -> Vec<NodeId> {
         let map = self.map();
+        let zone = self.place.zone.as_ref();
+        let zone = zone.filter(|_| may_follow_zone(request, &map, self.profile.default_w()));
         let mut near = Vec::new();
         let mut owners = |owners: PreferenceList| {
             let role = |node| map.ring().layout().roles().role(node);
             let is_near = |&node: &NodeId| {
-                self.place
-                    .zone
-                    .as_ref()
-                    .is_some_and(|zone| role(node).is_some_and(|role| role.zone == *zone))
+                zone.is_some_and(|zone| role(node).is_some_and(|role| role.zone == *zone))
             };
             near.extend(owners.iter().filter(is_near));
             owners.as_slice().to_vec()

@@ -82,7 +82,8 @@ impl ClientBuilder {
     }
 
     /// Sets the zone in which this program runs. Requests then go to an owner in that zone while it
-    /// is healthy, except for writes whose result depends on their coordinator.
+    /// is healthy, except for writes whose result depends on their coordinator. Those include all
+    /// writes of maps and documents, whose reads prefer the zone only if r + w > n.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.zone = Some(zone.into());
         self

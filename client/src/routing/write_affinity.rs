@@ -17,8 +17,10 @@
 //!
 //! Most of them still go to a second owner after a short silence of the first. Those that promise
 //! an exact count or a single winner do not, since a busy node is often silent for that long.
+//! Nor does the delete of a map: an update requires that its document exists, and a delete at
+//! another coordinator would leave the updated fields behind.
 
-use wire::{Kind, NO_TTL, WriteRequest};
+use wire::{Edit, Kind, Mutation, NO_TTL, WriteItem, WriteRequest};
 
 /// Returns whether a write stays with its first owner for as long as that answers.
 pub(crate) fn has_write_affinity(write: &WriteRequest) -> bool {
@@ -33,7 +35,13 @@ pub(crate) fn has_write_affinity(write: &WriteRequest) -> bool {
 pub(crate) fn needs_one_coordinator(write: &WriteRequest) -> bool {
     let mut items = write.items.iter();
     write.return_value
-        || items.any(|item| item.fingerprint.is_some() || !item.requirements.is_empty())
+        || items.any(|item| {
+            item.fingerprint.is_some() || !item.requirements.is_empty() || deletes_map(item)
+        })
+}
+
+fn deletes_map(item: &WriteItem) -> bool {
+    item.edits == [Edit::of_key(Kind::Map, Mutation::Delete)]
 }
 
 fn depends_on_coordinator(kind: Kind) -> bool {
@@ -93,8 +101,10 @@ mod tests {
     fn writes_whose_result_depends_on_the_coordinator_have_affinity() {
         let spend = Edit::of_key(Kind::BoundedCounter, Mutation::Increment(-1));
         let extend = Edit::of_expiry(Expiry::AtLeast(1));
+        let delete = Edit::of_key(Kind::Map, Mutation::Delete);
         assert!(!has_write_affinity(&increment(|_| ())));
         for write in [
+            increment(|write| write.items[0].edits = vec![delete]),
             increment(|write| write.items[0].only_if_current = true),
             increment(|write| write.items[0].edits.push(spend)),
             increment(|write| write.items[0].edits.push(extend)),

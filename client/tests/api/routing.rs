@@ -1,11 +1,11 @@
 //! Tests of routing: which nodes the client asks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::fake::{Action, FakeCluster, FakeNode, failed, layout, read, roles, written};
 use ring::{NodeId, NodeState};
 use starling::wire::{FailureKind, Request, State};
-use starling::{ErrorKind, Outcome, Profile};
+use starling::{ErrorKind, Kind, Outcome, Profile};
 
 fn cluster(nodes: u64) -> FakeCluster {
     FakeCluster::start(nodes, |_, request| match request {
@@ -63,6 +63,36 @@ async fn the_owner_in_the_own_zone_is_asked_while_it_answers_unless_a_write_has_
     }
     fake.node(NodeId(2)).stop().await;
     assert_ne!(values.get("ada").await.unwrap().node(), NodeId(2));
+}
+
+#[tokio::test]
+async fn a_zone_moves_no_write_of_a_document_and_no_read_that_could_miss_one() {
+    let fake = FakeCluster::start(3, |_, request| match request {
+        Request::Read(_) => read(State::Map(Vec::new()), b""),
+        _ => written(b""),
+    });
+    fake.add_bucket("pages", Kind::Map);
+    let builder = || fake.builder().zone("z2");
+    let client = builder().connect().await.unwrap();
+    let hasty = builder().default_profile(Profile::new().w(1));
+    let hasty = hasty.connect().await.unwrap().bucket("pages");
+    let pages = client.documents::<BTreeMap<char, u8>>("pages");
+    for key in (0..10).map(|key| format!("key-{key}")) {
+        let mut page = pages.get_or_default(&key).await.unwrap();
+        page.insert('a', 1);
+        let map = pages.raw().map(&key);
+        let nodes = [
+            page.save().await.unwrap().node(),
+            pages.delete(&key).await.unwrap().node(),
+            pages.raw().delete(&key).await.unwrap().node(),
+            map.counter("views").add(1).await.unwrap().node(),
+            map.remove("views").await.unwrap().node(),
+            map.read().r(1).await.unwrap().node(),
+            hasty.map(&key).read().await.unwrap().node(),
+        ];
+        assert_eq!(nodes, [client.owners("pages", &key)[0].node; 7]);
+        assert_eq!(map.read().await.unwrap().node(), NodeId(2));
+    }
 }
 
 #[tokio::test]
