@@ -79,9 +79,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let cursor = "";
     let mut listing = orders.list().page_size(20).resume(cursor);
     for (key, order) in listing.next_page().await? {
+        let id = key.partition_text().ok_or("the key is not text")?;
         match order {
-            Ok(order) => println!("{key}: {}", order.address),
-            Err(error) => println!("{key} is unreadable: {error}"),
+            Ok(order) => println!("{id}: {}", order.address),
+            Err(error) => println!("{id} is unreadable: {error}"),
         }
     }
     println!("the next page: {:?}", listing.cursor());

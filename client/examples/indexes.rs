@@ -30,7 +30,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let ada = guests.find("emails").eq("ada@example.org").first().await?;
     let mut adults = guests.find("age").range(18..).r(3);
     while let Some(hit) = adults.try_next().await? {
-        println!("{} is {}", hit.key, hit.read.age);
+        let id = hit.key.partition_text().ok_or("the key is not text")?;
+        println!("{id} is {}", hit.read.age);
     }
     assert_eq!(ada.map(|hit| hit.read.age), Some(36));
     Ok(())

@@ -9,6 +9,7 @@ mod fake;
 mod finished;
 mod idempotency;
 mod into_bytes;
+mod keys;
 mod kinds;
 mod observer;
 mod old_names;

@@ -1,6 +1,6 @@
-//! Conversions to keys.
+//! Conversions to keys, and from keys to text.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
@@ -24,6 +24,27 @@ impl Key {
             partition: copy(partition.as_ref()),
             sort: copy(sort.as_ref()),
         }
+    }
+
+    /// Returns the exact text of the partition key, or `None` if it is not UTF-8. For a key that
+    /// was made from one string, this is that string. Use it for links and ids.
+    ///
+    /// ```
+    /// use starling_wire::Key;
+    ///
+    /// assert_eq!(Key::from("zoë\n").partition_text(), Some("zoë\n"));
+    /// assert_eq!(Key::from(b"\xff").partition_text(), None);
+    /// ```
+    #[must_use]
+    pub fn partition_text(&self) -> Option<&str> {
+        str::from_utf8(&self.partition).ok()
+    }
+
+    /// Returns the exact text of the sort key, or `None` if it is not UTF-8. The text is empty for
+    /// a key without a sort key.
+    #[must_use]
+    pub fn sort_text(&self) -> Option<&str> {
+        str::from_utf8(&self.sort).ok()
     }
 }
 
@@ -84,15 +105,38 @@ impl<P: AsRef<[u8]>, S: AsRef<[u8]>> From<(P, S)> for Key {
     }
 }
 
-/// Escapes bytes that are not printable text, and separates the sort key with a slash.
+/// Shows a key to people, with a slash before the sort key. Control characters and invalid UTF-8
+/// are escaped, so two keys can look alike: [`Key::partition_text`] and [`Key::sort_text`] are
+/// exact.
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.partition.escape_ascii())?;
+        write_printable(f, &self.partition)?;
         if !self.sort.is_empty() {
-            write!(f, "/{}", self.sort.escape_ascii())?;
+            f.write_char('/')?;
+            write_printable(f, &self.sort)?;
         }
         Ok(())
     }
+}
+
+fn write_printable(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            // These characters end a line, or reorder the text after them.
+            let alters_layout = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+            if c.is_control() || alters_layout {
+                write!(
+                    f,
+                    "{}",
+                    c.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii()
+                )?;
+            } else {
+                f.write_char(c)?;
+            }
+        }
+        write!(f, "{}", chunk.invalid().escape_ascii())?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -33,7 +33,9 @@ use wire::{
 ///
 /// let mut adults = customers.find("age").range(18..).r(3);
 /// while let Some(hit) = adults.try_next().await? {
-///     println!("{}: {}", hit.key, hit.read.name);
+///     if let Some(id) = hit.key.partition_text() {
+///         println!("{id}: {}", hit.read.name);
+///     }
 /// }
 /// # Ok(())
 /// # }

@@ -94,7 +94,11 @@ async fn list(orders: Orders, cursor: Option<Path<String>>) -> Result<Json<Page>
     let mut listing = orders.list().page_size(20).resume(&cursor);
     let page = listing.next_page().await?.into_iter();
     let orders = page
-        .map(|(key, order)| (key.to_string(), order.ok().map(|order| order.into_value())))
+        .filter_map(|(key, order)| {
+            // Each order was placed under the id in its URL, so its key is text.
+            let id = key.partition_text()?.to_owned();
+            Some((id, order.ok().map(|order| order.into_value())))
+        })
         .collect();
     Ok(Json(Page {
         orders,
