@@ -29,7 +29,7 @@ use wire::Kind;
 pub struct Counter(pub i64);
 
 /// A set whose elements are inserted and removed separately. It dereferences to a [`BTreeSet`].
-/// Elements are identified by their encoding, so do not add fields to the element type later.
+/// An element is stored as its encoding, and is removed under every encoding that reads as it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(
     rename = "StarlingSet",
@@ -98,7 +98,8 @@ pub struct Max(Option<i64>);
 pub struct Min(Option<i64>);
 
 /// Stores a value in one register, as JSON. Use it for fields that must agree, such as an amount
-/// and its currency: concurrent edits then never mix.
+/// and its currency: concurrent edits then never mix. If the value holds a [`Counter`], a save does
+/// not overwrite a concurrent change, but fails with [`NotCurrent`](crate::ErrorKind::NotCurrent).
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

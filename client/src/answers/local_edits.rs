@@ -13,16 +13,31 @@ impl MapState {
             .for_each(|edit| self.apply_at(&edit.path, edit));
     }
 
+    /// Returns a map that has only one field, at any depth. The empty path stands for the map.
+    pub(crate) fn with_field(path: &[ByteBuf], kind: Kind, state: FieldState) -> Self {
+        let wrap = |field, name: &ByteBuf| {
+            let mut map = Self::default();
+            map.fields.insert(Bytes::copy_from_slice(name), vec![field]);
+            (Kind::Map, FieldState::Map(map))
+        };
+        match path.iter().rfold((kind, state), wrap) {
+            (_, FieldState::Map(map)) => map,
+            _ => Self::default(),
+        }
+    }
+
     /// Returns a map that has only empty maps on this path.
     pub(crate) fn with_empty_map(path: &[ByteBuf]) -> Self {
-        let mut map = Self::default();
-        if let Some((name, below)) = path.split_first() {
-            map.fields.insert(
-                Bytes::copy_from_slice(name),
-                vec![(Kind::Map, FieldState::Map(Self::with_empty_map(below)))],
-            );
+        Self::with_field(path, Kind::Map, FieldState::Map(Self::default()))
+    }
+
+    /// Returns a map with only the fields of these names.
+    pub(crate) fn only(&self, names: &[&Bytes]) -> Self {
+        let field = |&name: &&Bytes| (name.clone(), self.fields_named(name).to_vec());
+        Self {
+            fields: names.iter().map(field).collect(),
+            ..Self::default()
         }
-        map
     }
 
     /// Returns a field at any depth.

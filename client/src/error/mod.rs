@@ -84,6 +84,11 @@ impl Error {
         self
     }
 
+    pub(crate) fn without_attachment(mut self) -> Self {
+        self.extras.attachment = None;
+        self
+    }
+
     pub(crate) fn attachment<T: Any>(&self) -> Option<&T> {
         self.extras.attachment.as_ref()?.downcast_ref()
     }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_with_orders;
-use starling::field::{Counter, DisableFlag, Flag, List, Max, Set};
-use starling::{ErrorKind, Event, Key};
+use starling::field::{Counter, DisableFlag, Flag, List, Max, Set, Whole};
+use starling::{Client, ErrorKind, Event, Key};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -158,6 +159,78 @@ async fn concurrent_edits_lose_no_increment_of_a_counter_inside_a_register() -> 
     submit("a").await?;
     submit("a").await?;
     ensure!(submit("b").await.unwrap_err().kind() == ErrorKind::NotCurrent);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stale_save_of_a_counter_inside_a_register_is_refused() -> anyhow::Result<()> {
+    #[derive(Clone, Serialize, Deserialize)]
+    enum Poll {
+        Open { votes: Counter },
+    }
+
+    let (_cluster, client) = cluster_with_orders().await?;
+    let outcomes = [
+        stale_save(&client, |count| vec![count]).await?,
+        stale_save(&client, |votes| Poll::Open { votes }).await?,
+        stale_save(&client, |count| Some((true, count))).await?,
+        stale_save(&client, |count| [Some(count)]).await?,
+        stale_save(&client, |count| Counter(0)..count).await?,
+        stale_save(&client, Whole).await?,
+        stale_save(&client, |count| vec![Whole(BTreeMap::from([(1, count)]))]).await?,
+    ];
+    ensure!(outcomes == [Some(ErrorKind::NotCurrent); 7], "{outcomes:?}");
+    ensure!(stale_save(&client, Some).await?.is_none());
+    ensure!(stale_save(&client, |count| vec![count.0]).await?.is_none());
+    Ok(())
+}
+
+/// Two writers raise a counter from 1 to 2. Returns the error of the second, which a form shares.
+async fn stale_save<F: Clone + Serialize + DeserializeOwned + 'static>(
+    client: &Client,
+    field: fn(Counter) -> F,
+) -> anyhow::Result<Option<ErrorKind>> {
+    let polls = client.documents::<BTreeMap<char, F>>("orders");
+    let poll = |name, count| BTreeMap::from([(name, field(Counter(count)))]);
+    polls.replace("p", poll('a', 1)).await?;
+    let read = || polls.get_or_default("p");
+    let (mut first, mut second, mut other) = (read().await?, read().await?, read().await?);
+    let (shown, context) = (first.clone(), first.context().clone());
+    // A change of another field disturbs no save.
+    other.extend(poll('b', 1));
+    other.save().await?;
+    (*first, *second) = (poll('a', 2), poll('a', 2));
+    first.save().await?;
+    let saved = second.save().await.err().map(|error| error.kind());
+    let form = polls.save_changes("p", &shown, &poll('a', 2), context);
+    let submitted = form.await.err().map(|error| error.kind());
+    ensure!(
+        saved == submitted,
+        "{saved:?} for a save, {submitted:?} for a form"
+    );
+    Ok(saved)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_zone_lets_no_update_survive_a_delete() -> anyhow::Result<()> {
+    let (cluster, _) = cluster_with_orders().await?;
+    let client = cluster.client_builder().zone("zone-n2").connect().await?;
+    let orders = client.documents::<Order>("orders");
+    for key in (0..40).map(|number| number.to_string()) {
+        let first_owner = client.owners("orders", &key)[0].node;
+        orders.create(&key, Order::default()).await?;
+        let (updated, deleted) = tokio::join!(
+            orders.update(&key, |order| order.views += 1).into_future(),
+            async {
+                // The update reads first too, so the two writes meet.
+                orders.get(&key).await?;
+                orders.delete(&key).await
+            }
+        );
+        ensure!(updated.is_ok() || updated.is_err_and(|it| it.kind() == ErrorKind::NotFound));
+        ensure!(orders.get(&key).await?.is_none(), "{key} remains");
+        ensure!(deleted?.node() == first_owner);
+    }
     Ok(())
 }
 

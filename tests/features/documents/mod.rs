@@ -4,6 +4,7 @@ mod application;
 mod concurrent;
 mod defaults;
 mod limits;
+mod spellings;
 #[path = "../../../client/examples/tower_sessions/store.rs"]
 mod store;
 

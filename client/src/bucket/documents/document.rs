@@ -40,12 +40,9 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Writes the changes since the read, atomically. This consumes the document, so that no change
-    /// is sent twice.
+    /// is sent twice. [`Save`] says which concurrent changes make it fail.
     pub fn save(self) -> Save {
-        let (mut save, _) = self.into_save();
-        // Only an edit can run again if a guard fails.
-        save.requirements.clear();
-        save
+        self.into_save().0
     }
 
     pub(super) fn into_save(self) -> (Save, T) {

@@ -96,10 +96,8 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
                     return Ok(refusal);
                 }
                 let (mut save, value) = document.into_save();
-                save.is_conditional = self.is_conditional;
                 if self.is_conditional {
-                    // The condition covers every register, so the guards are redundant.
-                    save.requirements.clear();
+                    save = save.only_if_unchanged();
                 }
                 save.requirements
                     .extend(self.must_exist.then_some(Requirement::Exists));

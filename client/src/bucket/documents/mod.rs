@@ -3,6 +3,7 @@
 mod document;
 mod edit;
 mod find;
+mod form;
 mod listing;
 mod mapping;
 mod refusals;
@@ -155,9 +156,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// # Errors
     /// [`Codec`](crate::ErrorKind::Codec) with the field's path, if the map does not fit `T`.
     pub fn decode(map: &MapState) -> Result<T, Error> {
-        let (value, _) = mapping::decode(map)
-            .map_err(|mismatch| mismatch.into_error_about("the map", "read"))?;
-        Ok(value)
+        mapping::decode(map).map_err(|mismatch| mismatch.into_error_about("the map", "read"))
     }
 
     /// Reads the documents with this partition key, in order of their sort keys.
@@ -324,7 +323,6 @@ fn of_state<T: Serialize + DeserializeOwned>(
     _version: u64,
 ) -> Result<T, Error> {
     mapping::decode(&MapState::try_from(state)?)
-        .map(|(value, _)| value)
         .map_err(|mismatch| mismatch.into_error(target, "read"))
 }
 

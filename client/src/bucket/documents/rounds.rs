@@ -51,8 +51,16 @@ impl<'a> Rounds<'a> {
         Query::of_document(self.target, finish).with_options(r, Some(self.time_left()))
     }
 
-    pub(super) async fn write(&self, mut save: Save) -> Result<Written, Error> {
-        save.options = self.options.clone();
+    pub(super) async fn write(&self, save: Save) -> Result<Written, Error> {
+        self.write_with(self.options.clone(), save).await
+    }
+
+    pub(super) async fn write_with(
+        &self,
+        options: WriteOptions,
+        mut save: Save,
+    ) -> Result<Written, Error> {
+        save.options = options;
         let written = save.run(Some(self.time_left())).await?;
         self.turn.iter().for_each(Turn::handle_success);
         Ok(written)

@@ -18,8 +18,9 @@ use wire::{Edit, Expiry, FailureCode, Kind, Mutation, Outcome, Requirement};
 /// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
 ///
-/// Removing a counter that has changed since the read fails with
-/// [`NotCurrent`](crate::ErrorKind::NotCurrent). A time to live needs a bucket with
+/// A save fails with [`NotCurrent`](crate::ErrorKind::NotCurrent) if it removes a counter that has
+/// changed since the read, or overwrites a changed register that holds a merging type, such as a
+/// `Vec<Counter>`. Read the document again then. A time to live needs a bucket with
 /// [`key_expiry`](crate::NewBucket::key_expiry).
 #[must_use = "nothing is saved until this is awaited"]
 pub struct Save {
@@ -59,6 +60,9 @@ impl Save {
     /// Saves only if the document is as it was read: see [`Write::only_if_unchanged`].
     pub fn only_if_unchanged(mut self) -> Self {
         self.is_conditional = true;
+        // The condition covers every register, and allows more edits than there may be guards.
+        self.requirements
+            .retain(|requirement| !matches!(requirement, Requirement::Register(..)));
         self
     }
 
@@ -142,12 +146,8 @@ impl Save {
         }
         if edits.is_empty() {
             self.confirm(timeout).await?;
-            // Conditions and expiry need a write, so this one deletes a field that cannot exist.
-            edits.push(Edit {
-                path: vec![NOT_UTF8.to_vec().into()],
-                kind: Kind::Map,
-                mutation: Mutation::Delete,
-            });
+            // Conditions and expiry need a write, even if nothing changes.
+            edits.push(no_change(b"unchanged"));
         }
         if let Ttl::Set(ttl) = options.ttl {
             // Without key expiry, a plain time to live would expire only the changed fields. Nodes
@@ -208,4 +208,13 @@ impl fmt::Debug for Save {
     }
 }
 
-const NOT_UTF8: &[u8] = b"\xff\xfeunchanged";
+/// Returns an edit that deletes a field that cannot exist. `label` tells such edits apart.
+pub(super) fn no_change(label: &[u8]) -> Edit {
+    Edit {
+        path: vec![[NOT_UTF8, label].concat().into()],
+        kind: Kind::Map,
+        mutation: Mutation::Delete,
+    }
+}
+
+const NOT_UTF8: &[u8] = b"\xff\xfe";

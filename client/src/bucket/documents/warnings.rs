@@ -38,7 +38,7 @@ pub(super) fn check_edits<T>(client: &ClientCore, difference: &Difference, edits
         .iter()
         .all(|problem| problem.advice != CANNOT_MERGE)
     {
-        let problem = DocumentProblem::new(type_name::<T>(), dotted(path), CANNOT_MERGE);
+        let problem = DocumentProblem::new(type_name::<T>(), dotted(&path), CANNOT_MERGE);
         reported.push(problem.clone());
         drop(types);
         client.listener.report(&Notice::Document(problem));

@@ -6,17 +6,17 @@ use std::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::form::Form;
 use super::mapping::{Difference, Mismatch, Rules, check_size, encode, reader, replacement};
-use super::refusals::require_format_7;
 use super::rounds::Rounds;
 use super::save::Save;
 use super::warnings;
-use crate::answers::{MapState, ReadAnswer, Written};
+use crate::answers::{MapState, Written};
 use crate::context::Context;
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operations::{WriteOptions, write_options};
-use wire::{Edit, Requirement};
+use wire::Edit;
 
 /// The [creation](super::Documents::create) of a document, or the
 /// [changes of a form](super::Documents::save_changes). It is sent when awaited.
@@ -75,7 +75,7 @@ impl DocumentWrite {
     async fn run(self) -> Result<Written, Error> {
         let target = &self.target;
         let rounds = Rounds::new(target, &self.options);
-        let (mut edits, difference, context) = match self.plan {
+        let (edits, difference, context) = match self.plan {
             Err(mismatch) => return Err(mismatch.into_error(target, "saved")),
             Ok(Plan::Creation(edits)) => {
                 check_size(target, &MapState::default(), &edits)?;
@@ -85,25 +85,13 @@ impl DocumentWrite {
             }
             Ok(Plan::Form(edits, difference, context)) => (edits, difference, context),
         };
-        let current = rounds.read(None, ReadAnswer::map).await?;
-        require_format_7("save_changes", current.context())?;
-        let guards = difference
-            .fit_form(&mut edits, current.value())
-            .map_err(|mismatch| mismatch.into_error(target, "read"))?;
-        let too_large = check_size(target, current.value(), &edits).err();
-        let mut save = Save::new(target.clone(), Ok(edits), Some(context));
-        // Only a node knows whether this form was saved before, and then ignores its requirements.
-        // So the write is sent even if the document is missing or full, and the node refuses it.
-        save.requirements.push(Requirement::Exists);
-        save.requirements.extend(guards);
-        if too_large.is_some() {
-            save.requirements
-                .push(Requirement::AtMost { rows: 0, bytes: 0 });
-        }
-        rounds.write(save).await.map_err(|error| match too_large {
-            Some(too_large) if error.kind() == ErrorKind::TooLarge => error.reworded_as(too_large),
-            _ => error,
-        })
+        let form = Form {
+            target,
+            options: &self.options,
+            rounds,
+            context,
+        };
+        form.save(&difference, edits).await
     }
 }
 

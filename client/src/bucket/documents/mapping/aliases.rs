@@ -8,9 +8,10 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
+use serde_bytes::ByteBuf;
+
 use super::Path;
 use super::mismatch::{Mismatch, TWO_NAMES};
-use wire::{Edit, Mutation};
 
 pub(super) type Names = &'static [&'static str];
 
@@ -34,7 +35,7 @@ pub(super) struct StoredField {
 
 /// All names of the stored fields that have aliases, by the path of main names.
 #[derive(Debug, Default)]
-pub(super) struct Aliases(pub(super) BTreeMap<Path, Names>);
+pub(super) struct Aliases(pub(super) BTreeMap<Path, Vec<ByteBuf>>);
 
 /// The main name for each question, or `None` if the names belong to two fields.
 type Answers = BTreeMap<Question, Option<&'static str>>;
@@ -98,37 +99,18 @@ impl Shape {
 
 impl Aliases {
     /// Returns every path under which a field may be stored.
-    pub(super) fn spellings(&self, path: &Path) -> Vec<Path> {
+    pub(super) fn paths(&self, path: &Path) -> Vec<Path> {
         let mut all = vec![path.clone()];
         for depth in 0..path.len() {
             if let Some(names) = self.0.get(&path[..=depth]) {
                 let renamed = |path: Path| {
-                    names.iter().map(move |&name| {
+                    names.iter().map(move |name| {
                         let mut path = path.clone();
-                        path[depth] = name.as_bytes().to_vec().into();
+                        path[depth].clone_from(name);
                         path
                     })
                 };
                 all = all.into_iter().flat_map(renamed).collect();
-            }
-        }
-        all
-    }
-
-    /// Repeats each removal for all names of its field. New values go only to the main name.
-    pub(super) fn with_removals(&self, edits: Vec<Edit>) -> Vec<Edit> {
-        let mut all = Vec::with_capacity(edits.len());
-        for edit in edits {
-            if matches!(
-                edit.mutation,
-                Mutation::Delete | Mutation::Remove(_) | Mutation::Switch(_)
-            ) {
-                all.extend(self.spellings(&edit.path).into_iter().map(|path| Edit {
-                    path,
-                    ..edit.clone()
-                }));
-            } else {
-                all.push(edit);
             }
         }
         all

@@ -1,9 +1,9 @@
 //! Compares a struct before and after the program's changes.
 
-use super::decode::Reader;
 use super::edit_list::{EditList, encoded};
 use super::encode::{Field, Fields, field_at};
 use super::mismatch::Mismatch;
+use super::reading::Reader;
 use crate::answers::MapState;
 use wire::{Kind, Mutation};
 

@@ -16,9 +16,9 @@ use serde::de::{
 
 use super::Path;
 use super::aliases::Names;
-use super::decode::read;
 use super::encode::{Field, Fields, is_indivisible};
 use super::mismatch::{Mismatch, NEEDS_WHOLE, NO_DEFAULT, dotted};
+use super::reading::read;
 use super::replacement::stores_nothing;
 use crate::answers::MapState;
 use crate::field::{WHOLE, kind_named};

@@ -24,26 +24,14 @@ use crate::answers::{FieldState, MapState};
 use crate::field::{WHOLE, kind_named};
 use wire::Kind;
 
-/// A map as one type sees it.
-pub(crate) struct Reading {
-    /// The encoding of the decoded value: with defaults, and without the fields that the type does
-    /// not know. Decoding again could generate other defaults.
-    pub(super) fields: Fields,
-    pub(super) names: NameUse,
-}
-
-/// How the names in a map differ from those of its type.
-#[derive(Default)]
-pub(crate) struct NameUse {
+/// What the last pass has seen of the names in a map.
+pub(super) struct SeenNames {
     pub(super) aliases: Aliases,
-    /// The map with all fields under their main names. `None` if no field has an alias.
-    renamed: Option<MapState>,
     /// The fields that `flatten` would take. They are left out, because their types are unknown.
-    flattened: BTreeSet<Path>,
+    pub(super) flattened: BTreeSet<Path>,
+    /// The maps whose names the type has read as keys, and not as fields.
+    pub(super) keyed: BTreeSet<Path>,
 }
-
-/// Reads a map as some type.
-pub(crate) type Reader = fn(&MapState) -> Result<Reading, Mismatch>;
 
 /// The state of one pass over a map.
 #[derive(Default)]
@@ -51,6 +39,7 @@ struct Pass {
     path: RefCell<Path>,
     aliases: RefCell<Aliases>,
     flattened: RefCell<BTreeSet<Path>>,
+    keyed: RefCell<BTreeSet<Path>>,
     /// The type has read the last key as the name of a field, and not as the key of a map.
     is_key_a_name: Cell<bool>,
     must_repeat: Cell<bool>,
@@ -79,21 +68,17 @@ struct Asking<'a> {
     entries: Entries<'a, array::IntoIter<&'a [u8], 2>>,
 }
 
-pub(crate) fn decode<T: Serialize + DeserializeOwned>(
-    map: &MapState,
-) -> Result<(T, NameUse), Mismatch> {
-    let mut map = Cow::Borrowed(map);
+/// Decodes a map, and merges the fields that have aliases under their main names.
+pub(super) fn deserialize<T: Serialize + DeserializeOwned>(
+    map: &mut Cow<'_, MapState>,
+) -> Result<(T, SeenNames), Mismatch> {
     let pass = Pass::default();
     loop {
-        let result = T::deserialize(Source::Document(&map, &pass));
-        let aliases = pass.aliases.take();
+        let result = T::deserialize(Source::Document(map, &pass));
+        let (aliases, keyed) = (pass.aliases.take(), pass.keyed.take());
         // Inner fields come first, while their paths are still valid.
         for (path, names) in aliases.0.iter().rev() {
-            let others = names
-                .iter()
-                .map(|name| name.as_bytes())
-                .filter(|name| path.last().is_some_and(|main| main != name));
-            for alias in others {
+            for alias in names.iter().filter(|&name| path.last() != Some(name)) {
                 if map.to_mut().merge_alias(path, alias) {
                     pass.must_repeat.set(true);
                 }
@@ -102,57 +87,30 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
         if pass.must_repeat.take() {
             continue;
         }
-        let names = NameUse {
+        let (value, flattened) = (result?, pass.flattened.take());
+        if !flattened.is_empty() {
+            check_flattened(&flattened, &encode(&value)?)?;
+        }
+        let seen = SeenNames {
             aliases,
-            renamed: if let Cow::Owned(map) = map {
-                Some(map)
-            } else {
-                None
-            },
-            flattened: pass.flattened.take(),
+            flattened,
+            keyed,
         };
-        let value = result?;
-        if !names.flattened.is_empty() {
-            names.check_flattened(&encode(&value)?)?;
-        }
-        return Ok((value, names));
+        return Ok((value, seen));
     }
 }
 
-pub(crate) fn read<T: Serialize + DeserializeOwned>(
-    map: &MapState,
-) -> Result<(T, Reading), Mismatch> {
-    let (value, names) = decode(map)?;
-    let fields = encode(&value)?;
-    Ok((value, Reading { fields, names }))
-}
-
-pub(crate) fn reader<T: Serialize + DeserializeOwned>() -> Reader {
-    |map| Ok(read::<T>(map)?.1)
-}
-
-impl Reading {
-    /// Returns the map that was read, with all fields under their main names.
-    pub(super) fn renamed_or<'a>(&'a self, read: &'a MapState) -> &'a MapState {
-        self.names.renamed.as_ref().unwrap_or(read)
-    }
-}
-
-impl NameUse {
-    /// Fails if a value has one of the fields that were left out, and so would not show what is
-    /// stored.
-    pub(super) fn check_flattened(&self, fields: &Fields) -> Result<(), Mismatch> {
-        match self
-            .flattened
-            .iter()
-            .find(|path| field_at(fields, path).is_some())
-        {
-            Some(path) => Err(Mismatch {
-                path: path.clone(),
-                ..Mismatch::new(NEEDS_WHOLE)
-            }),
-            None => Ok(()),
-        }
+/// Fails if a value has one of the fields that were left out, and so would not show what is stored.
+pub(super) fn check_flattened(flattened: &BTreeSet<Path>, fields: &Fields) -> Result<(), Mismatch> {
+    match flattened
+        .iter()
+        .find(|path| field_at(fields, path).is_some())
+    {
+        Some(path) => Err(Mismatch {
+            path: path.clone(),
+            ..Mismatch::new(NEEDS_WHOLE)
+        }),
+        None => Ok(()),
     }
 }
 
@@ -384,10 +342,14 @@ impl<'de> Deserializer<'de> for Source<'de> {
         };
         let pass = self.pass();
         for field in stored.iter().filter(|field| field.names.len() > 1) {
+            let names = field
+                .names
+                .iter()
+                .map(|name| name.as_bytes().to_vec().into());
             pass.aliases
                 .borrow_mut()
                 .0
-                .insert(pass.path_to(field.main.as_bytes()), field.names);
+                .insert(pass.path_to(field.main.as_bytes()), names.collect());
         }
         visitor.visit_map(self.entries(stored.iter().map(|field| field.stored_as.as_bytes()))?)
     }
@@ -427,9 +389,12 @@ impl<'de, I: Iterator<Item = &'de [u8]>> MapAccess<'de> for Entries<'de, I> {
         };
         self.current = name;
         self.pass.is_key_a_name.set(false);
-        seed.deserialize(Source::Leaf(name, self.pass))
-            .map(Some)
-            .map_err(|error| error.within(name))
+        let key = seed.deserialize(Source::Leaf(name, self.pass));
+        let (path, mut keyed) = (self.pass.path.borrow(), self.pass.keyed.borrow_mut());
+        if !self.pass.is_key_a_name.get() && !keyed.contains(&*path) {
+            keyed.insert(path.clone());
+        }
+        key.map(Some).map_err(|error| error.within(name))
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mismatch> {

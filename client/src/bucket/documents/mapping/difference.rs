@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use super::Path;
 use super::changes::{Comparison, Rules};
-use super::decode::{Reader, Reading};
 use super::defaults::missing_defaults;
 use super::edit_list::EditList;
-use super::encode::{Field, Fields, field_at};
+use super::encode::{Field, Fields, Leaf, field_at};
 use super::mismatch::Mismatch;
+use super::reading::{Reader, Reading};
 use super::replacement::stored_form;
 use super::verify::verify;
 use crate::answers::{FieldState, MapState};
@@ -23,6 +23,16 @@ pub(crate) struct Difference {
     pub(crate) before: Reading,
     pub(crate) after: Fields,
     pub(crate) read: Reader,
+}
+
+/// A form, fitted to the document as it is now.
+pub(crate) struct FittedForm {
+    /// The edits, with their pushes at the present ends of their lists. Nodes ignore these ends and
+    /// the guards when they compare two attempts of a write.
+    pub(crate) edits: Vec<Edit>,
+    /// The edits with the stored spellings of keys and elements, if those differ.
+    pub(crate) respelled: Option<Vec<Edit>>,
+    pub(crate) guards: Vec<Requirement>,
 }
 
 impl Difference {
@@ -61,14 +71,13 @@ impl Difference {
         if rules == Rules::Edit {
             edits.extend(missing_defaults(stored, &edits, &self.after)?);
         }
-        let mut edits = self.before.names.aliases.with_removals(edits);
         let mut left_out = BTreeSet::new();
         let mut first_mismatch = None;
         loop {
             let mismatch = match self.try_out(&edits, rules, &left_out) {
                 Ok(more) => {
                     edits.extend(more);
-                    return Ok(edits);
+                    return Ok(self.stored_edits(&edits));
                 }
                 Err(mismatch) => mismatch,
             };
@@ -100,36 +109,28 @@ impl Difference {
         Some(Vec::from_iter(fewer.cloned())).filter(|fewer| fewer.len() < edits.len())
     }
 
-    /// Returns the assigned registers that hold a counter or another merging type.
-    pub(crate) fn unmergeable<'a>(&self, edits: &'a [Edit]) -> impl Iterator<Item = &'a Path> {
-        let assigned = edits
-            .iter()
-            .filter(|edit| matches!(edit.mutation, Mutation::Put(_)));
-        let hides = |fields, path: &Path| {
-            let field = field_at(fields, path);
-            matches!(field, Some(Field::Register(leaf)) if leaf.hides_merging_type())
-        };
-        assigned
-            .map(|edit| &edit.path)
-            .filter(move |path| hides(&self.before.fields, path) || hides(&self.after, path))
+    /// Returns the assigned registers that hold a counter or another merging type outside of a
+    /// `Whole`.
+    pub(crate) fn unmergeable(&self, edits: &[Edit]) -> impl Iterator<Item = Path> {
+        self.assigned(edits, Leaf::hides_merging_type)
     }
 
-    /// Returns the requirements that those registers are as they were read.
+    /// Returns the requirements without which the edits could overwrite a concurrent increment:
+    /// that the registers around such counters are as they were read.
     pub(crate) fn guards(&self, edits: &[Edit]) -> Vec<Requirement> {
-        self.unmergeable(edits)
-            .flat_map(|path| unchanged(&self.stored, &self.before, path))
+        self.assigned(edits, Leaf::needs_guard)
+            .flat_map(|path| unchanged(&self.stored, &self.before, &path))
             .collect()
     }
 
-    /// Moves the pushes of a form to the present ends of their lists, and returns the form's
-    /// [guards](Self::guards). Nodes ignore both when they compare two attempts of a write.
+    /// Fits the edits of a form to the document as it is now.
     pub(crate) fn fit_form(
         &self,
-        edits: &mut [Edit],
+        mut edits: Vec<Edit>,
         current: &MapState,
-    ) -> Result<Vec<Requirement>, Mismatch> {
+    ) -> Result<FittedForm, Mismatch> {
         let reading = (self.read)(current)?;
-        for edit in &mut *edits {
+        for edit in &mut edits {
             if let Mutation::Insert { after, .. } = &mut edit.mutation {
                 *after = match reading.renamed_or(current).at(&edit.path, Kind::List) {
                     Some(FieldState::List(items)) => {
@@ -139,15 +140,56 @@ impl Difference {
                 };
             }
         }
-        let guards = self.unmergeable(edits).flat_map(|path| {
+        let names = &reading.names;
+        let guards = self.assigned(&edits, Leaf::needs_guard).flat_map(|path| {
             // The shown value may be an unstored default, or be stored in another encoding.
-            if field_at(&reading.fields, path) == field_at(&self.before.fields, path) {
-                unchanged(current, &reading, path)
+            if field_at(&reading.fields, &path) == field_at(&self.before.fields, &path) {
+                return unchanged(current, &reading, &path);
+            }
+            let main = names.spellings.stored_path(&path);
+            let as_shown = |stored: Path| {
+                let hash = hash_at(&self.stored, &path).filter(|_| stored == main);
+                Requirement::Register(stored, hash)
+            };
+            names
+                .aliases
+                .paths(&path)
+                .into_iter()
+                .map(as_shown)
+                .collect()
+        });
+        let guards = guards.collect();
+        let respelled = edits.iter().flat_map(|edit| {
+            if names.spellings.affect(&edit.path) {
+                names.stored_edits(edit)
             } else {
-                unchanged(&self.stored, &self.before, path)
+                vec![edit.clone()]
             }
         });
-        Ok(guards.collect())
+        Ok(FittedForm {
+            respelled: Some(respelled.collect()).filter(|respelled| *respelled != edits),
+            edits,
+            guards,
+        })
+    }
+
+    /// Returns the shown paths of the assigned registers whose old or new value is sought.
+    fn assigned(&self, edits: &[Edit], is_sought: fn(&Leaf) -> bool) -> impl Iterator<Item = Path> {
+        let assigned = edits
+            .iter()
+            .filter(|edit| matches!(edit.mutation, Mutation::Put(_)));
+        let holds = move |fields, path: &Path| {
+            let field = field_at(fields, path);
+            matches!(field, Some(Field::Register(leaf)) if is_sought(leaf))
+        };
+        assigned
+            .map(|edit| self.before.names.spellings.shown_path(&edit.path))
+            .filter(move |path| holds(&self.before.fields, path) || holds(&self.after, path))
+    }
+
+    fn stored_edits(&self, edits: &[Edit]) -> Vec<Edit> {
+        let names = &self.before.names;
+        Vec::from_iter(edits.iter().flat_map(|edit| names.stored_edits(edit)))
     }
 
     /// Applies edits to a copy of the map, and reads that back. Returns the further edits without
@@ -178,6 +220,7 @@ impl Difference {
                 },
             )
         };
+        let edits = &self.stored_edits(edits);
         let mut saved = self.stored.clone();
         saved.apply(edits);
         let read_back = (self.read)(&saved)?;
@@ -192,7 +235,7 @@ impl Difference {
                 rules,
                 &mut more,
             )?;
-            saved.apply(&more.edits);
+            saved.apply(&self.stored_edits(&more.edits));
             check(&saved, &(self.read)(&saved)?)?;
         }
 
@@ -200,7 +243,7 @@ impl Difference {
         // then.
         let mut remains = MapState::default();
         remains.apply(edits);
-        remains.apply(&more.edits);
+        remains.apply(&self.stored_edits(&more.edits));
         (self.read)(&remains)?;
         Ok(more.edits)
     }
@@ -251,19 +294,19 @@ fn take_nearest_defaults(edits: &mut Vec<Edit>, path: &Path) -> Vec<Path> {
 
 /// Returns the requirements that a register is as in `stored`, under all of its names.
 fn unchanged(stored: &MapState, reading: &Reading, path: &Path) -> Vec<Requirement> {
-    let requirement = |path: Path| match stored.at(&path, Kind::Register) {
-        Some(FieldState::Register(Some(value))) => {
-            Requirement::Register(path, Some(hash_of_value(value)))
-        }
-        _ => Requirement::Register(path, None),
+    let requirement = |path: Path| {
+        let hash = hash_at(stored, &path);
+        Requirement::Register(path, hash)
     };
-    reading
-        .names
-        .aliases
-        .spellings(path)
-        .into_iter()
-        .map(requirement)
-        .collect()
+    let paths = reading.names.aliases.paths(path);
+    paths.into_iter().map(requirement).collect()
+}
+
+fn hash_at(map: &MapState, path: &Path) -> Option<u64> {
+    match map.at(path, Kind::Register)? {
+        FieldState::Register(value) => value.as_deref().map(hash_of_value),
+        _ => None,
+    }
 }
 
 fn is_default(edit: &Edit) -> bool {

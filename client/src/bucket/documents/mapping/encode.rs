@@ -201,7 +201,18 @@ impl Leaf {
     /// Returns whether the value holds a counter or another merging type outside of a `Whole`. Such
     /// a type cannot merge within a register.
     pub(super) fn hides_merging_type(&self) -> bool {
-        has_merging_type(&self.0)
+        has_struct(
+            &self.0,
+            |name| kind_named(name).is_some(),
+            |name| name != WHOLE,
+        )
+    }
+
+    /// Returns whether overwriting a concurrent write could lose a change that should have merged.
+    /// In a `Whole`, the later write is meant to win, but not at the cost of an increment.
+    pub(super) fn needs_guard(&self) -> bool {
+        let is_counter = |name: &str| kind_named(name) == Some(Kind::Counter);
+        self.hides_merging_type() || has_struct(&self.0, is_counter, |_| true)
     }
 
     /// Returns whether the value looks like a derived default. Only saves in format 6 ask this.
@@ -249,21 +260,23 @@ fn is_blank(value: &Value<'_>) -> bool {
     }
 }
 
-fn has_merging_type(value: &Value<'_>) -> bool {
+/// Searches a value for a struct by its name.
+fn has_struct(value: &Value<'_>, is_sought: fn(&str) -> bool, enters: fn(&str) -> bool) -> bool {
+    let is_in = |value: &Value<'_>| has_struct(value, is_sought, enters);
     let is_in_data = |data: &Data<'_>| match data {
         Data::Unit => false,
-        Data::NewType { value } => has_merging_type(value),
-        Data::Tuple { values } => values.iter().any(has_merging_type),
-        Data::Struct { fields } => fields.iter().any(|(_, value)| has_merging_type(value)),
+        Data::NewType { value } => is_in(value),
+        Data::Tuple { values } => values.iter().any(is_in),
+        Data::Struct { fields } => fields.iter().any(|(_, value)| is_in(value)),
     };
     match value {
         Value::Struct(inner) => {
-            inner.name != WHOLE && (kind_named(&inner.name).is_some() || is_in_data(&inner.data))
+            is_sought(&inner.name) || (enters(&inner.name) && is_in_data(&inner.data))
         }
         Value::Enum(inner) => is_in_data(&inner.data),
-        Value::Seq(values) | Value::Tuple(values) => values.iter().any(has_merging_type),
-        Value::Map(entries) => entries.iter().any(|(_, value)| has_merging_type(value)),
-        Value::Option(Some(inner)) => has_merging_type(inner),
+        Value::Seq(values) | Value::Tuple(values) => values.iter().any(is_in),
+        Value::Map(entries) => entries.iter().any(|(_, value)| is_in(value)),
+        Value::Option(Some(inner)) => is_in(inner),
         _ => false,
     }
 }

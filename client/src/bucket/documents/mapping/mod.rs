@@ -17,19 +17,21 @@ mod edit_list;
 mod encode;
 mod hash_sets;
 mod mismatch;
+mod reading;
 mod replacement;
 mod search;
 mod size;
+mod spellings;
 #[cfg(test)]
 mod tests;
 mod verify;
 
 pub(super) use changes::Rules;
 pub(super) use check::{CANNOT_MERGE, problems};
-pub(super) use decode::{Reader, Reading, decode, read, reader};
 pub(super) use difference::Difference;
 pub(super) use encode::{Fields, encode};
 pub(super) use mismatch::{Mismatch, dotted};
+pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
 pub(super) use search::{check_search, search_value};
 pub(super) use size::check_size;

@@ -3,10 +3,10 @@
 
 use serde_bytes::ByteBuf;
 
-use super::decode::Reader;
 use super::edit_list::{EditList, encoded};
 use super::encode::{Field, Fields};
 use super::mismatch::Mismatch;
+use super::reading::Reader;
 use super::verify::verify;
 use crate::answers::{FieldState, MapState};
 use wire::{Edit, Kind, Mutation};

@@ -6,10 +6,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_content::{Serializer, Value};
 
-use super::decode::decode;
-use super::encode::{Field, Leaf, encode, field_at};
+use super::encode::{Field, Leaf, field_at};
 use super::hash_sets::SortHashSets;
 use super::mismatch::{Mismatch, dotted};
+use super::reading::read;
 use crate::answers::MapState;
 use wire::{Condition, FindRequest, IndexOrder};
 
@@ -38,7 +38,7 @@ pub(crate) fn search_value(value: &impl Serialize) -> Result<SearchValue, Mismat
 pub(crate) fn check_search<T: Serialize + DeserializeOwned>(
     request: &FindRequest,
 ) -> Result<(), Mismatch> {
-    let Ok(fields) = decode::<T>(&MapState::default()).and_then(|(value, _)| encode(&value)) else {
+    let Ok(fields) = read::<T>(&MapState::default()).map(|(_, blank)| blank.fields) else {
         return Ok(());
     };
     let path = request.field.names();

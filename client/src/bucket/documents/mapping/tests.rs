@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Debug;
+use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use proptest::collection::{btree_map, btree_set, vec};
@@ -9,13 +10,9 @@ use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Difference, Mismatch, Rules, encode, problems, read, reader, replacement};
+use super::{Difference, Rules, decode, encode, problems, read, reader, replacement};
 use crate::answers::MapState;
 use crate::field::{Counter, DisableFlag, Flag, List, Max, Set, Whole};
-
-fn decode<T: Serialize + DeserializeOwned>(map: &MapState) -> Result<T, Mismatch> {
-    Ok(read(map)?.0)
-}
 
 fn edit<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     map: &mut MapState,
@@ -345,6 +342,60 @@ fn renamed_fields_of_all_kinds_keep_the_writes_of_both_releases() {
     .unwrap();
     edit(map, |new: &mut New| new.children.clear()).unwrap();
     assert!(map.is_empty());
+}
+
+#[test]
+fn other_spellings_merge_and_take_edits_at_every_depth() {
+    type Stored = BTreeMap<String, BTreeMap<String, Counter>>;
+    type Shown = BTreeMap<Ipv6Addr, BTreeMap<(u8, u8), Counter>>;
+
+    let map = &mut MapState::default();
+    edit(map, |all: &mut Stored| {
+        for (outer, inner) in [("0::A", "[1, 2]"), ("::A", "[1 ,2]"), ("::A", "[3, 4]")] {
+            let entry = all.entry(outer.into()).or_default();
+            entry.insert(inner.into(), Counter(2));
+        }
+    })
+    .unwrap();
+    let address: Ipv6Addr = "::a".parse().unwrap();
+    edit(map, |all: &mut Shown| {
+        let entry = all.get_mut(&address).unwrap();
+        assert_eq!(entry.remove(&(3, 4)), Some(Counter(2)));
+        *entry.get_mut(&(1, 2)).unwrap() += 1;
+    })
+    .unwrap();
+    assert!(map.names().eq(["0::A", "::A"]));
+    assert_eq!(decode::<Shown>(map).unwrap()[&address][&(1, 2)], 5);
+    edit(map, Shown::clear).unwrap();
+    assert!(map.is_empty());
+}
+
+#[test]
+fn a_removal_takes_more_spellings_than_fit_into_one_edit() {
+    let map = &mut MapState::default();
+    edit(map, |all: &mut BTreeMap<char, Set<String>>| {
+        let spellings = (0..600).flat_map(|number| [format!(" {number}"), format!("{number} ")]);
+        all.insert('x', spellings.collect());
+    })
+    .unwrap();
+    let keep_one = |all: &mut BTreeMap<char, Set<u16>>| {
+        all.get_mut(&'x').unwrap().retain(|&number| number == 7);
+    };
+    assert_eq!(edit(map, keep_one), Ok(2));
+    assert_eq!(map.set("x"), [" 7", "7 "]);
+}
+
+#[test]
+fn an_unknown_field_is_no_spelling_of_a_known_one() {
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(default)]
+    struct One {
+        count: Counter,
+    }
+
+    let map = &mut store(Counter(3)).unwrap();
+    edit(map, |one: &mut One| one.count += 1).unwrap();
+    assert_eq!((map.counter("x"), map.counter("count")), (3, 1));
 }
 
 #[test]

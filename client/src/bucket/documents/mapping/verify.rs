@@ -1,9 +1,9 @@
 //! Checks that a saved value would read back equal.
 
 use super::Path;
-use super::decode::Reading;
 use super::encode::{Field, Fields};
 use super::mismatch::Mismatch;
+use super::reading::Reading;
 
 /// Says whether the field at a path may read back differently.
 type Exemption<'a> = &'a dyn Fn(&Path, &Field) -> bool;

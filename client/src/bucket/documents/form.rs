@@ -1,0 +1,118 @@
+//! Writes the changes of a web form.
+//!
+//! Nodes recognise a repeated form by its operation id and its edits. But if a key or an element is
+//! stored in another spelling, the edits depend on the document, which the first submission has
+//! changed. Such a form takes two writes. The first changes nothing, and *claims* the operation id
+//! for the form's contents. The second has the edits, under an id that only this form can reach. So
+//! if a node finds that id used for other edits, the form was saved before.
+
+use std::time::Duration;
+
+use super::mapping::{Difference, check_size};
+use super::refusals::require_format_7;
+use super::rounds::Rounds;
+use super::save::{Save, no_change};
+use crate::answers::{ReadAnswer, Written};
+use crate::context::Context;
+use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
+use crate::operation_id::of_update;
+use crate::operations::{Ttl, WriteOptions};
+use wire::{Edit, Outcome, Requirement, hash_of_value};
+
+/// One submission of a form.
+pub(super) struct Form<'a> {
+    pub(super) target: &'a KeyTarget,
+    pub(super) options: &'a WriteOptions,
+    pub(super) rounds: Rounds<'a>,
+    pub(super) context: Context,
+}
+
+impl Form<'_> {
+    pub(super) async fn save(
+        &self,
+        difference: &Difference,
+        edits: Vec<Edit>,
+    ) -> Result<Written, Error> {
+        let current = self.rounds.read(None, ReadAnswer::map).await?;
+        require_format_7("save_changes", current.context())?;
+        let fitted = difference
+            .fit_form(edits.clone(), current.value())
+            .map_err(|mismatch| mismatch.into_error(self.target, "read"))?;
+        let stored_edits = fitted.respelled.as_ref().unwrap_or(&fitted.edits);
+        let too_large = check_size(self.target, current.value(), stored_edits).err();
+        // Only a node knows whether this form was saved before, and then ignores its requirements.
+        // So the write is sent even if the document is missing or full, and the node refuses it.
+        let mut requirements = vec![Requirement::Exists];
+        requirements.extend(fitted.guards);
+        requirements.extend(too_large.is_some().then_some(NEVER_MET));
+        let save = |edits: &[Edit]| {
+            let context = Some(self.context.clone());
+            let mut save = Save::new(self.target.clone(), Ok(edits.to_vec()), context);
+            save.requirements.clone_from(&requirements);
+            save
+        };
+        let result = async {
+            if fitted.respelled.is_none() || self.options.operation.is_none() {
+                match self.rounds.write(save(stored_edits)).await {
+                    // An earlier submission may have claimed the id.
+                    Err(error) if self.options.operation.is_some() && is_id_used(&error) => {}
+                    result => return result,
+                }
+            } else if let Some(written) = self.find_earlier(save(&fitted.edits)).await? {
+                return Ok(written);
+            }
+            self.claim_and_write(save(&[claim(&edits)]), save(stored_edits))
+                .await
+        };
+        result.await.map_err(|error| match too_large {
+            Some(too_large) if error.kind() == ErrorKind::TooLarge => error.reworded_as(too_large),
+            _ => error,
+        })
+    }
+
+    /// Returns the result of an earlier submission that has met no other spelling. Writes nothing.
+    async fn find_earlier(&self, mut plain: Save) -> Result<Option<Written>, Error> {
+        plain.requirements = vec![Requirement::Exists, NEVER_MET];
+        match self.rounds.write(plain).await {
+            Ok(written) => Ok(Some(written)),
+            Err(error) if error.kind() == ErrorKind::TooLarge || is_id_used(&error) => Ok(None),
+            Err(error) => Err(error.without_attachment()),
+        }
+    }
+
+    async fn claim_and_write(&self, claim: Save, save: Save) -> Result<Written, Error> {
+        let of_claim = WriteOptions {
+            ttl: Ttl::Default,
+            element_ttl: None,
+            // If a write changes nothing, only a retry leaves a record.
+            tried_before: Duration::from_millis(1),
+            ..self.options.clone()
+        };
+        // A resent claim would succeed without saving anything.
+        let claimed = self.rounds.write_with(of_claim, claim).await;
+        let claimed = claimed.map_err(Error::without_attachment)?;
+        let KeyTarget { bucket, key, .. } = self.target;
+        let of_edits = WriteOptions {
+            operation: (self.options.operation).map(|id| of_update(id, bucket, key)),
+            ..self.options.clone()
+        };
+        match self.rounds.write_with(of_edits, save).await {
+            Err(error) if is_id_used(&error) => Ok(claimed),
+            result => result,
+        }
+    }
+}
+
+fn is_id_used(error: &Error) -> bool {
+    error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
+}
+
+/// Returns an edit that changes nothing, and differs between two forms.
+fn claim(edits: &[Edit]) -> Edit {
+    let contents = rmp_serde::to_vec(edits).unwrap_or_default();
+    no_change(&hash_of_value(&contents).to_be_bytes())
+}
+
+/// No document that exists meets this requirement.
+const NEVER_MET: Requirement = Requirement::AtMost { rows: 0, bytes: 0 };
