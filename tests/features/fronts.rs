@@ -51,13 +51,12 @@ async fn the_redis_front_deletes_a_key_that_full_owners_cannot_fetch_for_a_read(
     set_quorum.expect(0, &[])?;
     // With a third of the reserve free, a node takes deletes, and fetches nothing for reads.
     let reserve = 3 * free_bytes(cluster.directory()).await?;
-    for at in [1, 2] {
-        let node = cluster.node(at);
-        node.stop().await?;
-        node.configure(&format!("reserve = \"{reserve}B\"\n"))?;
-        node.start()?;
-        node.wait_ready().await?;
-    }
+    let full = cluster.node(1);
+    full.stop().await?;
+    full.configure(&format!("reserve = \"{reserve}B\"\n"))?;
+    full.start()?;
+    full.wait_ready().await?;
+    cluster.node(2).stop().await?;
     assert_eq!(ask(&cluster, "SET key new").await?, "+OK\r\n".repeat(3));
     let replies = ask(&cluster, "DEL key\r\nEXISTS key").await?;
     assert_eq!(replies, "+OK\r\n:1\r\n:0\r\n+OK\r\n");
