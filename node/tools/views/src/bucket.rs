@@ -176,6 +176,16 @@ impl fmt::Display for BucketKind {
     }
 }
 
+/// Returns the r or w that includes every owner of a bucket's keys, if its scope is all regions.
+pub fn all_owners(client: &Client, bucket: &str) -> u8 {
+    let map = client.topology();
+    match map.bucket(bucket) {
+        Some(properties) if map.all_regions().has_regions() => properties.n,
+        // The cluster may have fewer nodes than n.
+        _ => u8::try_from(map.owners_of(bucket, b"").iter().count()).unwrap_or(u8::MAX),
+    }
+}
+
 const STRONG: &str = "strong";
 
 const REQUESTS_AT_ONCE: usize = 16;

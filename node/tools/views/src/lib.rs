@@ -11,6 +11,7 @@ pub mod bucket;
 pub mod bytes;
 pub mod clock;
 pub mod fan_out;
+pub mod generation;
 pub mod report;
 pub mod ring_view;
 pub mod status;
