@@ -13,12 +13,17 @@ use crate::store::Store;
 use listener::DATABASES;
 use starling::Client;
 use starling::wire::{MAX_ELEMENT, MAX_FIELD_NAME, MAX_KEY, MAX_VALUE};
+use views::generation::Generation;
 
 /// The databases of the fronts that have one name. It knows which of their keys are strong.
 #[derive(Debug)]
 pub struct Keyspace {
     pub(crate) store: Arc<Store>,
 }
+
+/// The contents of a database between two flushes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DatabaseGeneration(Vec<Option<Generation>>);
 
 /// Returns the fronts' name and the database's number, for `redis-0` or `redis-0-strong`.
 #[must_use]
@@ -38,6 +43,18 @@ impl Keyspace {
         let store = Arc::new(Store::like_fronts(client.clone(), name).await?);
         store.look_for_move().await?;
         Ok(Self { store })
+    }
+
+    /// Returns a value that changes when a database is flushed, dropped or created.
+    pub async fn generation(&self, database: u8) -> anyhow::Result<DatabaseGeneration> {
+        Ok(DatabaseGeneration(self.store.generations(database).await?))
+    }
+
+    /// Creates a database if it is missing, and returns its generation.
+    pub async fn open_database(&self, database: u8) -> anyhow::Result<DatabaseGeneration> {
+        let created = self.store.create_database(database).await;
+        created.map_err(Reply::into_error)?;
+        self.generation(database).await
     }
 
     /// Reads a key.

@@ -34,6 +34,6 @@ pub mod transfer;
 
 pub use commands::command_table;
 pub use entry::{Contents, Pair, Record};
-pub use keyspace::{Existing, Keyspace, check_limits, database_of};
+pub use keyspace::{DatabaseGeneration, Existing, Keyspace, check_limits, database_of};
 pub use server::Server;
 pub use settings::Settings;

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! So concurrent additions all stay, and a removal removes only what it has seen. Items that two
-//! regions push at once get the same index, and the random bytes order them.
+//! regions push at once get the same index, and the random bytes order them. A list that
+//! is written as a whole has hashes of its items instead, so two such writes make one list.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,6 +32,8 @@ pub(crate) struct Item {
     pub(crate) bytes: Bytes,
     /// `None` if a command has pushed it. Such items are only ever at the ends.
     position: Option<u128>,
+    /// The item is part of a list that is written as a whole.
+    is_copied: bool,
 }
 
 /// What a bucket holds in the field `o`.
@@ -54,6 +57,24 @@ impl Item {
         Self {
             bytes,
             position: None,
+            is_copied: false,
+        }
+    }
+
+    pub(crate) fn copied(bytes: Bytes) -> Self {
+        Self {
+            is_copied: true,
+            ..Self::pushed(bytes)
+        }
+    }
+
+    /// Returns the second half of a new item's position.
+    fn tiebreak(&self) -> u64 {
+        if self.is_copied {
+            let hash = name_of(&self.bytes);
+            u64::from_be_bytes(hash.first_chunk().copied().unwrap_or_default())
+        } else {
+            fastrand::u64(..)
         }
     }
 }
@@ -76,7 +97,11 @@ impl Ordered {
                 LIST => {
                     let items = registers.filter_map(|(name, bytes)| {
                         let position = Some(u128::from_be_bytes(name[..].try_into().ok()?));
-                        Some(Item { bytes, position })
+                        Some(Item {
+                            bytes,
+                            position,
+                            is_copied: false,
+                        })
                     });
                     ordered.list = items.collect();
                 }
@@ -127,7 +152,7 @@ impl Ordered {
             .zip(lower)
             .chain(behind.zip(higher));
         edits.extend(pushed.map(|(item, index)| {
-            let position = index << 64 | u128::from(fastrand::u64(..));
+            let position = index << 64 | u128::from(item.tiebreak());
             edit(position, Mutation::Put(item.bytes.to_vec().into()))
         }));
     }

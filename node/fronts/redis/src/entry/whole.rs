@@ -100,7 +100,7 @@ impl Entry {
                 Value::SortedSet(members.into_iter().map(member).collect())
             }
             Contents::List(items) => {
-                Value::List(items.into_iter().map(bytes).map(Item::pushed).collect())
+                Value::List(items.into_iter().map(bytes).map(Item::copied).collect())
             }
         });
     }

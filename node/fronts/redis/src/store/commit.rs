@@ -13,7 +13,7 @@ use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
 use crate::resp::Reply;
-use starling::{Error, ErrorKind, Found, Key, Kind, Query, State};
+use starling::{Error, ErrorKind, Found, Key, Kind, Query, Scope, State};
 use views::clock::{Stopwatch, wall};
 
 /// The calls of several jobs on one key, in their order.
@@ -171,6 +171,10 @@ impl Batch<'_> {
 
     /// Reads monotonically. Otherwise a read could see a write in flight, and the next one miss it.
     async fn read<T: 'static>(&self, query: impl Fn() -> Query<T>) -> Result<T, Error> {
+        let query = || match self.store.forced_r(self.database.maps.name()) {
+            Some(r) => query().r(r).scope(Scope::Each),
+            None => query(),
+        };
         let removes = |call: &Call| matches!(call.writes, Writes::Delete | Writes::Trim);
         if self.calls.iter().all(removes) {
             match query().monotonic().before_removal().await {

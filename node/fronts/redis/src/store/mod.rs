@@ -7,6 +7,7 @@ mod agreement;
 mod buckets;
 mod commit;
 mod failure;
+mod jobs;
 mod move_state;
 mod near_limit;
 mod pages;
@@ -54,6 +55,8 @@ pub(crate) struct Store {
     is_upgraded: AtomicBool,
     /// Another process copies from a Redis into these databases.
     is_moving: AtomicBool,
+    /// A copy from Redis may have left a write at a single owner.
+    reads_all_owners: AtomicBool,
     sizes: Mutex<Sizes>,
     near_limit: NearLimit,
     commits: Semaphore,
@@ -86,6 +89,7 @@ impl Store {
             has_excerpts: AtomicBool::new(true),
             is_upgraded: AtomicBool::new(false),
             is_moving: AtomicBool::new(false),
+            reads_all_owners: AtomicBool::new(false),
             sizes: Mutex::default(),
             near_limit: NearLimit::default(),
             commits: Semaphore::new(COMMITS_AT_ONCE),

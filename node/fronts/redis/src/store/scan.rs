@@ -16,7 +16,7 @@ use super::buckets::Database;
 use crate::commands::ScanOptions;
 use crate::entry::{Entry, Fields, LIST, MEMBERS, ORDERED, SORTED_SET, picks_of_type};
 use crate::resp::Reply;
-use starling::{Error, ErrorKind, Key, Kind, Map};
+use starling::{Error, ErrorKind, Key, Kind, Map, Scope};
 
 /// The keys of a partition from some position on.
 struct Slice {
@@ -105,6 +105,8 @@ impl Store {
             let whole = || {
                 if is_strong {
                     database.strong.keys()
+                } else if let Some(r) = self.forced_r(database.maps.name()) {
+                    database.maps.keys().r(r).scope(Scope::Each)
                 } else {
                     database.maps.keys()
                 }
@@ -154,7 +156,11 @@ impl Store {
         }
         let mut excerpt = None;
         if self.has_excerpts.load(Ordering::Relaxed) {
-            excerpt = match database.maps.excerpt(&key, picks_of_type()).await {
+            let mut read = database.maps.excerpt(&key, picks_of_type());
+            if let Some(r) = self.forced_r(database.maps.name()) {
+                read = read.r(r).scope(Scope::Each);
+            }
+            excerpt = match read.await {
                 Err(error) if self.note_refusal(&error).is_some() => None,
                 found => found?,
             };

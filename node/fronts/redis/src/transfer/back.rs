@@ -33,6 +33,8 @@ pub async fn copy_back(
         let exists = source.store.has_database(number).await.context(HIDDEN)?;
         databases.extend(exists.then_some(number));
     }
+    let generations = || try_join_all(databases.iter().map(|&number| source.generation(number)));
+    let before = generations().await?;
     ensure!(source.has_more_keys_than(0).await?, NO_KEYS);
     let server = target.database(0).await?;
     ensure!(replica_offset(&server).await?.is_none(), IS_REPLICA);
@@ -66,7 +68,7 @@ pub async fn copy_back(
     let mut pass = Pass {
         source,
         target,
-        databases,
+        databases: &databases,
         options,
         evicted: server.statistic(EVICTED).await?,
         is_first: true,
@@ -78,6 +80,7 @@ pub async fn copy_back(
             written, refused, ..
         } = pass.run().await?;
         if written == 0 {
+            ensure!(generations().await? == before, FLUSHED);
             return Ok(Summary {
                 deleted,
                 refused,
@@ -92,7 +95,7 @@ pub async fn copy_back(
 struct Pass<'a> {
     source: &'a Keyspace,
     target: &'a RedisServer,
-    databases: Vec<u8>,
+    databases: &'a [u8],
     options: CopyOptions<'a>,
     /// How many keys Redis had evicted before the copy.
     evicted: Option<u64>,
@@ -102,7 +105,7 @@ struct Pass<'a> {
 impl Pass<'_> {
     async fn run(&self) -> anyhow::Result<Summary> {
         let (mut summary, mut pace) = (Summary::default(), Pace::new(self.options.rate));
-        for &database in &self.databases {
+        for &database in self.databases {
             let target = self.target.database(database.into()).await?;
             let mut cursor = Some(0);
             while let Some(at) = cursor {
@@ -223,6 +226,8 @@ const EVICTS: &str = "Redis is evicting keys, so the copy is incomplete; Starlin
     keys: raise maxmemory, and run this again with --replace";
 const STILL_DIFFERS: &str = "the two sides still differ, so the copy is not verified: stop the \
     writers of both, and run this again with --replace";
+const FLUSHED: &str = "a database of Starling was flushed or dropped during the copy, so Redis has \
+    only some of its former keys: to make both sides equal, run this again with --replace";
 const NO_KEYS: &str = "Starling has no keys; nothing was copied. To copy from Redis, use --from";
 const IS_SOURCE: &str = "this Redis is the source of a move that is not finished, so its keys are \
                          the newer ones; nothing was copied. To copy from it, use --from";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use futures_util::future::{join_all, try_join_all};
@@ -13,8 +13,9 @@ use super::identity::{Identity, replica_offset};
 use super::redis_server::{Database, Found, RedisServer, now_ms};
 use super::report::{CopyOptions, Mode, Pace, Progress, Summary};
 use super::retry::patiently;
+use crate::commands::MAY_BE_APPLIED;
 use crate::entry::Record;
-use crate::keyspace::{Keyspace, is_valid_key};
+use crate::keyspace::{DatabaseGeneration, Keyspace, is_valid_key};
 use crate::resp::Reply;
 use crate::store::{Ending, Snapshot, Store};
 use listener::DATABASES;
@@ -32,6 +33,8 @@ pub(super) struct Copier<'a> {
     pub(super) summary: Summary,
     pace: Pace,
     connections: BTreeMap<u8, Database>,
+    /// The databases of the target that were compared since the last full comparison began.
+    generations: BTreeMap<u8, DatabaseGeneration>,
 }
 
 /// This run may not write any more.
@@ -74,6 +77,7 @@ impl<'a> Copier<'a> {
             summary: Summary::default(),
             pace: Pace::new(options.rate),
             connections: BTreeMap::new(),
+            generations: BTreeMap::new(),
         }
     }
 
@@ -107,6 +111,32 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
+    /// Fails if the keys that were compared may no longer be in the target.
+    pub(super) async fn check_target(&self) -> anyhow::Result<()> {
+        self.check_claim().await?;
+        let check = async |(&database, before): (&u8, &DatabaseGeneration)| {
+            ensure!(
+                self.target.generation(database).await? == *before,
+                "database {database} of Starling was flushed or dropped during the move, and lacks \
+                 keys until a `copy` or `finish` has compared them all again"
+            );
+            Ok(())
+        };
+        try_join_all(self.generations.iter().map(check)).await?;
+        Ok(())
+    }
+
+    /// Makes all later comparisons see a write that has reached only one owner. Otherwise that
+    /// write would appear when its owner returns, and spoil a key that was found equal.
+    pub(super) async fn include_all_owners(&self) -> anyhow::Result<()> {
+        if !self.options.accepts_missing_owners {
+            let reached = self.store().reach_all_owners().await;
+            reached.context(MISSING_OWNER)?;
+            self.store().read_from_all_owners();
+        }
+        Ok(())
+    }
+
     /// Returns the databases that have keys on either side, and how many the source has in all.
     pub(super) async fn databases(&mut self) -> anyhow::Result<(Vec<u8>, u64)> {
         let sizes = self.connection(0).await?.sizes().await?;
@@ -125,6 +155,7 @@ impl<'a> Copier<'a> {
     pub(super) async fn compare_everything(&mut self) -> anyhow::Result<Activity> {
         replica_offset(&self.connection(0).await?).await?;
         let (databases, all) = self.databases().await?;
+        self.generations.clear();
         // No listing shows a refused key that has been deleted since.
         for (database, key) in Vec::from_iter(self.summary.refused.keys().cloned()) {
             if let (Ok(database), Some(key)) = (u8::try_from(database), key)
@@ -163,6 +194,10 @@ impl<'a> Copier<'a> {
     pub(super) async fn copy(&mut self, database: u8, keys: &[Bytes]) -> anyhow::Result<Activity> {
         self.pace.admit(keys.len()).await;
         let source = self.connection(database).await?;
+        if !self.generations.contains_key(&database) {
+            let generation = patiently(|| self.target.open_database(database)).await?;
+            self.generations.insert(database, generation);
+        }
         let mut left = keys.to_vec();
         let (mut activity, mut failures) = (Activity::None, 0);
         while !left.is_empty() {
@@ -332,6 +367,10 @@ impl<'a> Copier<'a> {
             }
         };
         let results = join_all(pairs.iter().map(write)).await;
+        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+        if errors.any(may_be_applied) {
+            patiently(|| self.include_all_owners()).await?;
+        }
         let (mut left, mut last_error) = (Vec::new(), None);
         for (pair, result) in pairs.into_iter().zip(results) {
             match result {
@@ -435,6 +474,12 @@ pub(super) fn is_copy(wanted: &Record, found: &Record) -> bool {
     is_end_equal && wanted.contents == found.contents
 }
 
+fn may_be_applied(error: &Reply) -> bool {
+    error
+        .error_text()
+        .is_some_and(|text| text.starts_with(MAY_BE_APPLIED))
+}
+
 fn is_limit(error: &Reply) -> bool {
     error
         .error_text()
@@ -462,6 +507,9 @@ const RESTARTED: &str = "Redis has restarted with fewer than half of the keys; t
 const MOSTLY_GONE: &str = "Redis lacks most of the keys in Starling, although no command has \
     flushed it; the copy has stopped, and nothing was deleted. Check that this is the right \
     server. To delete those keys, run `copy --replace`";
+const MISSING_OWNER: &str = "a node does not answer, and may hold an unconfirmed write of an \
+    earlier copy; the move is not finished: run this again once `starling status` shows all nodes. \
+    If that node is gone for good, pass --accept-missing-owners";
 const TAKEN_OVER: &str = "another `starling redis-move` has taken over; this one has stopped";
 const TOO_MANY: &str = "more than 100,000 keys do not fit, so the copy has stopped: see `starling \
                         redis-move check`";

@@ -74,7 +74,7 @@ impl<'a> Inbound<'a> {
         let ending = store.move_ending().await?;
         match (ending, options.mode) {
             (Some(Ending::Finished), _) => bail!(Stopped(FINISHED)),
-            (_, Mode::Missing) => return Ok(Self(copier)),
+            (Some(Ending::Written), Mode::Missing) => return Ok(Self(copier)),
             (Some(Ending::Written), Mode::Empty) => bail!(Stopped(WRITTEN)),
             _ => {}
         }
@@ -87,6 +87,15 @@ impl<'a> Inbound<'a> {
                 run.address == address
                     || identity.shares_data_with(&Identity::parse(&run.source_id))
             });
+        if options.mode == Mode::Missing {
+            // The other move would delete the added keys, since its source lacks them.
+            let is_unclaimed = runs.iter().all(|run| run.address.is_empty());
+            ensure!(is_continued || is_unclaimed, OTHER_MOVE);
+            return Ok(Self(copier));
+        }
+        if !runs.is_empty() {
+            copier.include_all_owners().await?;
+        }
         if is_continued && options.mode == Mode::Empty {
             copier.identity = runs.first().map(|run| Identity::parse(&run.source_id));
         }
@@ -120,7 +129,8 @@ impl<'a> Inbound<'a> {
 
     /// Compares all keys once.
     pub async fn copy(&mut self) -> anyhow::Result<()> {
-        self.0.compare_everything().await.map(drop)
+        self.0.compare_everything().await?;
+        self.0.check_target().await
     }
 
     /// Copies all keys, and then their changes. It outlasts failures of both sides.
@@ -173,7 +183,7 @@ impl<'a> Inbound<'a> {
                 accepts_loss || self.0.summary.refused.is_empty(),
                 HAS_MISFITS
             );
-            self.0.check_claim().await?;
+            self.0.check_target().await?;
             (self.0.options.observer)(Progress::Ready);
             let mut writers_stopped = pin!(writers_stopped);
             self.follow_until(changes, |_| {
@@ -200,7 +210,7 @@ impl<'a> Inbound<'a> {
             accepts_loss || self.0.summary.refused.is_empty(),
             HAS_MISFITS
         );
-        self.0.check_claim().await
+        self.0.check_target().await
     }
 
     /// Ends the move for good.
@@ -224,7 +234,7 @@ impl<'a> Inbound<'a> {
             {
                 return Ok(());
             } else if checked.elapsed() > RETRY_AFTER {
-                self.0.check_claim().await?;
+                self.0.check_target().await?;
                 replica_offset(&self.0.connection(0).await?).await?;
                 checked = Stopwatch::start();
             }
@@ -295,5 +305,8 @@ const NOT_UPGRADED: &str = "fronts of version 0.2.0 may still run, and would not
 const HAS_KEYS: &str = "Starling has keys that are not from this Redis; nothing was copied. `copy \
     --missing` keeps them, and `copy --replace` overwrites and deletes them. Or use fronts with \
     another --name";
+const OTHER_MOVE: &str = "a move from another Redis is not finished, and would delete these keys; \
+    nothing was copied: finish that move, and run `starling delete NAME-settings move-ended`. Or \
+    use fronts with another --name";
 const STILL_CHANGES: &str = "keys still change in Redis, so the move is not finished: stop all its \
                              writers, and run this again";

@@ -16,6 +16,8 @@ pub struct CopyOptions<'a> {
     pub mode: Mode,
     /// The most keys to read in a second.
     pub rate: Option<NonZeroU32>,
+    /// Whether to compare without an owner that may hold an unconfirmed write of a copy.
+    pub accepts_missing_owners: bool,
     /// Is told of the progress.
     pub observer: &'a dyn Fn(Progress),
 }

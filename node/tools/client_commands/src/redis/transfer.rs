@@ -101,6 +101,10 @@ struct Sides {
     /// Read at most this many keys a second.
     #[arg(long, value_name = "KEYS")]
     rate: Option<NonZeroU32>,
+    /// Continue a move although a node is down. If that node returns with an unconfirmed write of
+    /// an earlier copy, the key may get stale contents.
+    #[arg(long)]
+    accept_missing_owners: bool,
     #[command(flatten)]
     login: RedisLogin,
 }
@@ -164,6 +168,8 @@ impl CopyArgs {
                 _ => Mode::Empty,
             },
             rate: self.sides.rate,
+            // A follower must outlast failures, and `finish` compares all keys again.
+            accepts_missing_owners: self.sides.accept_missing_owners || self.follow,
             observer: &|progress| display.show(progress),
         };
         if self.to.is_some() {
@@ -184,6 +190,7 @@ impl FinishArgs {
         let (server, keyspace) = self.sides.open(&self.from, global).await?;
         let options = CopyOptions {
             mode: Mode::Empty,
+            accepts_missing_owners: self.sides.accept_missing_owners,
             rate: self.sides.rate,
             observer: &|progress| display.show(progress),
         };
