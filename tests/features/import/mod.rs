@@ -4,6 +4,7 @@
 mod documents;
 mod exports;
 mod inputs;
+mod mishaps;
 mod other_files;
 mod runs;
 

@@ -6,6 +6,7 @@ mod histories;
 mod libraries;
 mod limits;
 mod move_faults;
+mod move_mishaps;
 mod moving;
 mod neighbours;
 mod oracle;

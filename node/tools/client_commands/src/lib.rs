@@ -33,6 +33,7 @@ pub mod lock;
 pub mod node;
 pub mod output;
 mod progress_bar;
+mod progress_file;
 pub mod redis;
 pub mod repair;
 pub mod ring;

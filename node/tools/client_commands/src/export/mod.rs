@@ -7,12 +7,14 @@
 //! `"beside":true`.
 //!
 //! Files: `record` a line of the export · `record_builder` from the contents of a key to records ·
-//! `table` records as CSV or TSV · `sink` the output and its progress · `scan` the loop.
+//! `table` records as CSV or TSV · `sink` the output and its progress · `scan` the loop ·
+//! `source` whether the bucket is complete and still the same.
 
 mod record;
 mod record_builder;
 mod scan;
 mod sink;
+mod source;
 mod table;
 
 use std::path::PathBuf;
@@ -28,8 +30,9 @@ use super::redis::keys::Database;
 use super::terminal::Content;
 pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
-pub(crate) use sink::progress_path;
+pub(crate) use sink::is_unfinished;
 use sink::{Existing, Sink};
+use source::ExportSource;
 use starling::{BucketProperties, Client, ErrorKind};
 use table::TableFormat;
 pub(crate) use table::{COLUMNS, ESCAPED, unescape};
@@ -131,6 +134,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
     if table.is_some() {
         table::check(kind)?;
     }
+    let source = ExportSource::open(client, name).await?;
     let (sink, cursor) = match &options.output {
         Some(path) => {
             let escaped = if options.escape_formulas {
@@ -139,7 +143,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
                 ""
             };
             let description = format!("{:?} {name} {format:?}{escaped}", map.cluster());
-            Sink::file(path, &description, options.existing())?
+            Sink::file(path, &description, source.generation, options.existing())?
         }
         None if table.is_some() => (Sink::stdout(output, Content::Lines), None),
         None => (Sink::stdout(output, Content::Json), None),
@@ -148,6 +152,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
         output.note("note: versions and leases are left out; import it with --kind strong");
     }
     let export = Export {
+        source,
         bucket: client.bucket(name),
         kind,
         table,

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use super::record::ExportRecord;
 use super::record_builder::RecordBuilder;
 use super::sink::Sink;
+use super::source::ExportSource;
 use super::table::{self, Lines, TableFormat};
 use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
@@ -23,6 +24,7 @@ use views::text::group_digits;
 /// One export.
 #[derive(Debug)]
 pub(super) struct Export {
+    pub(super) source: ExportSource,
     pub(super) bucket: Bucket,
     pub(super) kind: Kind,
     /// `None` for JSON lines.
@@ -111,6 +113,7 @@ impl Export {
         }
         scanned?;
         if run.summary.is_complete {
+            run.export.source.check_again().await?;
             run.sink.finish()?;
         }
         run.summary.elapsed = watch.elapsed();
@@ -188,6 +191,7 @@ impl ExportRun {
                 }
                 Err(error) => {
                     self.summary.errors += 1;
+                    self.sink.handle_missing_key();
                     let note = format!("{key}: {error}; the rest of this key is not exported");
                     self.bar.suspend(|| self.output.note(note));
                     break;

@@ -3,6 +3,7 @@
 //! A progress file next to the output records a cursor in the list of keys, and how long the output
 //! was when it had all keys up to the cursor. To continue, everything after that length is cut off.
 //! Another file may have taken the name meanwhile, so the bytes before that length are checked.
+//! The progress also names the generation of the bucket, so that no file mixes the keys of two.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Read, Seek, Write};
@@ -16,10 +17,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::table::{COLUMNS, Lines};
 use crate::output::Output;
+use crate::progress_file::{JobLock, progress_path};
 use crate::terminal::Content;
 use atomic_file::{FileAccess, replace_file};
 use starling::Kind;
 use views::clock::Stopwatch;
+use views::generation::Generation;
 
 /// Writes the lines of an export.
 pub(super) struct Sink {
@@ -48,7 +51,9 @@ struct OutputFile {
     path: PathBuf,
     progress: ExportProgress,
     watch: Stopwatch,
-    saved_at: Duration,
+    /// When to save the progress next; `None` once a key is missing from the output.
+    save_at: Option<Duration>,
+    _lock: JobLock,
 }
 
 /// The progress of an export, as stored in the progress file.
@@ -69,6 +74,9 @@ struct ExportProgress {
     /// Cells in these bytes that a spreadsheet would run as formulas.
     #[serde(default)]
     formulas: u64,
+    /// The generation of the bucket that these bytes are from. Versions before 0.6.0 saved none.
+    #[serde(default)]
+    generation: Option<Generation>,
 }
 
 impl Sink {
@@ -87,18 +95,20 @@ impl Sink {
     pub(super) fn file(
         path: &Path,
         description: &str,
+        generation: Generation,
         existing: Existing,
     ) -> anyhow::Result<(Self, Option<String>)> {
-        let progress = match existing {
-            Existing::Continue => load_progress(path, description)?,
-            Existing::OverwriteExport | Existing::OverwriteAny => None,
-        };
         let name = path.display();
         ensure!(
             fs::metadata(path).map_or(true, |found| found.is_file()),
             "{name} is not a regular file; nothing was exported: omit --output to write to \
              standard output"
         );
+        let lock = JobLock::acquire(&progress_path(path)).context("nothing was exported")?;
+        let progress = match existing {
+            Existing::Continue => load_progress(path, description)?,
+            Existing::OverwriteExport | Existing::OverwriteAny => None,
+        };
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);
         let mut file = options.open(path).with_context(|| name.to_string())?;
@@ -108,7 +118,7 @@ impl Sink {
             "{name} already exists, and is not an export; nothing was exported: choose another \
              name, or replace it with --overwrite"
         );
-        let progress = match progress {
+        let mut progress = match progress {
             Some(progress) => progress,
             None if !is_empty && existing == Existing::Continue => bail!(
                 "{name} already exists; nothing was exported: choose another name, or overwrite \
@@ -121,8 +131,11 @@ impl Sink {
                 bytes: 0,
                 digest: None,
                 formulas: 0,
+                generation: None,
             },
         };
+        check_generation(path, &progress, generation)?;
+        progress.generation = Some(generation);
         check_unchanged(&file, path, &progress)?;
         file.set_len(progress.bytes)?;
         file.seek(io::SeekFrom::End(0))?;
@@ -136,7 +149,8 @@ impl Sink {
                 path: path.to_owned(),
                 progress,
                 watch: Stopwatch::start(),
-                saved_at: Duration::ZERO,
+                save_at: Some(SAVE_INTERVAL),
+                _lock: lock,
             }),
         };
         sink.save()?;
@@ -165,13 +179,20 @@ impl Sink {
             return Ok(());
         };
         let now = output.watch.elapsed();
-        if now.saturating_sub(output.saved_at) < SAVE_INTERVAL {
+        if output.save_at.is_none_or(|due| now < due) {
             return Ok(());
         }
-        output.saved_at = now;
+        output.save_at = Some(now + SAVE_INTERVAL);
         output.progress.cursor = Some(cursor);
         self.writer.flush().context("writing the export")?;
         self.save()
+    }
+
+    /// Keeps the progress where it is, so that a resumed export tries the key again.
+    pub(super) fn handle_missing_key(&mut self) {
+        if let Some(output) = &mut self.output {
+            output.save_at = None;
+        }
     }
 
     fn save(&mut self) -> anyhow::Result<()> {
@@ -199,6 +220,25 @@ impl Sink {
         let progress = progress_path(&output.path);
         fs::remove_file(&progress).with_context(|| progress.display().to_string())
     }
+}
+
+/// Refuses to keep exported keys that may be from an earlier generation of the bucket.
+fn check_generation(
+    path: &Path,
+    progress: &ExportProgress,
+    present: Generation,
+) -> anyhow::Result<()> {
+    let why = match progress.generation {
+        _ if progress.cursor.is_none() => return Ok(()),
+        Some(saved) if saved == present => return Ok(()),
+        Some(_) => "its bucket was emptied or replaced since",
+        None => "an earlier version began it, and has not noted which contents the bucket had",
+    };
+    bail!(
+        "the export to {} cannot be resumed, because {why}; nothing was exported: choose another \
+         name, or overwrite the file with --restart",
+        path.display()
+    )
 }
 
 /// Refuses to cut off a file that is not the one that the progress describes.
@@ -256,11 +296,10 @@ fn load_progress(path: &Path, description: &str) -> anyhow::Result<Option<Export
     }
 }
 
-/// Returns the path of the progress file of an import or export.
-pub(crate) fn progress_path(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".starling-progress");
-    name.into()
+/// Whether a file is the output of an export that is running or was interrupted.
+pub(crate) fn is_unfinished(path: &Path) -> bool {
+    fs::read(progress_path(path))
+        .is_ok_and(|bytes| serde_json::from_slice::<ExportProgress>(&bytes).is_ok())
 }
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -273,8 +312,9 @@ mod tests {
     use std::io::Write;
     use std::path::Path;
 
-    use super::{Existing, Lines, Sink, progress_path};
+    use super::{Duration, Existing, Generation, Lines, Sink, progress_path};
 
+    const GENERATION: Generation = Generation { since_ms: 1 };
     const FIRST: &str = "key,sort,kind,value,expires\n=1,,counter,1,\n";
 
     fn lines(text: &str) -> Lines {
@@ -284,7 +324,7 @@ mod tests {
     }
 
     fn interrupt(path: &Path) {
-        let (mut sink, cursor) = Sink::file(path, "b", Existing::Continue).unwrap();
+        let (mut sink, cursor) = Sink::file(path, "b", GENERATION, Existing::Continue).unwrap();
         assert_eq!(cursor, None);
         sink.write(&lines(FIRST)).unwrap();
         sink.output.as_mut().unwrap().progress.cursor = Some("c1".to_owned());
@@ -294,7 +334,8 @@ mod tests {
     }
 
     fn refusal(path: &Path, existing: Existing) -> String {
-        Sink::file(path, "b", existing).err().unwrap().to_string()
+        let error = Sink::file(path, "b", GENERATION, existing).err().unwrap();
+        format!("{error:#}")
     }
 
     #[test]
@@ -302,16 +343,39 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("out.csv");
         interrupt(&path);
-        assert!(Sink::file(&path, "other", Existing::Continue).is_err());
-        let (mut sink, cursor) = Sink::file(&path, "b", Existing::Continue).unwrap();
+        assert!(Sink::file(&path, "other", GENERATION, Existing::Continue).is_err());
+        let (mut sink, cursor) = Sink::file(&path, "b", GENERATION, Existing::Continue).unwrap();
         assert_eq!((cursor.as_deref(), sink.formulas()), (Some("c1"), 1));
         sink.write(&lines("two\n")).unwrap();
         sink.finish().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("{FIRST}two\n"));
         assert!(!progress_path(&path).exists());
         assert!(refusal(&path, Existing::Continue).contains("already exists"));
-        Sink::file(&path, "b", Existing::OverwriteExport).unwrap();
+        Sink::file(&path, "b", GENERATION, Existing::OverwriteExport).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"");
+    }
+
+    #[test]
+    fn an_export_is_not_resumed_after_a_key_that_is_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("out.csv");
+        let open = || Sink::file(&path, "b", GENERATION, Existing::Continue).unwrap();
+        let (mut sink, _) = open();
+        sink.output.as_mut().unwrap().save_at = Some(Duration::ZERO);
+        sink.handle_missing_key();
+        sink.handle_page(Some("c1".to_owned())).unwrap();
+        drop(sink);
+        assert_eq!(open().1, None);
+    }
+
+    #[test]
+    fn two_exports_do_not_write_one_file_at_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("out.csv");
+        let _running = Sink::file(&path, "b", GENERATION, Existing::Continue).unwrap();
+        for existing in [Existing::Continue, Existing::OverwriteAny] {
+            assert!(refusal(&path, existing).contains("is running"));
+        }
     }
 
     #[test]

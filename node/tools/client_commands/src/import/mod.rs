@@ -10,12 +10,14 @@
 //! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
 //! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck`,
 //! `total` checks before the first write · `progress` the progress file · `write` one write · `run`
-//! the loop · `document` from a record to the fields of a document.
+//! the loop · `document` from a record to the fields of a document · `generation` whether the
+//! bucket still has the imported records.
 
 mod csv;
 mod document;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod generation;
 mod header;
 mod json;
 mod names;
@@ -33,13 +35,14 @@ mod write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::Args;
 
 use super::data::DurabilityName;
 use super::exit::{Exit, UsageError};
-use super::export::progress_path;
+use super::export::is_unfinished;
 use super::output::Output;
+use super::progress_file::progress_path;
 use super::redis::keys::Database;
 use crate::bucket::kind_parser;
 pub use crate::format::Format;
@@ -111,7 +114,8 @@ pub struct ImportOptions {
     /// count them again.
     #[arg(long)]
     restart: bool,
-    /// Resume an old import even if some of its records may count twice.
+    /// Resume an import even if some of its records may count twice, because the import is old or a
+    /// node is down.
     #[arg(long)]
     force: bool,
     /// Import what `export --redis` wrote into a database of the Redis front. A key that has
@@ -122,6 +126,13 @@ pub struct ImportOptions {
 
 /// Imports a file, and prints a summary.
 pub async fn run(client: &Client, options: ImportOptions, output: Output) -> anyhow::Result<Exit> {
+    ensure!(
+        !is_unfinished(&options.file),
+        "{} is an export that has not finished; nothing was imported: let `starling export` \
+         finish it. To import only the keys that it has, remove {}",
+        options.file.display(),
+        progress_path(&options.file).display()
+    );
     if options.redis {
         let existing = if options.replace {
             Existing::Replace
@@ -161,6 +172,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         import.plan.bucket_ttl = bucket_ttl(client, &bucket).await?;
     }
     let progress_file = import.progress.clone();
+    let _lock = progress_file.as_deref().map(progress::lock).transpose()?;
     let prepared = import.prepare(client).await?;
     if existing.is_none() {
         kind.create(client, &bucket).await?;

@@ -232,6 +232,17 @@ impl ImportPlan {
         }
     }
 
+    /// Whether a resumed import must tell the cluster how long ago a record may have been sent. A
+    /// value that is written again too late would become its own sibling.
+    pub(super) fn depends_on_age(&self) -> bool {
+        self.is_additive() || self.has_siblings()
+    }
+
+    /// Whether the keys of the bucket keep concurrent values side by side.
+    pub(super) fn has_siblings(&self) -> bool {
+        self.kind == Kind::Value && !self.is_strong
+    }
+
     /// Identifies plan, file and cluster, so that a progress file continues only its own import.
     pub(super) fn fingerprint(&self, digest: ContentDigest, cluster: ClusterId) -> (u64, u64) {
         let mut hasher = Xxh3::new();

@@ -4,21 +4,24 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
+use super::generation;
 use super::plan::ImportPlan;
 use super::precheck::{self, Checked};
 use super::progress::{self, Progress, RecordEnding, RecordStatus};
 use super::source::{RecordReader, SourceFile};
-use super::write::{RecordWrite, WriteOutcome};
+use super::write::{RecordWrite, WriteFailure, WriteOutcome};
 use crate::concurrency::ConcurrencyLimit;
 use crate::export::ExportRecord;
 use crate::output::Output;
 use crate::progress_bar;
-use starling::{Client, Error, ErrorKind, Key, OperationId, OuterRetries};
+use starling::{Client, ErrorKind, Key, OperationId, OuterRetries};
+use views::bucket::all_owners;
 use views::clock::{self, Stopwatch};
+use views::generation::Generation;
 
 /// An import of one file.
 #[derive(Debug, Clone)]
@@ -65,7 +68,7 @@ struct FinishedWrite {
     number: u64,
     line: u64,
     key: Key,
-    result: Result<WriteOutcome, Error>,
+    result: Result<WriteOutcome, WriteFailure>,
 }
 
 /// The state of a running import.
@@ -104,7 +107,8 @@ impl Import {
     /// Reads the whole file, and checks it. Writes nothing.
     ///
     /// # Errors
-    /// If the file cannot be read to its end, or if none of its records can be imported.
+    /// If the file cannot be read to its end, if none of its records can be imported, or if the
+    /// bucket has lost the records of an earlier run.
     pub async fn prepare(mut self, client: &Client) -> anyhow::Result<PreparedImport> {
         let map = client.topology();
         let prepare = move || {
@@ -125,19 +129,19 @@ impl Import {
         };
         // On another thread, so that the client keeps its connections alive.
         let prepared = tokio::task::spawn_blocking(prepare).await;
-        prepared.context("the task that reads the file failed")?
+        let prepared: anyhow::Result<_> =
+            prepared.context("the task that reads the file failed")?;
+        let mut prepared = prepared?;
+        generation::check_resumed(client, &prepared.import.plan, &mut prepared.progress).await?;
+        Ok(prepared)
     }
 
     fn load_progress(&self, id: (u64, u64)) -> anyhow::Result<Progress> {
-        self.progress
-            .as_deref()
-            .map(progress::check_path)
-            .transpose()?;
         let mut progress = match &self.progress {
             Some(path) if !self.restarts => Progress::load(path, id)?,
             _ => Progress::new(id)?,
         };
-        if self.is_forced || !self.plan.is_additive() {
+        if self.is_forced || !self.plan.depends_on_age() {
             progress.ignore_age();
         }
         Ok(progress)
@@ -155,7 +159,7 @@ impl PreparedImport {
     ) -> anyhow::Result<ImportSummary> {
         let Self {
             import,
-            progress,
+            mut progress,
             mut records,
             checked,
         } = self;
@@ -164,6 +168,9 @@ impl PreparedImport {
         }
         for warning in &checked.warnings {
             output.note(format_args!("warning: {warning}"));
+        }
+        if progress.generation.is_none() {
+            progress.generation = Generation::of(client, &import.plan.bucket).await?;
         }
         let watch = Stopwatch::start();
         let mut run = ImportRun {
@@ -185,11 +192,15 @@ impl PreparedImport {
             max_errors,
         };
         let read = tokio::select! {
-            read = run.read_all(&mut records) => read,
+            read = run.read_all(&mut records, checked.count) => read,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         let finished = run.finish().await;
         run.bar.finish_and_clear();
+        // After a drop, the records fail for this reason.
+        if run.summary.is_complete || run.summary.errors > 0 {
+            generation::check_unchanged(client, &import.plan, &run.progress).await?;
+        }
         read.and(finished)?;
         run.summary.elapsed = watch.elapsed();
         Ok(run.summary)
@@ -197,10 +208,11 @@ impl PreparedImport {
 }
 
 impl ImportRun<'_> {
-    async fn read_all(&mut self, records: &mut RecordReader) -> anyhow::Result<()> {
+    async fn read_all(&mut self, records: &mut RecordReader, count: u64) -> anyhow::Result<()> {
         let mut is_skipping = false;
+        let mut number = 0;
         while let Some(entry) = records.next()? {
-            let number = entry.number;
+            number = entry.number;
             let line = entry.line;
             let status = self.progress.start(number, clock::wall());
             self.bar.set_position(number);
@@ -220,7 +232,7 @@ impl ImportRun<'_> {
                 Ok(record) => self.start(number, line, status, record).await?,
                 Err(why) => {
                     self.summary.invalid += 1;
-                    self.record_error(number, line, &why)?;
+                    self.record_error(number, line, RecordEnding::Failed, &why)?;
                 }
             }
             while self.writes.len() >= self.limit.current() {
@@ -231,6 +243,12 @@ impl ImportRun<'_> {
         while !self.writes.is_empty() {
             self.finish_one().await?;
         }
+        ensure!(
+            number >= count,
+            "{} has changed during the import, and ends after {number} of its {count} records; the \
+             records written so far are kept: put the file back, and run the same command again",
+            self.import.source.file.display()
+        );
         self.summary.is_complete = true;
         Ok(())
     }
@@ -246,9 +264,14 @@ impl ImportRun<'_> {
         while self.keys.contains(&record.key) {
             self.finish_one().await?;
         }
+        let tried_before = match status {
+            RecordStatus::MaybeSent(ago) => Some(ago),
+            RecordStatus::Done | RecordStatus::New => None,
+        };
         if self.failed_keys.contains(&record.key) {
             let why = "not written, because an earlier line with the same key failed";
-            return self.record_error(number, line, why);
+            let ending = tried_before.map_or(RecordEnding::Failed, |_| RecordEnding::Uncertain);
+            return self.record_error(number, line, ending, why);
         }
         if self.progress.announce(number) {
             self.save(self.ahead())?;
@@ -266,10 +289,8 @@ impl ImportRun<'_> {
                 client: self.progress.operation_client(),
                 sequence: number,
             },
-            tried_before: match status {
-                RecordStatus::MaybeSent(ago) => ago,
-                RecordStatus::Done | RecordStatus::New => Duration::ZERO,
-            },
+            tried_before: tried_before.unwrap_or_default(),
+            all_owners: tried_before.map(|_| all_owners(self.client, &self.import.plan.bucket)),
         };
         self.writes.spawn(async move {
             FinishedWrite {
@@ -291,16 +312,28 @@ impl ImportRun<'_> {
         let number = finished.number;
         let line = finished.line;
         let is_ordered = self.keys.remove(&finished.key);
-        let error = match finished.result {
+        let WriteFailure {
+            error,
+            may_be_applied,
+            lacks_owner,
+        } = match finished.result {
             Ok(outcome) => {
                 self.count(outcome);
                 self.progress.finish(number, RecordEnding::Written);
                 return Ok(());
             }
-            Err(error) => error,
+            Err(failure) => failure,
         };
         // If it is unknown whether a record was written, its write stays open in the saved
         // progress.
+        if lacks_owner {
+            return Err(anyhow::Error::new(error).context(format!(
+                "the record of line {line} may have been written at a node that does not answer; \
+                 the records written so far are kept: run the same command again once `starling \
+                 status` shows all nodes. If that node is gone for good, add --force: should it \
+                 return after all, such records may count twice"
+            )));
+        }
         if error.is_transient() {
             return Err(anyhow::Error::new(error).context(format!(
                 "the cluster did not accept the record of line {line} for {} s; the records \
@@ -318,12 +351,14 @@ impl ImportRun<'_> {
         if is_ordered {
             self.failed_keys.insert(finished.key);
         }
+        let mut ending = RecordEnding::Failed;
         match error.kind() {
             ErrorKind::NotCurrent if self.import.plan.is_strong => self.summary.conflicts += 1,
             ErrorKind::BadRequest | ErrorKind::TooLarge => self.summary.invalid += 1,
+            _ if may_be_applied => ending = RecordEnding::Uncertain,
             _ => {}
         }
-        self.record_error(number, line, &error.to_string())
+        self.record_error(number, line, ending, &error.to_string())
     }
 
     fn count(&mut self, outcome: WriteOutcome) {
@@ -337,8 +372,14 @@ impl ImportRun<'_> {
         }
     }
 
-    fn record_error(&mut self, number: u64, line: u64, why: &str) -> anyhow::Result<()> {
-        self.progress.finish(number, RecordEnding::Failed);
+    fn record_error(
+        &mut self,
+        number: u64,
+        line: u64,
+        ending: RecordEnding,
+        why: &str,
+    ) -> anyhow::Result<()> {
+        self.progress.finish(number, ending);
         self.summary.errors += 1;
         let file = self.import.source.file.display();
         let output = self.output;
@@ -387,6 +428,8 @@ impl ImportRun<'_> {
     fn ahead(&self) -> u64 {
         if self.import.plan.is_additive() {
             AHEAD
+        } else if self.import.plan.depends_on_age() {
+            VALUES_AHEAD
         } else {
             u64::MAX
         }
@@ -405,4 +448,6 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Records that are saved as possibly sent before they are. After a crash, the outcome of this many
 /// more is unknown.
 const AHEAD: u64 = 1_000;
+/// A value with an unknown outcome only costs a read, so its import waits for the disk less often.
+const VALUES_AHEAD: u64 = 20_000;
 const MAX_SHOWN_ERRORS: u64 = 20;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::plan::ImportPlan;
 use crate::export::ExportRecord;
 use starling::wire::{Edit, Expiry, Mutation, Outcome};
-use starling::{Bucket, Error, ErrorKind, Kind, MapState, OperationId, OuterRetries, StrongBucket};
+use starling::{
+    Bucket, Error, ErrorKind, Kind, MapState, OperationId, OuterRetries, Scope, StrongBucket,
+};
 use views::clock::wall;
 use views::text::milliseconds;
 
@@ -20,6 +22,29 @@ pub(super) struct RecordWrite {
     pub(super) operation: OperationId,
     /// How long ago an earlier run may have sent the record; zero if none has.
     pub(super) tried_before: Duration,
+    /// The w that includes all owners, if an earlier run may have sent the record.
+    pub(super) all_owners: Option<u8>,
+}
+
+/// Why a record was not written.
+#[derive(Debug)]
+pub(super) struct WriteFailure {
+    pub(super) error: Error,
+    /// Whether an attempt of this run or of an earlier one may have been applied.
+    pub(super) may_be_applied: bool,
+    /// Whether the write needed all owners, and has not reached them.
+    pub(super) lacks_owner: bool,
+}
+
+/// What the attempts of one write have in common.
+struct Attempts {
+    retries: OuterRetries,
+    /// Whether the list items of the record have their places.
+    has_position: bool,
+    /// Whether an earlier run may have sent other content under the same operation id. The cluster
+    /// cancels only equal attempts, so if an absent owner held that one, both would count. A write
+    /// with a condition that needs all owners finds the earlier attempt first.
+    may_differ: bool,
 }
 
 /// The outcome of a write.
@@ -45,7 +70,22 @@ impl WriteOutcome {
 
 impl RecordWrite {
     /// Writes the record, and retries after transient errors.
-    pub(super) async fn run(mut self) -> Result<WriteOutcome, Error> {
+    pub(super) async fn run(mut self) -> Result<WriteOutcome, WriteFailure> {
+        let mut attempts = Attempts {
+            retries: OuterRetries::resume(self.tried_before),
+            has_position: false,
+            may_differ: false,
+        };
+        let written = self.write(&mut attempts).await;
+        written.map_err(|error| WriteFailure {
+            may_be_applied: !attempts.retries.age().is_zero()
+                || error.outcome() != Outcome::NotApplied,
+            lacks_owner: attempts.lacks_owner(&error),
+            error,
+        })
+    }
+
+    async fn write(&mut self, attempts: &mut Attempts) -> Result<WriteOutcome, Error> {
         let expiry = self.record.gone_at_ms();
         let left = expiry.map(time_left);
         if left.is_some_and(|left| left.is_zero()) {
@@ -59,12 +99,13 @@ impl RecordWrite {
             }
             None => self.plan.ttl.or(left),
         };
-        let mut retries = OuterRetries::resume(self.tried_before);
-        let mut has_position = false;
+        // The time that is left to live is shorter in every run.
+        let has_time_left = ttl.is_some() && ttl != self.plan.ttl;
+        attempts.may_differ = self.all_owners.is_some() && self.plan.is_additive() && has_time_left;
         let mut conflicts = 0;
         let sets_counters = self.sets_counters();
         loop {
-            match self.attempt(&mut has_position, ttl, retries.age()).await {
+            match self.attempt(attempts, ttl).await {
                 // The cluster knows the operation id, but from a write with a longer time to live,
                 // or with other differences for its counters: it is the same record.
                 Err(error) if is_reused(&error) && (expiry.is_some() || sets_counters) => {
@@ -78,6 +119,15 @@ impl RecordWrite {
                     conflicts += 1;
                     tokio::time::sleep((CONFLICT_PAUSE * conflicts).mul_f64(fastrand::f64())).await;
                 }
+                Err(error)
+                    if self.is_probe(attempts) && error.kind() == ErrorKind::BadOperation =>
+                {
+                    return Ok(WriteOutcome::Repeated);
+                }
+                // The key exists, but no owner knows the operation id.
+                Err(error) if self.is_probe(attempts) && error.kind() == ErrorKind::NotCurrent => {
+                    attempts.may_differ = false;
+                }
                 // The error of a retry does not say whether its id is known or too old, but that
                 // of a first attempt does. A document can safely be written again in both cases.
                 Err(error)
@@ -86,12 +136,43 @@ impl RecordWrite {
                         && conflicts < MAX_CONFLICTS =>
                 {
                     conflicts += 1;
-                    retries = OuterRetries::start();
+                    attempts.retries = OuterRetries::start();
                 }
-                Err(error) => retries.wait(error).await?,
+                // The attempt is too late to be recognised, so the key must tell.
+                Err(error)
+                    if error.kind() == ErrorKind::BadOperation
+                        && self.plan.has_siblings()
+                        && !attempts.retries.age().is_zero() =>
+                {
+                    match self.is_value_stored().await {
+                        Ok(true) => return Ok(WriteOutcome::Repeated),
+                        Ok(false) => attempts.retries = OuterRetries::start(),
+                        Err(error) => attempts.retries.wait(error).await?,
+                    }
+                }
+                Err(error) if attempts.lacks_owner(&error) => return Err(error),
+                Err(error) => attempts.retries.wait(error).await?,
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Whether the next attempt must first look for an earlier one. It then has the condition that
+    /// the key is missing, so it is safe at any age, and is refused if an owner knows its id.
+    fn is_probe(&self, attempts: &Attempts) -> bool {
+        attempts.may_differ && !self.sets_counters()
+    }
+
+    /// Whether writing the record would only add a sibling that the key has already.
+    async fn is_value_stored(&self) -> Result<bool, Error> {
+        if self.plan.replaces && !self.record.is_sibling {
+            return Ok(false);
+        }
+        let stored = self.bucket.get(&self.record.key).await?;
+        Ok(self.record.edits.iter().any(|edit| {
+            matches!(&edit.mutation, Mutation::Put(value)
+                if stored.siblings().iter().any(|sibling| sibling[..] == value[..]))
+        }))
     }
 
     /// Whether the record is a document with counters, which must end at the record's numbers.
@@ -124,10 +205,15 @@ impl RecordWrite {
     /// Sends the write once.
     async fn attempt(
         &mut self,
-        has_position: &mut bool,
+        attempts: &mut Attempts,
         ttl: Option<Duration>,
-        age: Duration,
     ) -> Result<WriteOutcome, Error> {
+        let is_probe = self.is_probe(attempts);
+        let age = if is_probe {
+            Duration::ZERO
+        } else {
+            attempts.retries.age()
+        };
         let sets_counters = self.sets_counters();
         let Self {
             bucket,
@@ -158,11 +244,11 @@ impl RecordWrite {
                 written => Ok(WriteOutcome::of(written?.is_repeated())),
             };
         }
-        if !*has_position {
+        if !attempts.has_position {
             for edit in &mut record.edits {
                 bucket.move_to_end(&record.key, edit, None).await?;
             }
-            *has_position = true;
+            attempts.has_position = true;
         }
         let mut write = if sets_counters {
             let stored = bucket.map(&record.key).read().await?;
@@ -170,6 +256,12 @@ impl RecordWrite {
                 .edits
                 .iter()
                 .flat_map(|edit| relative_to(stored.value(), edit));
+            let edits = Vec::from_iter(edits);
+            // Counters at zero lead to the same write in every run, and those at their final
+            // numbers get nothing added.
+            let adds = |edit: &Edit| matches!(edit.mutation, Mutation::Increment(n) if n != 0);
+            attempts.may_differ =
+                self.all_owners.is_some() && edits != record.edits && edits.iter().any(adds);
             // Without the condition, two imports at once would both add their difference.
             bucket
                 .change_all(&record.key, edits)
@@ -178,11 +270,17 @@ impl RecordWrite {
         } else {
             bucket.change_all(&record.key, record.edits.clone())
         };
+        if is_probe {
+            write = write.only_if_unchanged();
+        }
         if plan.replaces && plan.kind == Kind::Value && !record.is_sibling {
             write = write.context(bucket.get(&record.key).await?.context());
         }
         if let Some(w) = plan.w {
             write = write.w(w);
+        }
+        if let Some(w) = self.all_owners.filter(|_| attempts.may_differ) {
+            write = write.w(w).scope(Scope::Each);
         }
         if let Some(durability) = plan.durability {
             write = write.durability(durability);
@@ -195,6 +293,12 @@ impl RecordWrite {
         };
         let write = write.operation_id(self.operation).tried_before(age);
         Ok(WriteOutcome::of(write.await?.is_repeated()))
+    }
+}
+
+impl Attempts {
+    fn lacks_owner(&self, error: &Error) -> bool {
+        self.may_differ && error.is_transient() && error.kind() != ErrorKind::Overloaded
     }
 }
 

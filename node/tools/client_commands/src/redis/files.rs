@@ -11,6 +11,7 @@ use tempfile::NamedTempFile;
 use super::keys::{Database, ttl};
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::progress_file::{JobLock, progress_path};
 use crate::text_file::TextFile;
 use redis_front::{Existing, Record, check_limits};
 use views::text::{escape, group_digits, quantity};
@@ -26,6 +27,9 @@ impl Database {
         output: Output,
     ) -> anyhow::Result<Exit> {
         let mut file = path.map(|path| prepare(path, existing)).transpose()?;
+        let lock = path.map(|path| JobLock::acquire(&progress_path(path)));
+        let _lock = lock.transpose().context("nothing was exported")?;
+        let before = self.keyspace.generation(self.number).await?;
         let (mut cursor, mut count) = (Some(0), 0);
         while let Some(at) = cursor {
             let keys;
@@ -46,6 +50,11 @@ impl Database {
                 }
             }
         }
+        ensure!(
+            self.keyspace.generation(self.number).await? == before,
+            "the database was flushed or replaced during the export, which is therefore \
+             incomplete; no file was written: run the command again"
+        );
         if let Some((file, path)) = file.zip(path) {
             let file = file.into_inner()?;
             file.as_file().sync_all()?;
@@ -69,6 +78,7 @@ impl Database {
     ) -> anyhow::Result<Exit> {
         let checked = lines(path)?.try_for_each(|line| line.map(drop));
         checked.context("nothing was imported")?;
+        let before = self.keyspace.open_database(self.number).await?;
         let put = async |line: anyhow::Result<Line>| {
             let (key, record) = line?;
             if ttl(&record).is_some_and(|ttl| ttl.is_zero()) {
@@ -102,6 +112,11 @@ impl Database {
                 }
             }
         }
+        ensure!(
+            self.keyspace.generation(self.number).await? == before,
+            "the database was flushed or dropped during the import, and lacks keys that were \
+             imported: run the command again"
+        );
         if output.is_json() {
             output
                 .json(&json!({ "v": 1, "written": written, "ended": ended, "errors": errors }))?;

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! The file also has the random part of the operation ids. It is saved before the first write, so
-//! every resumption sends a record with the same id, and no other import does.
+//! every resumption sends a record with the same id, and no other import does. And it
+//! names the generation of the bucket, because a record is done only in that generation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -22,8 +23,10 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use crate::progress_file::JobLock;
 use crate::text::randomness_error;
 use atomic_file::{FileAccess, replace_file};
+use views::generation::Generation;
 
 /// What one plan has imported of one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,13 +45,19 @@ pub(super) struct Progress {
     beyond: BTreeSet<u64>,
     /// Records that could not be imported.
     failed: BTreeSet<u64>,
-    /// Those of `failed` that may have been sent again, at `since_ms` or later.
+    /// Those of `failed` that may have been written after all, at `since_ms` or later.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     retried: BTreeSet<u64>,
     /// Records after this one were never sent.
     begun: u64,
     /// When the first record was sent that is not done yet, in milliseconds since the Unix epoch.
     since_ms: u64,
+    /// The generation of the bucket that has the records. Versions before 0.6.0 saved none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) generation: Option<Generation>,
+    /// When the first record was sent that has failed in this run, but may have been written.
+    #[serde(skip)]
+    uncertain_since_ms: Option<u64>,
     /// Records that this run has started and not finished, and when it started them.
     #[serde(skip)]
     in_flight: BTreeMap<u64, u64>,
@@ -87,6 +96,8 @@ pub(super) enum RecordStatus {
 pub(super) enum RecordEnding {
     Written,
     Failed,
+    /// The record was refused, but an earlier attempt may have been applied.
+    Uncertain,
 }
 
 impl Progress {
@@ -103,6 +114,8 @@ impl Progress {
             retried: BTreeSet::new(),
             begun: 0,
             since_ms: 0,
+            generation: None,
+            uncertain_since_ms: None,
             in_flight: BTreeMap::new(),
             read: 0,
             earlier: EarlierRun::default(),
@@ -172,6 +185,11 @@ impl Progress {
         finished == count(&self.failed) && self.begun <= self.through && is_settled
     }
 
+    /// Returns a time at which the import had already begun, since the Unix epoch.
+    pub(super) fn running_at(&self) -> Duration {
+        Duration::from_millis(self.since_ms)
+    }
+
     /// Sends records that an earlier run may have sent as first attempts, which are never too old.
     pub(super) fn ignore_age(&mut self) {
         self.earlier.ignores_age = true;
@@ -211,8 +229,13 @@ impl Progress {
 
     /// Records that the write of a record has finished, or that it could not be imported.
     pub(super) fn finish(&mut self, record: u64, ending: RecordEnding) {
-        self.in_flight.remove(&record);
-        self.retried.remove(&record);
+        let started_ms = self.in_flight.remove(&record);
+        if ending == RecordEnding::Uncertain {
+            self.retried.insert(record);
+            self.uncertain_since_ms = self.uncertain_since_ms.into_iter().chain(started_ms).min();
+        } else {
+            self.retried.remove(&record);
+        }
         if ending == RecordEnding::Written {
             self.failed.remove(&record);
         } else {
@@ -242,7 +265,11 @@ impl Progress {
             .read
             .saturating_add(ahead)
             .max(if is_open { begun } else { 0 });
-        let started = self.in_flight.values().copied();
+        let started = self
+            .in_flight
+            .values()
+            .copied()
+            .chain(self.uncertain_since_ms);
         let has_unread_retry = self.retried.last().is_some_and(|last| *last > self.read);
         let keeps_age = (is_open || has_unread_retry) && !ignores_age;
         let started = started.chain(keeps_age.then_some(since_ms));
@@ -254,8 +281,23 @@ impl Progress {
     }
 }
 
+/// Reserves a path for the progress of this run.
+pub(super) fn lock(path: &Path) -> anyhow::Result<JobLock> {
+    check_path(path)?;
+    JobLock::acquire(path).map_err(|error| {
+        // Another path is no remedy for a running import: all records would be written twice.
+        let failure = if error.is::<std::io::Error>() {
+            "the progress could not be saved; nothing was imported. Use --progress-file to save it \
+             elsewhere"
+        } else {
+            "nothing was imported"
+        };
+        error.context(failure)
+    })
+}
+
 /// Refuses a path at which saving the progress would destroy another file.
-pub(super) fn check_path(path: &Path) -> anyhow::Result<()> {
+fn check_path(path: &Path) -> anyhow::Result<()> {
     // This name is reserved, so `--restart` may replace such a file even if it is damaged.
     if path
         .extension()
