@@ -29,7 +29,8 @@ impl<'a> Inbound<'a> {
         target: &'a Keyspace,
         options: CopyOptions<'a>,
     ) -> anyhow::Result<Self> {
-        if target.store.is_move_finishing().await? {
+        let is_finishing = target.store.is_move_finishing().await;
+        if is_finishing.map_err(with_remedy)? {
             (options.observer)(Progress::Waiting);
             while target.store.is_move_finishing().await? {
                 sleep(RETRY_AFTER).await;
@@ -71,7 +72,7 @@ impl<'a> Inbound<'a> {
         let (store, address) = (copier.store(), source.address());
         ensure!(store.is_upgraded(), NOT_UPGRADED);
         store.write_as_copy();
-        let ending = store.move_ending().await?;
+        let ending = store.move_ending().await.map_err(with_remedy)?;
         match (ending, options.mode) {
             (Some(Ending::Finished), _) => bail!(Stopped(FINISHED)),
             (Some(Ending::Written), Mode::Missing) => return Ok(Self(copier)),
@@ -274,6 +275,14 @@ impl<'a> Inbound<'a> {
     }
 }
 
+/// Adds the way forward to an error of the first request that needs every region.
+fn with_remedy(error: starling::Error) -> anyhow::Error {
+    match error.is_transient() {
+        true => anyhow::Error::new(error).context(NO_MAJORITY),
+        false => error.into(),
+    }
+}
+
 /// Gives a forgotten writer time to show. A replica must also hear from its primary meanwhile,
 /// since a broken link counts as up for a minute.
 async fn wait_for_late_writes(source: &Database) -> anyhow::Result<()> {
@@ -305,6 +314,8 @@ const NOT_UPGRADED: &str = "fronts of version 0.2.0 may still run, and would not
 const HAS_KEYS: &str = "Starling has keys that are not from this Redis; nothing was copied. `copy \
     --missing` keeps them, and `copy --replace` overwrites and deletes them. Or use fronts with \
     another --name";
+const NO_MAJORITY: &str = "a move needs most nodes of every region; nothing was copied: start them, \
+    or remove those that are gone for good with `starling ring remove`";
 const OTHER_MOVE: &str = "a move from another Redis is not finished, and would delete these keys; \
     nothing was copied: finish that move, and run `starling delete NAME-settings move-ended`. Or \
     use fronts with another --name";
