@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
@@ -134,7 +135,7 @@ async fn a_value_that_is_resumed_late_does_not_become_its_own_sibling() -> anyho
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn list_items_that_expire_are_resumed_once_each() -> anyhow::Result<()> {
     let cluster = cluster(1).await?;
-    let row = |item| format!("a,,list,{item},2036-01-01T00:00:00Z\n");
+    let row = |item| format!("a,,list,{item},2036-01-01T00:01:00Z\n");
     let rows = format!("key,sort,kind,value,expires\n{}x\n{}", row(1), row(2));
     file(&cluster, "a.csv", rows)?;
     let import = "import a.csv --bucket b --concurrency 1";
@@ -142,10 +143,14 @@ async fn list_items_that_expire_are_resumed_once_each() -> anyhow::Result<()> {
         .run_line(&format!("{import} --max-errors 1"))
         .await?;
     edit_progress(&cluster, "a.csv", unanswered())?;
+    let earlier = UNIX_EPOCH.elapsed()?.as_secs() - 300;
+    edit_progress(&cluster, "a.csv", json!({ "since_ms": earlier * 1_000 }))?;
     let resumed = cluster.run_line(import).await?;
     resumed.expect(1, &["2 records written", "1 of them already present"])?;
     let list = cluster.client().await?.bucket("b").list("a").read().await?;
     ensure!(list.len() == 2, "{list:?}");
+    let table = expect(&cluster, "export b --format csv").await?.out;
+    ensure!(!table.contains("2035-"), "an item expires early: {table}");
     cluster.finish()
 }
 

@@ -39,6 +39,8 @@ pub(super) struct WriteFailure {
 /// What the attempts of one write have in common.
 struct Attempts {
     retries: OuterRetries,
+    /// The age with which the attempts of this run have started.
+    tried_before: Duration,
     /// Whether the list items of the record have their places.
     has_position: bool,
     /// Whether an earlier run may have sent other content under the same operation id. The cluster
@@ -73,6 +75,7 @@ impl RecordWrite {
     pub(super) async fn run(mut self) -> Result<WriteOutcome, WriteFailure> {
         let mut attempts = Attempts {
             retries: OuterRetries::resume(self.tried_before),
+            tried_before: self.tried_before,
             has_position: false,
             may_differ: false,
         };
@@ -105,6 +108,11 @@ impl RecordWrite {
         let mut conflicts = 0;
         let sets_counters = self.sets_counters();
         loop {
+            // The cluster counts the time to live of a retry from the first attempt.
+            let ttl = match has_time_left && !self.is_probe(attempts) {
+                true => ttl.map(|left| left + attempts.tried_before),
+                false => ttl,
+            };
             match self.attempt(attempts, ttl).await {
                 // The cluster knows the operation id, but from a write with a longer time to live,
                 // or with other differences for its counters: it is the same record.
@@ -136,7 +144,7 @@ impl RecordWrite {
                         && conflicts < MAX_CONFLICTS =>
                 {
                     conflicts += 1;
-                    attempts.retries = OuterRetries::start();
+                    attempts.start_over();
                 }
                 // The attempt is too late to be recognised, so the key must tell.
                 Err(error)
@@ -146,7 +154,7 @@ impl RecordWrite {
                 {
                     match self.is_value_stored().await {
                         Ok(true) => return Ok(WriteOutcome::Repeated),
-                        Ok(false) => attempts.retries = OuterRetries::start(),
+                        Ok(false) => attempts.start_over(),
                         Err(error) => attempts.retries.wait(error).await?,
                     }
                 }
@@ -297,6 +305,12 @@ impl RecordWrite {
 }
 
 impl Attempts {
+    /// Sends the next attempt as a first one.
+    fn start_over(&mut self) {
+        self.retries = OuterRetries::start();
+        self.tried_before = Duration::ZERO;
+    }
+
     fn lacks_owner(&self, error: &Error) -> bool {
         self.may_differ && error.is_transient() && error.kind() != ErrorKind::Overloaded
     }
