@@ -314,8 +314,8 @@ const NOT_UPGRADED: &str = "fronts of version 0.2.0 may still run, and would not
 const HAS_KEYS: &str = "Starling has keys that are not from this Redis; nothing was copied. `copy \
     --missing` keeps them, and `copy --replace` overwrites and deletes them. Or use fronts with \
     another --name";
-const NO_MAJORITY: &str = "a move needs most nodes of every region; nothing was copied: start them, \
-    or remove those that are gone for good with `starling ring remove`";
+const NO_MAJORITY: &str = "a move needs most nodes of every region; nothing was copied: start \
+    them, or remove those that are gone for good with `starling ring remove`";
 const OTHER_MOVE: &str = "a move from another Redis is not finished, and would delete these keys; \
     nothing was copied: finish that move, and run `starling delete NAME-settings move-ended`. Or \
     use fronts with another --name";
