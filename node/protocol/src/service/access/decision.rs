@@ -81,6 +81,8 @@ enum Need<'a> {
     AnyRight(&'a str),
     /// To read this strong bucket, or to take backups.
     StrongRead(&'a str),
+    /// Any right on this bucket, or to take backups.
+    RestoreNotes(&'a str),
     /// To be an admin, once the rules are enforced.
     Admin,
     /// To be an admin in any case.
@@ -120,7 +122,11 @@ impl Policy<'_> {
         let is_administrative = match need {
             Need::Admin | Need::AdminAlways => true,
             Need::Rights(rights, _) => rights.contains(&Right::Manage),
-            Need::Routing | Need::Own(_) | Need::AnyRight(_) | Need::StrongRead(_) => false,
+            Need::Routing
+            | Need::Own(_)
+            | Need::AnyRight(_)
+            | Need::StrongRead(_)
+            | Need::RestoreNotes(_) => false,
         };
         Decision {
             action,
@@ -178,6 +184,15 @@ impl Policy<'_> {
             (Need::StrongRead(bucket), _) => {
                 self.lack(role, Need::Rights(&[Right::Backup], ""))?;
                 self.lack(role, Need::Rights(&[Right::Read], bucket))
+            }
+            (Need::RestoreNotes(bucket), _) => {
+                self.lack(role, Need::Rights(&[Right::Backup], ""))?;
+                // `status` asks about the buckets that it sees, which are all until the rules are
+                // enforced. The audit must not report that as a missing right.
+                if !self.rules.is_enforced() {
+                    self.lack(role, Need::Rights(&[Right::Monitor], ""))?;
+                }
+                self.lack(role, Need::AnyRight(bucket))
             }
             (Need::Rights(rights, bucket), Role::Client(_)) => {
                 let lacking = rights.iter().copied();
@@ -286,7 +301,8 @@ fn need_of_write(write: &WriteRequest) -> Need<'_> {
 
 fn need_of_restore(restore: &RestoreRequest) -> Need<'_> {
     let rights: &[Right] = match restore.action {
-        RestoreAction::Survey(..) | RestoreAction::ReadNotes => &[Right::Read],
+        RestoreAction::ReadNotes => return Need::RestoreNotes(&restore.bucket),
+        RestoreAction::Survey(..) => &[Right::Read],
         RestoreAction::WriteNotes(_) => &[Right::Write],
     };
     Need::Rights(rights, &restore.bucket)

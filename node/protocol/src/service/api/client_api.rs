@@ -261,12 +261,19 @@ impl ClusterView {
     /// Returns a majority of the owners that a key really has in this region. In a small one they
     /// are fewer than n.
     pub(super) fn majority(&self, n: ReplicaCount) -> u8 {
+        majority(self.width(n))
+    }
+
+    /// Returns the fewest owners in this region that include one owner of every majority.
+    pub(super) fn half(&self, n: ReplicaCount) -> u8 {
+        majority(self.width(n).saturating_sub(1))
+    }
+
+    fn width(&self, n: ReplicaCount) -> usize {
         let layout = self.ring.layout();
-        majority(
-            layout
-                .width_in(&self.home, n)
-                .unwrap_or_else(|| layout.width(n)),
-        )
+        layout
+            .width_in(&self.home, n)
+            .unwrap_or_else(|| layout.width(n))
     }
 
     /// Returns the bucket of a request.

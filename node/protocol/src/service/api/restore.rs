@@ -54,22 +54,17 @@ impl ClientApi {
                 let mut range = range_of(&location.prefix, Some(ROWS_PER_PAGE));
                 let from = survey.next.unwrap_or_default();
                 range.from = from.clamp(range.from, range.to.clone());
-                read(
-                    &location,
-                    range,
-                    deadline,
-                    Answer::Restore(now, answer.into()),
-                )
+                let r = location.quorum("r", None)?;
+                let answer = Answer::Restore(now, answer.into());
+                Ok(read(&location, range, r, deadline, answer))
             }
             RestoreAction::ReadNotes => {
                 let location = self.locate(bucket, &notes_key)?;
                 let answer = Answer::Restore(now, RestoreAnswer::Notes.into());
-                read(
-                    &location,
-                    range_of(&notes_of(&location), None),
-                    deadline,
-                    answer,
-                )
+                // Notes are written to a majority, and a backup must work with half of the owners.
+                let r = location.cluster.half(location.bucket.n);
+                let range = range_of(&notes_of(&location), None);
+                Ok(read(&location, range, r, deadline, answer))
             }
             RestoreAction::WriteNotes(change) => {
                 write_notes(&self.locate(bucket, &notes_key)?, change, deadline)
@@ -143,19 +138,16 @@ fn range_of(prefix: &KeyPrefix, limit: Option<u32>) -> Range {
 fn read(
     location: &KeyLocation<'_>,
     range: Range,
+    r: u8,
     deadline: Time,
     answer: Answer,
-) -> Result<Accepted, Failure> {
-    let r = location.quorum("r", None)?;
+) -> Accepted {
     let operation = ReadOperation {
         scope: Some(Scope::Local),
         with_windows: location.bucket.has_key_expiry(),
         ..ReadOperation::new(location.vnode, Selection::Range(range), r, deadline)
     };
-    Ok(Accepted::operation(
-        ClientOperation::Read(operation),
-        answer,
-    ))
+    Accepted::operation(ClientOperation::Read(operation), answer)
 }
 
 fn write_notes(
