@@ -209,6 +209,7 @@ pub const GROUPS: &[Group] = &[
             "backup list /srv/backups --max-age 26h",
             "backup verify /srv/backups --read",
             "backup prune /srv/backups --keep-last 24 --keep-daily 30",
+            "backup abandon-restore carts",
             "restore /srv/backups",
             "restore /srv/backups --bucket carts --into carts-old",
             "restore /srv/backups --undo 20261227T064550.123Z --dry-run",

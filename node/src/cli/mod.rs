@@ -326,6 +326,9 @@ async fn run_as_client(
         Command::Backup(backup::BackupCommand::Create(options)) => {
             backup::create::run(&client.background(), &options, output).await
         }
+        Command::Backup(backup::BackupCommand::AbandonRestore { bucket }) => {
+            backup::unfinished::abandon(client, &bucket, output).await
+        }
         Command::Restore(options) => {
             backup::restore::run(&client.background(), &options, output).await
         }

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::ensure;
+use futures_util::future::try_join_all;
 use tokio::sync::Notify;
 
 use super::single_node;
@@ -15,7 +16,7 @@ use backup::{
     RestoreOptions, Retention, Selection,
 };
 use starling::{Client, Kind};
-use starling_tests::cluster::{Cluster, starling};
+use starling_tests::cluster::{Cluster, Options, Signal, starling};
 
 const REPLACE: Mode = Mode::Replace {
     deletes_extra: false,
@@ -30,7 +31,10 @@ struct Scene {
 
 impl Scene {
     async fn new(kind: Kind) -> anyhow::Result<Self> {
-        let cluster = single_node(1).await?;
+        Self::of(single_node(1).await?, kind).await
+    }
+
+    async fn of(cluster: Cluster, kind: Kind) -> anyhow::Result<Self> {
         let client = cluster.client().await?;
         let location = Location::Directory(cluster.directory().join("r"));
         client.create_bucket("b").kind(kind).await?;
@@ -335,6 +339,109 @@ async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> an
         values == ["old", "new", "old"] && kept.get() == 1,
         "{values:?}"
     );
+    scene.cluster.finish()
+}
+
+#[tokio::test]
+async fn a_continued_restore_skips_its_finished_keys_and_writes_in_loads() -> anyhow::Result<()> {
+    let scene = Scene::new(Kind::Counter).await?;
+    let counter = |bucket, key: u32| scene.client.bucket(bucket).counter(key.to_string());
+    try_join_all((0..1_000).map(|key| counter("b", key).add(5).into_future())).await?;
+    scene.create(&drop).await?;
+    let (steps, is_due) = (Cell::new(0), Notify::new());
+    let observer = |event: Event<'_>| match event {
+        // The first step takes so long that a checkpoint is due, in the middle of the partitions.
+        Event::Read(..) if steps.replace(steps.get() + 1) == 0 => {
+            std::thread::sleep(Duration::from_secs(2));
+        }
+        Event::Key(..) if steps.get() > 1 => is_due.notify_one(),
+        _ => {}
+    };
+    tokio::select! {
+        biased;
+        () = is_due.notified() => {}
+        _ = scene.restore("copy", Mode::Empty, &observer) => unreachable!(),
+    }
+    let (writes, keys) = (Cell::new(0), Cell::new(0));
+    let count = |event: Event<'_>| match event {
+        Event::Writing => writes.update(|count| count + 1),
+        Event::Key(..) => keys.update(|count| count + 1),
+        _ => {}
+    };
+    scene.restore("copy", Mode::Empty, &count).await?;
+    ensure!(
+        writes.get() < 50 && keys.get() < 1_000,
+        "{writes:?} {keys:?}"
+    );
+    let reads = (0..1_000).map(|key| counter("copy", key).read().into_future());
+    let copies = try_join_all(reads).await?;
+    ensure!(copies.iter().all(|copy| copy.value() == 5));
+    scene.cluster.finish()
+}
+
+#[tokio::test]
+async fn a_refused_retry_of_a_load_waits_for_the_owner_of_its_first_attempt() -> anyhow::Result<()>
+{
+    let options = Options {
+        partition_bits: 1,
+        ..Options::default()
+    };
+    for bug in [None, Some(Mutant::WritesInFlightIgnored)] {
+        let scene = Scene::of(Cluster::start(options.clone()).await?, Kind::Counter).await?;
+        scene.client.bucket("b").counter("k").add(5).await?;
+        scene.create(&drop).await?;
+        let first = scene.client.owners("copy", "k")[0].node;
+        let mut nodes = scene.cluster.nodes().iter();
+        let first = nodes.find(|node| node.id() == first).unwrap();
+        let observer = |event: Event<'_>| {
+            if matches!(event, Event::Writing) {
+                scene.interject("incr copy k");
+                first.signal(Signal::Stop).unwrap();
+            }
+        };
+        activate(bug);
+        let restored = scene.restore("copy", Mode::Empty, &observer).await;
+        first.signal(Signal::Continue)?;
+        let advice = format!("start {}", first.name());
+        let waits = format!("{restored:?}").contains(&advice);
+        ensure!(waits == bug.is_none(), "with {bug:?}: {restored:?}");
+        scene.cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restore_fails_if_its_bucket_is_emptied_after_its_last_write() -> anyhow::Result<()> {
+    let scene = Scene::new(Kind::Value).await?;
+    scene.client.bucket("b").put("k", "v").await?;
+    scene.create(&drop).await?;
+    let observer = |event: Event<'_>| {
+        if matches!(event, Event::Key(..)) {
+            scene.interject("bucket empty copy --accept-data-loss");
+        }
+    };
+    let restored = scene.restore("copy", Mode::Empty, &observer).await;
+    ensure!(
+        format!("{restored:?}").contains("was emptied"),
+        "{restored:?}"
+    );
+    scene.cluster.finish()
+}
+
+#[tokio::test]
+async fn a_backup_notices_a_restore_that_begins_and_ends_during_it() -> anyhow::Result<()> {
+    let scene = Scene::new(Kind::Value).await?;
+    scene.client.bucket("b").put("k", "v").await?;
+    let good = scene.create(&drop).await?;
+    scene.client.empty_bucket("b").await?;
+    let path = scene.cluster.directory().join("r");
+    let report = |progress| {
+        if matches!(progress, Progress::Finished { done: 2, .. }) {
+            scene.interject(&format!("restore {}", path.display()));
+        }
+    };
+    ensure!(scene.create(&report).await?.restored_backups() == [good.id].into());
+    ensure!(scene.create(&drop).await?.is_complete());
     scene.cluster.finish()
 }
 

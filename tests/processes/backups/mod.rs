@@ -2,6 +2,7 @@
 
 mod bugs;
 mod contents;
+mod continued;
 mod disaster;
 mod guards;
 mod modes;
@@ -9,6 +10,7 @@ mod moves;
 mod parts;
 mod repository;
 mod s3;
+mod unfinished;
 
 use anyhow::ensure;
 
@@ -30,6 +32,11 @@ async fn run(cluster: &Cluster, lines: &[&str]) -> anyhow::Result<()> {
         cluster.run_line(line).await?.expect(0, &[])?;
     }
     Ok(())
+}
+
+/// Runs a command line that must end with `code`, and print all `texts`.
+async fn says(cluster: &Cluster, line: &str, code: i32, texts: &[&str]) -> anyhow::Result<()> {
+    cluster.run_line(line).await?.expect(code, texts)
 }
 
 /// Takes a backup, and returns its name and the number of its changes.

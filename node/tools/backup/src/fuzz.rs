@@ -118,6 +118,7 @@ fn manifest() -> Vec<u8> {
         omitted_regions: ["region".to_owned()].into(),
         rank: Some(ID),
         larger: vec![(ID, 1)],
+        restoring: [("bucket".to_owned(), [ID].into())].into(),
         ..Manifest::new(ID, ring::ClusterId(1), 0)
     };
     rmp_serde::to_vec_named(&manifest).expect("a manifest can be encoded")

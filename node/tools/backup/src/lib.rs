@@ -31,9 +31,12 @@ pub use create::{CreateOptions, Feed, FeedError, FeedMap, FeedStep, Progress, Si
 pub use error::Error;
 pub use layers::Overlay;
 pub use prune::{Pruned, Retention, prune};
-pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
+pub use repository::{
+    BackupId, Credentials, EncryptionKey, Location, Manifest, Repository, list_buckets,
+};
 pub use restore::{
     Event, KeyProgress, KeyRestore, KeyRules, Mode, Outcome, Overwrites, Part, PartsReport, Reason,
-    RestoreOptions, RestoreStep, RestoreWrite, Selection, restore,
+    RestoreOptions, RestoreStep, RestoreWrite, Selection, UnfinishedRestore, UnfinishedRestores,
+    abandon, restore, unfinished_restores,
 };
 pub use verify::{Damage, Verified, verify};

@@ -24,6 +24,8 @@ pub enum Mutant {
     CounterAddedNotSet,
     /// A resumed restore mistakes its own half-written key for another client's write.
     BegunKeySkipped,
+    /// A restore repeats an unanswered write that a majority lacks, without asking all owners.
+    WritesInFlightIgnored,
 }
 
 ring::mutant_switch!();

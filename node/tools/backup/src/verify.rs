@@ -19,6 +19,8 @@ pub struct Verified {
     pub bytes: u64,
     /// The missing and damaged objects.
     pub damage: Vec<Damage>,
+    /// The backups that are incomplete, each with the data that it may lack.
+    pub incomplete: Vec<(BackupId, Vec<String>)>,
 }
 
 /// An object that is missing or damaged.
@@ -47,9 +49,11 @@ pub async fn verify(
     backups.first().ok_or_else(|| repository.empty())?;
     let mut chunks = BTreeMap::new();
     let mut damage = Vec::new();
+    let mut incomplete = Vec::new();
     for &id in &backups {
         match repository.backup(id).await {
             Ok(manifest) => {
+                incomplete.extend((!manifest.is_complete()).then(|| (id, manifest.gaps())));
                 for chunk in manifest.chunks() {
                     let known = chunks.entry(chunk.name.clone());
                     known
@@ -85,6 +89,7 @@ pub async fn verify(
         objects,
         bytes,
         damage,
+        incomplete,
     })
 }
 

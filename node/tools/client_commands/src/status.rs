@@ -1,10 +1,15 @@
 //! `starling status`: the state of the cluster, and the next command to type.
 
+use std::time::Duration;
+
 use bytesize::ByteSize;
 use clap::Args;
+use serde::Serialize;
 
+use crate::backup::unfinished;
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
+use backup::UnfinishedRestores;
 use common::health::{Fraction, Verdict};
 use starling::Client;
 use starling::wire::MemberStatus;
@@ -22,13 +27,32 @@ pub struct StatusOptions {
     wide: bool,
 }
 
+/// The output of `status --json`.
+#[derive(Serialize)]
+struct Document {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    unfinished_restores: Vec<serde_json::Value>,
+    /// The buckets that may have an unfinished restore which the list lacks.
+    unchecked_for_restores: Vec<String>,
+}
+
 /// Prints the state of the cluster. The exit code tells its health.
 pub async fn run(client: &Client, options: StatusOptions, output: Output) -> anyhow::Result<Exit> {
-    let cluster = collect_with_seeds(client).await?;
+    let (cluster, restores) = tokio::join!(
+        collect_with_seeds(client),
+        backup::unfinished_restores(client, RESTORES_PATIENCE)
+    );
+    let cluster = cluster?;
     if output.is_json() {
-        output.json(&ClusterStatus::of(&cluster))?;
+        output.json(&Document {
+            status: ClusterStatus::of(&cluster),
+            unfinished_restores: unfinished::to_json(&restores),
+            unchecked_for_restores: restores.unchecked.into_iter().collect(),
+        })?;
     } else {
         print(&cluster, options, output)?;
+        print_restores(&restores, cluster.health.verdict, output)?;
     }
     Ok(match cluster.health.verdict {
         Verdict::Healthy => Exit::Done,
@@ -69,6 +93,23 @@ fn print(cluster: &ClusterReport, options: StatusOptions, output: Output) -> any
     }
     for advice in cluster.advice() {
         output.paragraph(Some(Style::Warning), &advice)?;
+    }
+    Ok(())
+}
+
+fn print_restores(
+    restores: &UnfinishedRestores,
+    verdict: Verdict,
+    output: Output,
+) -> anyhow::Result<()> {
+    for advice in unfinished::advice(restores) {
+        output.paragraph(Some(Style::Warning), &advice)?;
+    }
+    // An outage explains the missing answers, and matters more.
+    if !restores.unchecked.is_empty() && verdict != Verdict::Unavailable {
+        let buckets = backup::list_buckets(restores.unchecked.iter());
+        let note = format!("note: {buckets} could not be checked for unfinished restores");
+        output.paragraph(None, &note)?;
     }
     Ok(())
 }
@@ -155,6 +196,8 @@ fn narrow<T>(row: impl IntoIterator<Item = T>) -> Vec<T> {
     kept.map(|(cell, _)| cell).collect()
 }
 
+/// Bounds the time of `status` with thousands of buckets, or with owners that do not answer.
+const RESTORES_PATIENCE: Duration = Duration::from_secs(1);
 const ONLY_WIDE: [&str; 6] = ["ID", "ADDRESS", "VNODES", "READS", "WRITES", "RTT"];
 const HEADINGS: [&str; 14] = [
     "ID", "NAME", "ZONE", "ADDRESS", "STATE", "PHI", "VNODES", "ROWS", "DISK", "READS", "WRITES",

@@ -5,6 +5,7 @@ mod feed;
 mod owners;
 mod partition;
 mod publish;
+mod restores;
 mod strong;
 mod survey;
 mod volume;
@@ -24,6 +25,7 @@ use crate::prune::discard;
 use crate::repository::{BackupId, Folder, Manifest, Partition, Repository, run_of};
 use begin::{Earlier, begin};
 use owners::Nodes;
+use restores::Restores;
 use starling::Client;
 use starling::wire::{BackupPage, MAX_KEEP_MS};
 use strong::StrongReads;
@@ -77,6 +79,8 @@ struct Run<'a> {
     /// When the next checkpoint of the manifest is due. `None` while a checkpoint is being written.
     save_at: Cell<Option<Instant>>,
     earlier: Earlier,
+    /// The state of restores before the first partition was read.
+    restores: Restores,
     strong: StrongReads,
     time: ClusterTime,
     report: &'a dyn Fn(Progress),
@@ -141,6 +145,7 @@ impl<'a> Run<'a> {
             ..Manifest::new(BackupId(time.now_ms()), map.cluster(), bits)
         };
         let earlier = begin(repository, nodes, &mut manifest, options, report).await?;
+        let restores = Restores::read(nodes.client, &manifest.buckets).await;
         Ok(Self {
             id: manifest.id,
             repository,
@@ -148,6 +153,7 @@ impl<'a> Run<'a> {
             manifest: RefCell::new(manifest),
             save_at: Cell::new(Some(clock::now() + SAVE_EVERY)),
             earlier,
+            restores,
             strong: StrongReads::new(!options.without_regions.is_empty()),
             time,
             report,
@@ -184,6 +190,8 @@ impl<'a> Run<'a> {
                 "the cluster has formed again during the backup; no backup was made".to_owned(),
             ));
         }
+        let restores = Restores::read(self.nodes.client, &manifest.buckets).await;
+        manifest.restoring = restores.since(&self.restores, &manifest.buckets, self.report);
         let added = manifest
             .chunks()
             .filter(|chunk| run_of(&chunk.name) == Some(self.id));

@@ -20,7 +20,8 @@ use crate::repository::{BackupId, Folder, Inventory, Repository, Summary, run_of
 use crate::verify::verify;
 use ring::mutant;
 
-/// Which backups to keep. The newest backup and the newest complete backup are always kept.
+/// Which backups to keep. The counts apply once to all backups and once to the complete ones, so
+/// an incomplete backup never displaces a complete one. The newest of both are always kept.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Retention {
     /// The number of most recent backups to keep.
@@ -39,8 +40,10 @@ pub struct Pruned {
     pub deleted: Vec<BackupId>,
     /// The backups that were kept.
     pub kept: BTreeSet<BackupId>,
-    /// The newest complete backup, if `last` and `daily` would not have kept it.
-    pub complete: Option<BackupId>,
+    /// The complete backups kept only because incomplete ones do not count.
+    pub complete: Vec<BackupId>,
+    /// The backups kept only because a kept backup was taken while they were being restored.
+    pub restored: Vec<BackupId>,
     /// The backups kept only because their successor has less than half their size.
     pub larger: Vec<BackupId>,
     /// The bytes of the objects that were deleted.
@@ -73,11 +76,11 @@ pub async fn prune(
     let newest = *history.last().ok_or_else(|| repository.empty())?;
     let mut deleted: Vec<_> = history.iter().map(|backup| backup.id).collect();
     let mut kept = retention.choose(&deleted);
-    let last_complete = history
-        .iter()
-        .rfind(|backup| backup.is_complete)
-        .map(|backup| backup.id);
-    let complete = last_complete.filter(|&id| kept.insert(id));
+    let complete = history.iter().filter(|backup| backup.is_complete);
+    let complete = Vec::from_iter(complete.map(|backup| backup.id));
+    let last_complete = complete.last().copied();
+    let complete = retention.choose(&complete).into_iter();
+    let complete = complete.filter(|&id| kept.insert(id)).collect();
     let manifest = repository.backup(newest.id).await?;
     let larger = manifest
         .larger_backups()
@@ -85,6 +88,15 @@ pub async fn prune(
     let larger = larger
         .filter(|id| deleted.contains(id) && kept.insert(*id))
         .collect();
+    let mut restored = Vec::new();
+    // A restored backup is older than the backup that names it, and may itself name others.
+    for backup in history.iter().rev().filter(|backup| !backup.is_complete) {
+        if kept.contains(&backup.id) {
+            let named = repository.backup(backup.id).await?.restored_backups();
+            let named = named.into_iter();
+            restored.extend(named.filter(|id| deleted.contains(id) && kept.insert(*id)));
+        }
+    }
     deleted.retain(|id| !kept.contains(id));
     // Only objects in this listing can be deleted, so objects written later are safe.
     let mut unused = repository.inventory().await?;
@@ -118,6 +130,7 @@ pub async fn prune(
         deleted,
         kept,
         complete,
+        restored,
         larger,
         bytes,
     })

@@ -253,10 +253,48 @@ async fn the_newest_complete_backup_stays_and_an_overtaken_run_goes() {
     let pruned = prune(&repository, Retention::default(), false)
         .await
         .unwrap();
-    assert_eq!(pruned.complete, Some(BackupId(2)));
+    assert_eq!(pruned.complete, [BackupId(2)]);
     assert_eq!(pruned.deleted, [1, 4].map(BackupId));
     let left: Vec<_> = objects.list(None).try_collect().await.unwrap();
     assert_eq!(left.len(), 4);
+}
+
+#[tokio::test]
+async fn incomplete_backups_displace_no_complete_one_and_keep_what_was_being_restored() {
+    let repository = Repository::of(InMemory::new());
+    for id in 1..=8 {
+        add(&repository, Folder::Backups, id, None).await;
+    }
+    for (id, restored) in [(3, 1), (7, 3), (8, 3)] {
+        change(&repository, id, |manifest| {
+            manifest.restoring = [("b".to_owned(), [BackupId(restored)].into())].into();
+        })
+        .await;
+    }
+    let retention = Retention {
+        last: 2,
+        ..Retention::default()
+    };
+    let pruned = prune(&repository, retention, false).await.unwrap();
+    assert_eq!(pruned.complete, [5, 6].map(BackupId));
+    assert_eq!(pruned.restored, [3, 1].map(BackupId));
+    assert_eq!(pruned.deleted, [2, 4].map(BackupId));
+}
+
+#[tokio::test]
+async fn a_release_that_ignores_restores_in_manifests_keeps_the_restored_backup() {
+    let repository = Repository::of(InMemory::new());
+    let mut manifest = Manifest::new(BackupId(2), ring::ClusterId(1), 0);
+    manifest.restoring = [("b".to_owned(), [BackupId(1)].into())].into();
+    let folder = Folder::Backups;
+    repository.put_manifest(folder, &manifest).await.unwrap();
+    assert_eq!(repository.backup(manifest.id).await.unwrap(), manifest);
+
+    let stored = repository.get(&folder.name_of(manifest.id)).await.unwrap();
+    let mut seen: Manifest = rmp_serde::from_slice(&stored).unwrap();
+    seen.restoring.clear();
+    assert!(!seen.is_complete());
+    assert!(seen.larger_backups().eq([BackupId(1)]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,6 +57,10 @@ pub struct Manifest {
     /// which `prune` keeps the backup.
     #[serde(default)]
     pub(crate) larger: Vec<(BackupId, u64)>,
+    /// The buckets that a restore was writing during the backup, each with the backups that the
+    /// restore reads, as far as they are known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restoring: BTreeMap<String, BTreeSet<BackupId>>,
 }
 
 /// The saved data of one ring partition, for all buckets with `n` replicas.
@@ -125,6 +129,7 @@ impl Manifest {
             rank: None,
             unconfirmed: 0,
             larger: Vec::new(),
+            restoring: BTreeMap::new(),
         }
     }
 
@@ -147,13 +152,67 @@ impl Manifest {
         counts
             .map(|(count, what)| format!("{count} {what}"))
             .chain(regions)
+            .chain(self.restore_gap())
             .collect()
     }
 
-    /// Returns whether the backup has every write that a majority acknowledged before its start.
+    fn restore_gap(&self) -> Option<String> {
+        if self.restoring.is_empty() {
+            return None;
+        }
+        let buckets = list_buckets(self.restoring.keys());
+        let backups = Vec::from_iter(self.restored_backups().iter().map(ToString::to_string));
+        let source = match &backups[..] {
+            [] => String::new(),
+            all => format!(" of backup {}", all.join(", ")),
+        };
+        Some(format!(
+            "keys of {buckets} (incomplete: unfinished restore{source})"
+        ))
+    }
+
+    /// Returns whether the backup has every write that a majority acknowledged before its start,
+    /// and no bucket was half restored.
     #[must_use]
     pub fn is_complete(&self) -> bool {
+        self.has_all_writes() && self.restoring.is_empty()
+    }
+
+    /// Returns whether a key may be missing from a bucket only because the backup is incomplete.
+    pub(crate) fn may_lack_keys_of(&self, bucket: &str) -> bool {
+        !self.has_all_writes() || self.restoring.contains_key(bucket)
+    }
+
+    fn has_all_writes(&self) -> bool {
         self.unreadable == 0 && self.unconfirmed == 0 && self.omitted_regions.is_empty()
+    }
+
+    /// Returns the backups that were being restored during this backup, which `prune` keeps.
+    #[must_use]
+    pub fn restored_backups(&self) -> BTreeSet<BackupId> {
+        self.restoring.values().flatten().copied().collect()
+    }
+
+    /// Returns the manifest as it is stored. Version 0.5.0 ignores `restoring`, so two fields that
+    /// it knows make it treat the backup as incomplete, and keep the restored backups.
+    pub(super) fn to_stored(&self) -> Self {
+        let mut stored = self.clone();
+        if !self.restoring.is_empty() {
+            stored.omitted_regions.insert(RESTORING_REGION.to_owned());
+            // A protection that has ended counts in its own manifest, and is not inherited.
+            let restored = self.restored_backups().into_iter();
+            stored.larger.extend(restored.map(|id| (id, 0)));
+        }
+        stored
+    }
+
+    /// Undoes [`to_stored`](Self::to_stored).
+    pub(super) fn of_stored(mut stored: Self) -> Self {
+        if !stored.restoring.is_empty() {
+            stored.omitted_regions.remove(RESTORING_REGION);
+            stored.larger.retain(|&(_, until_ms)| until_ms > 0);
+        }
+        stored
     }
 
     /// Returns the earlier backups that `prune` keeps, because their successor had less than half
@@ -236,4 +295,18 @@ impl FromStr for BackupId {
     }
 }
 
+/// Names the first few buckets, and counts the others.
+pub fn list_buckets(names: impl ExactSizeIterator<Item: ToString>) -> String {
+    let count = names.len();
+    let shown = Vec::from_iter(names.take(SHOWN_BUCKETS).map(|name| name.to_string())).join(", ");
+    match count.saturating_sub(SHOWN_BUCKETS) {
+        0 if count == 1 => format!("bucket {shown}"),
+        0 => format!("buckets {shown}"),
+        more => format!("buckets {shown} and {more} more"),
+    }
+}
+
+/// No region can have this name.
+const RESTORING_REGION: &str = "(all, because a restore was unfinished)";
+const SHOWN_BUCKETS: usize = 5;
 const YEAR_9999_MS: u64 = 253_370_764_800_000;

@@ -22,7 +22,7 @@ use object_store::local::LocalFileSystem;
 use crate::error::Error;
 pub(crate) use history::Summary;
 pub use location::{Credentials, Location};
-pub use manifest::{BackupId, Manifest};
+pub use manifest::{BackupId, Manifest, list_buckets};
 pub(crate) use manifest::{Chunk, Layer, Partition, Volume};
 pub use seal::EncryptionKey;
 #[cfg(any(test, feature = "fuzz"))]
@@ -147,6 +147,7 @@ impl Repository {
         let manifest = rmp_serde::from_slice::<Manifest>(&self.get(&name).await?).ok();
         manifest
             .filter(|manifest| manifest.id == id)
+            .map(Manifest::of_stored)
             .ok_or(Error::Damaged(name))
     }
 
@@ -155,8 +156,8 @@ impl Repository {
         folder: Folder,
         manifest: &Manifest,
     ) -> Result<(), Error> {
-        let bytes =
-            rmp_serde::to_vec_named(manifest).map_err(|error| self.storage.failed(&error))?;
+        let bytes = rmp_serde::to_vec_named(&manifest.to_stored())
+            .map_err(|error| self.storage.failed(&error))?;
         self.put(&folder.name_of(manifest.id), &bytes)
             .await
             .map(drop)

@@ -51,12 +51,14 @@ impl ClaimScope {
 }
 
 /// Claims all `buckets` or none. On a conflict, waits to see whether the other restore is still
-/// running, and takes over abandoned claims.
+/// running, and takes over abandoned claims. An abandoned claim is the only trace of the writes
+/// that its holder left in flight, so it stays until `await_writes` has succeeded for its bucket.
 pub(super) async fn acquire(
     notes: &Notes<'_>,
     buckets: &[&str],
     scope: ClaimScope,
     observer: &dyn Fn(Event<'_>),
+    await_writes: impl AsyncFn(BTreeSet<&str>) -> Result<(), Error>,
 ) -> Result<Vec<Claim>, Error> {
     let mut abandoned = Others::new();
     loop {
@@ -83,7 +85,23 @@ pub(super) async fn acquire(
         each(buckets, async |bucket| notes.write(bucket, &[], &own).await).await?;
         observer(Event::Notice(WAITING));
         abandoned = await_end(notes, buckets, scope, others).await?;
+        await_writes(abandoned.iter().map(|claim| claim.0).collect()).await?;
     }
+}
+
+/// Fails if a restore keeps writing a bucket.
+pub(super) async fn await_idle(
+    notes: &Notes<'_>,
+    bucket: &str,
+    observer: &dyn Fn(Event<'_>),
+) -> Result<(), Error> {
+    let scope = ClaimScope::of(None);
+    let others = read(notes, &[bucket], scope).await?;
+    if !others.is_empty() {
+        observer(Event::Notice(WAITING));
+        await_end(notes, &[bucket], scope, others).await?;
+    }
+    Ok(())
 }
 
 /// Waits until the other claims are released or abandoned, and returns the abandoned claims. Fails
@@ -106,7 +124,7 @@ async fn await_end<'a>(
         }
         if let Some((bucket, _)) = new.find(|(_, note)| matches!(note, Note::Claim(_, 1..))) {
             return Err(Error::Refused(format!(
-                "another restore is writing bucket {bucket}; this restore has written no key: \
+                "another restore is writing bucket {bucket}; this command has written no key: \
                  wait until the other restore ends"
             )));
         } else if others.is_empty() || asked_at >= since + ABANDONED_AFTER {
@@ -151,10 +169,11 @@ impl Claim {
             .await?
             .is_some_and(|all| !all.contains(&note(count)))
         {
-            notes.write(&self.bucket, &[], &[note(count + 1)]).await?;
+            // The new note stays, because writes may be in flight to the emptied bucket.
             return Err(Error::Refused(format!(
                 "bucket {} was emptied, or another restore has taken it over; this restore has \
-                 stopped",
+                 stopped: to restore into the emptied bucket, repeat the command, with --missing \
+                 if the bucket has keys",
                 self.bucket
             )));
         }
@@ -192,7 +211,7 @@ async fn each<'a, T>(
     answers.buffer_unordered(64).try_collect().await
 }
 
-fn random() -> Result<u64, Error> {
+pub(super) fn random() -> Result<u64, Error> {
     getrandom::u64().map_err(|error| Error::Storage(error.to_string()))
 }
 

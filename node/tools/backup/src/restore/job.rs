@@ -52,6 +52,21 @@ impl Job<'_> {
         Ok(())
     }
 
+    /// Reads a key whose load was refused. Returns true if the key can join another load.
+    pub(super) async fn is_missing(&mut self) -> bool {
+        let contents = self.read_contents().await;
+        if contents.as_ref().is_ok_and(Vec::is_empty) {
+            return true;
+        }
+        self.machine.handle_existing();
+        // After an error, `run` reads the key again, and decides what the error means.
+        if let Ok(contents) = contents {
+            let now_ms = self.restore.time.now_ms();
+            self.machine.handle_contents(contents, now_ms);
+        }
+        false
+    }
+
     async fn drive(&mut self) -> Result<Outcome, Error> {
         let restore = self.restore;
         let mut seen = Seen::default();

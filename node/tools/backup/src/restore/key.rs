@@ -71,8 +71,6 @@ pub enum KeyProgress {
     Unknown,
     /// The key may be partly written.
     Begun,
-    /// The key was fully restored, so any difference comes from another writer.
-    Finished,
 }
 
 /// The next action for the driver of a [`KeyRestore`]. Reads and writes use a majority.
@@ -148,6 +146,13 @@ impl KeyRestore {
         steps.pop().filter(|_| steps.is_empty())
     }
 
+    /// Begins with a read although the bucket was empty, because the key may well exist by now.
+    pub fn read_first(&mut self) {
+        if self.steps.is_empty() {
+            self.steps.push_back(RestoreStep::ReadContents);
+        }
+    }
+
     /// Returns the next step. Call only after completing the previous step.
     pub fn next_step(&mut self) -> RestoreStep {
         if self.steps.is_empty() && self.rules.is_new {
@@ -192,6 +197,13 @@ impl KeyRestore {
     }
 
     fn handle_live(&mut self, live: &Fields) {
+        if self.rules.is_new {
+            // The write's condition makes up for the context and the survey.
+            if live.is_empty() {
+                return self.plan(live);
+            }
+            self.handle_existing();
+        }
         let writes = self.decide(live).writes() && !self.bucket.is_strong;
         // After fetching a context, the queue is empty and `next_step` rereads the contents. That
         // order keeps the context from covering writes that the comparison has not seen.
@@ -244,7 +256,6 @@ impl KeyRestore {
         let is_flag = !rules.is_new && self.saved.kinds().all(|kind| kind == Kind::Flag);
         let has_changed = match (rules.overwrites, rules.progress) {
             (Overwrites::Any, _) => false,
-            (_, KeyProgress::Finished) => true,
             (_, KeyProgress::Begun) => !live.is_between(&self.saved, &self.expected),
             (Overwrites::Missing, _) if is_flag && live.is_empty() => return Some(Reason::Flag),
             (Overwrites::Missing | Overwrites::Unwritten, _) => !live.is_empty() || has_remains,

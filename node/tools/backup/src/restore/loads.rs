@@ -1,5 +1,6 @@
 //! Batches the small keys of empty buckets into bulk writes, called loads.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -9,7 +10,7 @@ use super::claims::WRITE_TIMEOUT;
 use super::job::Job;
 use super::plan::Step;
 use super::targets::TargetIndex;
-use super::{Event, Outcome, Restore};
+use super::{Event, Outcome, Restore, in_flight};
 use crate::clock::millis;
 use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{Edit, LoadRequest, NO_TTL, WriteItem, WriteRequest};
@@ -74,8 +75,39 @@ impl<'a> Loads<'a> {
 }
 
 impl Load<'_> {
-    pub(super) async fn send(self) -> Result<(), Error> {
-        let mut keys = self.jobs.iter().zip(self.edits);
+    pub(super) async fn send(mut self) -> Result<(), Error> {
+        let Some(restore) = self.jobs.first().map(|job| job.restore) else {
+            return Ok(());
+        };
+        let _turn = restore.load_turns.acquire().await;
+        if self.write().await? {
+            return Ok(());
+        }
+        // Where an interrupted run has ended, some keys exist. The others still share one write.
+        let reads = stream::iter(&mut self.jobs).map(Job::is_missing);
+        let are_missing: Vec<bool> = reads.buffered(KEYS_AT_ONCE).collect().await;
+        let mut missing = Self::default();
+        let mut jobs = Vec::new();
+        for (at, (job, edits)) in self.jobs.into_iter().zip(self.edits).enumerate() {
+            if are_missing[at] {
+                missing.jobs.push(job);
+                missing.edits.push(edits);
+                missing.expires_ms.extend(self.expires_ms.get(at));
+            } else {
+                jobs.push(job);
+            }
+        }
+        if !missing.write().await? {
+            jobs.extend(missing.jobs);
+        }
+        let jobs = stream::iter(jobs).map(Job::run);
+        jobs.buffer_unordered(KEYS_AT_ONCE).try_collect().await
+    }
+
+    /// Writes all keys or none. Returns false if a key exists, or if the node is too old for a time
+    /// to live for each key.
+    async fn write(&self) -> Result<bool, Error> {
+        let mut keys = self.jobs.iter().zip(self.edits.iter().cloned());
         let Some((
             Job {
                 restore,
@@ -86,7 +118,7 @@ impl Load<'_> {
             edits,
         )) = keys.next()
         else {
-            return Ok(());
+            return Ok(true);
         };
         let item = WriteItem {
             sort: key.sort.clone(),
@@ -98,26 +130,22 @@ impl Load<'_> {
             requirements: Vec::new(),
         };
         let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
-        let _turn = restore.load_turns.acquire().await;
         (restore.observer)(Event::Writing);
         match restore
             .load(*index, key, item, others, &self.expires_ms)
             .await
         {
-            // A key already exists, or the node is too old for per-key times to live. Fall back to
-            // restoring each key separately.
             Err(Error::Cluster(error))
                 if error.kind() == ErrorKind::NotCurrent || is_of_older_node(&error) =>
             {
-                let jobs = stream::iter(self.jobs).map(Job::run);
-                return jobs.buffer_unordered(8).try_collect().await;
+                return Ok(false);
             }
             written => written?,
         }
         for job in &self.jobs {
             restore.report(job.index, &job.key, &Outcome::Created);
         }
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -162,16 +190,29 @@ impl Restore<'_> {
             others,
             ttls_ms: ttls_ms.collect(),
         };
-        persist(async |age| {
+        let is_retried = Cell::new(false);
+        let written = persist(async |age| {
             self.renew_claim(index).await?;
+            is_retried.set(!age.is_zero());
             let mut load = load.clone();
             load.first.age_ms = millis(age);
             Ok::<_, Error>(self.client.load(load).await?)
         })
-        .await
+        .await;
+        // After a refusal, the keys are written by other operations. An earlier attempt of this one
+        // may be stored at an owner that the refusing node has not heard.
+        if let Err(Error::Cluster(error)) = &written
+            && !error.is_transient()
+            && (is_retried.get() || error.outcome() != starling::Outcome::NotApplied)
+        {
+            in_flight::await_partition(self.client, &self.target(index).name, key).await?;
+        }
+        written
     }
 }
 
+/// How many keys of a refused load are read or written at once.
+const KEYS_AT_ONCE: usize = 8;
 /// The most pieces of a key that is batched.
 const MAX_PIECES: usize = 128;
 /// A load is sent once it has this many pieces. A live write may wait for two loads at a node.

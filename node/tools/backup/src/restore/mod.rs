@@ -3,13 +3,16 @@
 //! Each saved key is compared with the live key (`key`). An empty bucket is instead filled by
 //! *loads*, which write many keys of a vnode in one operation. Restores exclude each other
 //! (`claims`) and record their progress through *notes*, a set in reserved rows beside each bucket.
+//! Among the notes is a mark, by which backups and `status` see a restore (`unfinished`).
 
 mod claims;
 mod fields;
+mod in_flight;
 mod indexes;
 mod job;
 mod key;
 mod loads;
+mod marks;
 mod notes;
 mod options;
 mod parts;
@@ -18,9 +21,11 @@ mod saved;
 mod targets;
 #[cfg(test)]
 mod tests;
+mod unfinished;
 mod walk;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::Semaphore;
@@ -37,6 +42,8 @@ use targets::{Target, TargetIndex};
 pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, RestoreWrite};
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
 pub use parts::{Part, PartsReport};
+pub(crate) use unfinished::RestoreState;
+pub use unfinished::{UnfinishedRestore, UnfinishedRestores, abandon, unfinished_restores};
 
 /// The state of a restore, shared by the jobs for all keys.
 struct Restore<'a> {
@@ -53,17 +60,6 @@ struct Restore<'a> {
     load_turns: Semaphore,
     /// A key has failed, or a damaged object was skipped.
     has_left_out_keys: Cell<bool>,
-}
-
-/// How a restore ended, which determines the progress notes to remove.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Ending {
-    /// The buckets are fully restored. Nothing is left to resume, so the next restore treats the
-    /// buckets as non-empty.
-    Filled,
-    /// One part has finished. The other parts still need the notes of their progress.
-    Part,
-    Partial,
 }
 
 /// Restores a backup. A restore is not atomic: repeat the call to resume after an interruption.
@@ -107,6 +103,7 @@ pub async fn restore(
             .describe()
             .inspect(|text| observer(Event::Bucket(text)));
         restore.describe_indexes(target);
+        restore.mention_refill(target);
     }
     restore.mention_dropped_buckets();
     if !options.is_dry_run {
@@ -118,21 +115,12 @@ pub async fn restore(
         return Ok(());
     } else if let Some(id) = restore.part_id() {
         restore.finish_part(id).await?;
-        restore.release(Ending::Part).await?;
+        restore
+            .release(|note| restore.is_own_progress(note))
+            .await?;
         return restore.conclude_parts().await;
     }
-    for target in &restore.targets {
-        if target.needs_size_limit() {
-            target.limit_size(client).await?;
-        }
-        restore.set_due_limit(target, &target.notes).await?;
-    }
-    let ending = match options.mode {
-        Mode::Empty => Ending::Filled,
-        Mode::Replace { .. } if options.has_whole_buckets() => Ending::Filled,
-        _ => Ending::Partial,
-    };
-    restore.release(ending).await
+    restore.finish().await
 }
 
 impl Restore<'_> {
@@ -147,34 +135,66 @@ impl Restore<'_> {
             .iter()
             .map(|target| target.name.as_str())
             .collect();
-        self.claims = claims::acquire(
-            &self.notes,
-            &names,
-            ClaimScope::of(self.part_id()),
-            self.observer,
-        )
-        .await?;
+        let await_writes = async |buckets: BTreeSet<&str>| {
+            let targets = self.targets.iter();
+            let targets = targets.filter(|target| buckets.contains(target.name.as_str()));
+            in_flight::await_buckets(self.client, targets).await
+        };
+        let scope = ClaimScope::of(self.part_id());
+        self.claims =
+            claims::acquire(&self.notes, &names, scope, self.observer, await_writes).await?;
         // Another restore may have run between the first read of the notes and the claim.
         if let Err(error) = self.read_notes(|_| true).await {
-            self.release(Ending::Partial).await.ok();
+            self.release(|_| false).await.ok();
             return Err(error);
         }
-        for target in self.unfinished() {
-            self.begin_part(target).await?;
+        // An old checkpoint is invalid if any bucket is starting from scratch. The checkpoint must
+        // go before `Filling` is added there, which would make the checkpoint look valid again.
+        if let Some(first) = self.targets.first().filter(|_| !self.is_continued()) {
+            let void = first.notes.iter().copied();
+            let void =
+                void.filter(|note| self.is_own_progress(note) && Some(*note) != self.filling());
+            self.notes
+                .write(&first.name, &[], &Vec::from_iter(void))
+                .await?;
         }
-        let Some(filling) = self.filling() else {
-            return Ok(());
-        };
-        let note_filling = async |target: &Target| {
-            // An old checkpoint is invalid if any bucket is starting from scratch.
-            let is_void = |note: &Note| {
-                matches!(*note, Note::Finished(id, _) if id == self.id()) && !self.is_continued()
-            };
-            let void: Vec<_> = target.notes.iter().copied().filter(is_void).collect();
-            self.notes.write(&target.name, &[filling], &void).await
-        };
-        let writes = stream::iter(&self.targets).map(note_filling);
+        let writes = stream::iter(&self.targets).map(|target| self.note_beginning(target));
         writes.buffered(BUCKETS_AT_ONCE).try_collect().await
+    }
+
+    /// Marks a bucket, and records what a later run could not find out by itself.
+    async fn note_beginning(&self, target: &Target) -> Result<(), Error> {
+        let mut added = Vec::from_iter(self.filling());
+        let mut replaced = Vec::new();
+        if !self.has_finished(target) {
+            let mark = self.mark(target);
+            added.push(Note::Unfinished(mark));
+            added.extend(self.shared_note());
+            added.extend(target.is_empty.then_some(Note::WasEmpty(mark.source)));
+            // With --missing, only the run that has created a bucket knows that it needs the limit.
+            if target.needs_size_limit() && (mark.parts > 0 || !target.exists()) {
+                added.push(Note::LimitDue(
+                    self.part_id().map_or(mark.source, |(id, _)| id),
+                ));
+            }
+            replaced = self.replaced_parts(target);
+        }
+        self.notes.write(&target.name, &added, &replaced).await
+    }
+
+    /// Ends a restore that has no parts.
+    async fn finish(&self) -> Result<(), Error> {
+        // A bucket may have been emptied since the last write to it.
+        let renewals = stream::iter(&self.claims).map(|claim| claim.renew_now(&self.notes));
+        renewals
+            .buffered(BUCKETS_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
+        for target in &self.targets {
+            let notes = self.notes.read(&target.name).await?.unwrap_or_default();
+            self.conclude(target, &notes).await?;
+        }
+        self.release(|_| false).await
     }
 
     async fn read_notes(&mut self, is_wanted: impl Fn(&Target) -> bool) -> Result<(), Error> {
@@ -182,6 +202,11 @@ impl Restore<'_> {
         let reads = stream::iter(targets).map(|target| target.read_notes(&self.notes));
         reads.buffered(BUCKETS_AT_ONCE).try_collect::<()>().await?;
         self.check_parts()?;
+        for at in 0..self.targets.len() {
+            self.check_marks(&self.targets[at])?;
+            let source = self.mark(&self.targets[at]).source;
+            self.targets[at].recall_emptiness(source);
+        }
         let Some(filling) = self.filling() else {
             return Ok(());
         };
@@ -199,24 +224,27 @@ impl Restore<'_> {
             .filter(|target| !self.has_finished(target))
     }
 
-    /// Releases the claims, and removes the progress notes that `ending` makes obsolete.
-    async fn release(&self, ending: Ending) -> Result<(), Error> {
+    /// Releases the claims, and removes the notes that are obsolete.
+    async fn release(&self, is_obsolete: impl Fn(&Note) -> bool) -> Result<(), Error> {
         let release = async |claim: &Claim, name| {
-            let mut outdated = Vec::new();
-            if ending != Ending::Partial {
-                outdated.extend(self.notes.read(name).await?.unwrap_or_default());
-                outdated.retain(|note| match *note {
-                    Note::Filling(id) | Note::Finished(id, _) => {
-                        ending == Ending::Filled || id == self.id()
-                    }
-                    _ => false,
-                });
-            }
-            claim.release(&self.notes, &outdated).await
+            let notes = self.notes.read(name).await?.into_iter().flatten();
+            let obsolete = Vec::from_iter(notes.filter(&is_obsolete));
+            claim.release(&self.notes, &obsolete).await
         };
         let all = stream::iter(self.claims.iter().zip(&self.targets));
         let all = all.map(|(claim, target)| release(claim, &target.name));
         all.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await
+    }
+
+    /// Returns whether a note records the progress of this command.
+    fn is_own_progress(&self, note: &Note) -> bool {
+        match *note {
+            Note::Filling(id)
+            | Note::Finished(id, _)
+            | Note::Reached(id, ..)
+            | Note::LeftOut(id) => id == self.id(),
+            _ => false,
+        }
     }
 
     fn target(&self, index: TargetIndex) -> &Target {
@@ -263,6 +291,24 @@ impl Restore<'_> {
         let selection =
             selection.map(|selection| (&selection.bucket, &selection.key, &selection.sort));
         hash_of(&(self.backup.id, self.backup.cluster, selection))
+    }
+
+    /// Returns whether `--since` writes all keys of a bucket, because the bucket does not hold the
+    /// keys of the earlier backup.
+    fn refills(&self, target: &Target) -> bool {
+        let is_since = matches!(self.options.mode, Mode::Since(_));
+        is_since && target.is_empty && self.options.has_whole_buckets()
+    }
+
+    fn mention_refill(&self, target: &Target) {
+        let earlier = self.options.mode.other().filter(|_| self.refills(target));
+        if let Some(earlier) = earlier.filter(|backup| backup.bucket(&target.saved.name).is_some())
+        {
+            (self.observer)(Event::Notice(&format!(
+                "bucket {} does not hold backup {}, so all its keys are restored",
+                target.name, earlier.id
+            )));
+        }
     }
 
     fn mention_dropped_buckets(&self) {

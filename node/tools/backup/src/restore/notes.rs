@@ -8,11 +8,13 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::Event;
+use super::marks::Mark;
 use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{NotesChange, RestoreAction, RestoreResponse};
-use starling::{Client, Scope};
+use starling::{AdminRequest, Client, Scope};
 
-/// A note, encoded as a tag letter, a 16-byte id and a 4-byte count.
+/// A note, encoded as a tag letter, a 16-byte id and a 4-byte count. Some have more bytes.
+/// Every release ignores the notes that it does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Note {
     /// A claim on the bucket: the holder's random id and the number of renewals.
@@ -22,6 +24,9 @@ pub(super) enum Note {
     /// A checkpoint: the restore's hash and the number of completed partitions. Stored only in the
     /// first target bucket.
     Finished(u128, u32),
+    /// The rest of a checkpoint: the restore's hash, the number of completed partitions, and how
+    /// many keys are completed in each of the partitions that are read next.
+    Reached(u128, u32, u64),
     /// An unfinished restore in parts: its hash and the number of parts.
     Shared(u128, u32),
     /// The restore with this hash has put off the size limit until all parts have finished.
@@ -30,6 +35,15 @@ pub(super) enum Note {
     PartDone(u128, u32),
     /// The restore with this hash has left out keys in the part with this number.
     PartIncomplete(u128, u32),
+    /// The restore with this hash, which has no parts, has left out keys before its checkpoint.
+    LeftOut(u128),
+    /// This restore is running, or was interrupted.
+    Unfinished(Mark),
+    /// The unfinished restore from this [source](Mark::source) has found the bucket without keys.
+    WasEmpty(u128),
+    /// The last restore that has finished, with a random number as its source. By this note, a
+    /// backup notices a restore that began and ended while the backup ran.
+    Ended(Mark),
     /// The key with this hash needs several writes, and may be half written.
     Begun(u128),
 }
@@ -51,7 +65,15 @@ impl Note {
             | Self::LimitDue(id)
             | Self::PartDone(id, _)
             | Self::PartIncomplete(id, _) => Some(id),
-            Self::Claim(..) | Self::Filling(_) | Self::Finished(..) | Self::Begun(_) => None,
+            Self::Claim(..)
+            | Self::Filling(_)
+            | Self::Finished(..)
+            | Self::Reached(..)
+            | Self::LeftOut(_)
+            | Self::Unfinished(_)
+            | Self::WasEmpty(_)
+            | Self::Ended(_)
+            | Self::Begun(_) => None,
         }
     }
 
@@ -64,15 +86,27 @@ impl Note {
             Self::LimitDue(restore) => (b'l', restore, 0),
             Self::PartDone(restore, part) => (b'd', restore, part),
             Self::PartIncomplete(restore, part) => (b'i', restore, part),
+            Self::Reached(restore, partitions, _) => (b'r', restore, partitions),
+            Self::LeftOut(restore) => (b'o', restore, 0),
+            Self::Unfinished(mark) => (b'u', mark.source, mark.parts),
+            Self::WasEmpty(source) => (b'w', source, 0),
+            Self::Ended(mark) => (b'e', mark.source, mark.parts),
             Self::Begun(key) => (b'k', key, 0),
         };
-        ByteBuf::from([&[letter][..], &id.to_be_bytes(), &count.to_be_bytes()].concat())
+        let mut bytes = [&[letter][..], &id.to_be_bytes(), &count.to_be_bytes()].concat();
+        match self {
+            Self::Unfinished(mark) | Self::Ended(mark) => bytes.extend(mark.encode_rest()),
+            Self::Reached(_, _, keys) => bytes.extend(keys.to_be_bytes()),
+            _ => {}
+        }
+        ByteBuf::from(bytes)
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (&[letter, id @ ..], count) = bytes.split_first_chunk::<17>()?;
+        let (&[letter, id @ ..], rest) = bytes.split_first_chunk::<17>()?;
+        let (count, rest) = rest.split_first_chunk()?;
         let id = u128::from_be_bytes(id);
-        let count = u32::from_be_bytes(count.try_into().ok()?);
+        let count = u32::from_be_bytes(*count);
         match letter {
             b'c' => Some(Self::Claim(id, count)),
             b'f' => Some(Self::Filling(id)),
@@ -81,6 +115,15 @@ impl Note {
             b'l' => Some(Self::LimitDue(id)),
             b'd' => Some(Self::PartDone(id, count)),
             b'i' => Some(Self::PartIncomplete(id, count)),
+            b'r' => Some(Self::Reached(
+                id,
+                count,
+                u64::from_be_bytes(*rest.first_chunk()?),
+            )),
+            b'o' => Some(Self::LeftOut(id)),
+            b'u' => Mark::decode(id, count, rest).map(Self::Unfinished),
+            b'w' => Some(Self::WasEmpty(id)),
+            b'e' => Mark::decode(id, count, rest).map(Self::Ended),
             b'k' => Some(Self::Begun(id)),
             _ => None,
         }
@@ -108,16 +151,8 @@ impl<'a> Notes<'a> {
 
     /// Returns the notes of a bucket. `None` if the nodes keep none.
     pub(super) async fn read(&self, bucket: &str) -> Result<Option<BTreeSet<Note>>, Error> {
-        let read = |_| {
-            self.client
-                .ask_for_restore(bucket, RestoreAction::ReadNotes)
-        };
-        Ok(match self.unless_older(persist(read)).await? {
-            Some(RestoreResponse::Notes(all)) => {
-                Some(all.iter().filter_map(|bytes| Note::decode(bytes)).collect())
-            }
-            _ => None,
-        })
+        let read = persist(|_| request(self.client, bucket));
+        Ok(self.unless_older(read).await?.as_ref().map(decode_all))
     }
 
     /// Atomically adds and removes notes. Requires a majority in every region until the first
@@ -172,6 +207,18 @@ impl<'a> Notes<'a> {
             }
             answer => answer.map(Some),
         }
+    }
+}
+
+/// Returns the request that reads the notes of a bucket.
+pub(super) fn request(client: &Client, bucket: &str) -> AdminRequest<RestoreResponse> {
+    client.ask_for_restore(bucket, RestoreAction::ReadNotes)
+}
+
+pub(super) fn decode_all(response: &RestoreResponse) -> BTreeSet<Note> {
+    match response {
+        RestoreResponse::Notes(all) => all.iter().filter_map(|bytes| Note::decode(bytes)).collect(),
+        _ => BTreeSet::new(),
     }
 }
 

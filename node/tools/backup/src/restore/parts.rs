@@ -4,7 +4,7 @@
 //! ```text
 //!   a part begins     claims its number     notes `Shared`, which keeps other restores out
 //!   a part ends       notes `PartDone`      reads the notes
-//!   all are done      sets the size limit   removes `Shared`
+//!   all are done      sets the size limit   removes `Shared` and the mark
 //! ```
 //!
 //! If two parts end concurrently, at least one sees the other's note, and the last step is
@@ -24,7 +24,7 @@ use crate::error::Error;
 pub struct Part {
     /// From 1 to `count`.
     number: u32,
-    count: u32,
+    pub(super) count: u32,
 }
 
 /// The state of all parts, reported whenever a part ends.
@@ -117,41 +117,31 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Records the restore that this part belongs to, and removes the notes of earlier parts.
-    pub(super) async fn begin_part(&self, target: &Target) -> Result<(), Error> {
+    /// Returns the notes of earlier restores in parts that this restore replaces or gives up.
+    pub(super) fn replaced_parts(&self, target: &Target) -> Vec<Note> {
         let id = self.part_id().map(|(id, _)| id);
-        let is_replaced = |note: &Note| {
-            (id.is_some() || self.options.forgets_parts)
-                && !matches!(note, Note::LimitDue(_))
-                && note.shared_id().is_some_and(|other| Some(other) != id)
+        let is_shared = |note: &Note| matches!(note, Note::Shared(..));
+        let gives_up = self.options.forgets_parts && target.notes.iter().any(is_shared);
+        let is_replaced = |note: &Note| match *note {
+            Note::LimitDue(_) => false,
+            Note::Unfinished(mark) => gives_up && mark.parts > 0,
+            Note::Filling(other) | Note::Finished(other, _) | Note::Reached(other, ..) => {
+                gives_up && other != self.id()
+            }
+            _ => {
+                (id.is_some() || self.options.forgets_parts)
+                    && note.shared_id().is_some_and(|other| Some(other) != id)
+            }
         };
-        let replaced = Vec::from_iter(target.notes.iter().copied().filter(is_replaced));
-        // With --missing, only the part that has created a bucket knows that it needs the limit.
-        let limit = id.filter(|_| target.needs_size_limit()).map(Note::LimitDue);
-        let added = Vec::from_iter(self.shared_note().into_iter().chain(limit));
-        self.notes.write(&target.name, &added, &replaced).await
+        target.notes.iter().copied().filter(is_replaced).collect()
     }
 
-    /// Applies a size limit that a restore in parts deferred, even if that restore was abandoned.
-    pub(super) async fn set_due_limit(
-        &self,
-        target: &Target,
-        notes: &BTreeSet<Note>,
-    ) -> Result<(), Error> {
-        let due = notes
-            .iter()
-            .filter(|note| matches!(note, Note::LimitDue(_)));
-        let due = Vec::from_iter(due.copied());
-        if !due.is_empty() {
-            target.limit_size(self.client).await?;
-        }
-        self.notes.write(&target.name, &[], &due).await
-    }
-
-    /// Returns a `PartIncomplete` note if this part has skipped any keys.
+    /// Returns the note that says that this run has left out keys, if it has.
     pub(super) fn incomplete_note(&self) -> Option<Note> {
-        let (id, number) = self.part_id().filter(|_| self.has_left_out_keys.get())?;
-        Some(Note::PartIncomplete(id, number))
+        self.has_left_out_keys.get().then(|| match self.part_id() {
+            Some((id, number)) => Note::PartIncomplete(id, number),
+            None => Note::LeftOut(self.id()),
+        })
     }
 
     /// Records that this part has written its keys.
@@ -184,8 +174,7 @@ impl Restore<'_> {
                 .extend((1..=count).filter(|&number| !is_done(number)));
             report.incomplete.extend((1..=count).filter(is_incomplete));
             if (1..=count).all(is_done) && notes.contains(&shared) {
-                self.set_due_limit(target, &notes).await?;
-                self.notes.write(&target.name, &[], &[shared]).await?;
+                self.conclude(target, &notes).await?;
             }
         }
         (self.observer)(Event::Parts(&report));
@@ -193,7 +182,7 @@ impl Restore<'_> {
     }
 }
 
-const MAX_PARTS: u32 = 256;
+pub(super) const MAX_PARTS: u32 = 256;
 const CANNOT_SPLIT: &str = "only a plain restore or one with --missing has parts, and no node may \
                             run version 0.1.0; nothing was written: omit --part";
 

@@ -20,8 +20,11 @@ use starling::{
 pub(super) struct Target {
     pub(super) saved: Arc<BackupBucket>,
     pub(super) name: String,
-    /// The live bucket had no keys at the start, so none has to be read.
+    /// The live bucket had no keys when the restore first began, so keys are written in loads, on
+    /// the condition that they do not exist.
     pub(super) is_empty: bool,
+    /// An earlier run may have written some of the keys since then.
+    pub(super) is_continued: bool,
     /// The live bucket holds only the settings that a Redis front stores at startup. The saved
     /// settings must replace these, since the front needs them to locate the restored keys.
     pub(super) has_front_settings: bool,
@@ -79,6 +82,7 @@ pub(super) async fn check(
             saved: Arc::new(saved),
             name,
             is_empty: live.is_none(),
+            is_continued: false,
             has_front_settings: false,
             notes: BTreeSet::new(),
             indexes: MissingIndexes::default(),
@@ -89,6 +93,11 @@ pub(super) async fn check(
         if target.exists() {
             let live = persist(|_| client.bucket_ttl(&target.name)).await?;
             target.check_key_expiry(live.key_expiry)?;
+        }
+        // The keys of the earlier backup are gone if the bucket was emptied after the later one.
+        let is_young = |live: &BucketDetails| live.since_ms > backup.id.began_ms();
+        if matches!(options.mode, Mode::Since(_)) && target.live.as_ref().is_some_and(is_young) {
+            target.is_empty = target.first_keys(client, 1).await?.is_empty();
         }
         target.indexes = MissingIndexes::of(client, &target, options).await?;
         targets.push(target);
@@ -189,6 +198,12 @@ impl Target {
         Ok(())
     }
 
+    /// Adopts the finding of an earlier run from this source that the bucket was empty.
+    pub(super) fn recall_emptiness(&mut self, source: u128) {
+        self.is_continued = self.notes.contains(&Note::WasEmpty(source));
+        self.is_empty |= self.is_continued;
+    }
+
     /// Checks that the live bucket is empty, unless the same restore has written its keys: in an
     /// interrupted run, which has left the note `filling`, or in the parts with `shared_id`.
     pub(super) async fn check_empty(
@@ -198,22 +213,17 @@ impl Target {
         filling: Note,
         shared_id: Option<u128>,
     ) -> Result<(), Error> {
-        self.is_empty = !self.notes.contains(&filling);
-        let first_keys = async |_| {
-            let keys = client.bucket(&self.name).keys().stream();
-            keys.take(FRONT_SETTINGS.len() + 1)
-                .try_collect::<Vec<_>>()
-                .await
-        };
+        let is_filling = self.notes.contains(&filling);
+        self.is_continued |= is_filling;
         let is_settings = self.name.ends_with("-settings");
-        let keys = match self.is_empty || is_settings {
-            true => persist(first_keys).await?,
+        let keys = match !is_filling || is_settings {
+            true => self.first_keys(client, FRONT_SETTINGS.len() + 1).await?,
             false => Vec::new(),
         };
         let is_of_front = |key: &Key| FRONT_SETTINGS.map(Key::from).contains(key);
         self.has_front_settings = is_settings && !keys.is_empty() && keys.iter().all(is_of_front);
-        self.is_empty &= !self.has_front_settings;
-        if self.is_empty && !keys.is_empty() {
+        self.is_empty = !self.has_front_settings;
+        if self.is_empty && !is_filling && !keys.is_empty() {
             // Another part may have begun since the notes were read.
             let mut latest = notes.read(&self.name).await?.into_iter().flatten();
             if shared_id.is_some() && latest.any(|note| note.shared_id() == shared_id) {
@@ -225,6 +235,20 @@ impl Target {
             ));
         }
         Ok(())
+    }
+
+    async fn first_keys(&self, client: &Client, count: usize) -> Result<Vec<Key>, Error> {
+        persist(|_| {
+            let keys = client.bucket(&self.name).keys().stream();
+            keys.take(count).try_collect::<Vec<_>>()
+        })
+        .await
+    }
+
+    /// Returns the number of replicas in the live cluster.
+    pub(super) fn n(&self) -> u8 {
+        let live = self.live.as_ref();
+        live.map_or(self.saved.n, |live| live.properties.n)
     }
 
     pub(super) fn exists(&self) -> bool {

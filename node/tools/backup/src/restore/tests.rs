@@ -100,7 +100,6 @@ fn a_continued_restore_overwrites_nothing_that_a_program_has_written() {
         )
     };
     assert_eq!(decide("", KeyProgress::Unknown), Outcome::Created);
-    assert_eq!(decide("", KeyProgress::Finished), CHANGED);
     assert_eq!(decide("a", KeyProgress::Unknown), CHANGED);
     assert_eq!(decide("a", KeyProgress::Begun), Outcome::Replaced);
     assert!(matches!(

@@ -26,12 +26,32 @@ type Work<'a> = LocalBoxFuture<'a, Result<(), Error>>;
 /// A restore's progress through the partitions.
 struct Walk<'a> {
     partitions: Vec<PartitionLayers<'a>>,
-    /// The number of partitions read so far.
-    done: usize,
-    /// The number of partitions that an interrupted run completed.
-    finished_before: usize,
+    targets: &'a TargetsById,
+    /// The targets in the other backup of `--undo` or `--since`.
+    other_targets: &'a TargetsById,
+    /// The keys that were read so far, or completed by an interrupted run.
+    done: Checkpoint,
+    /// The partitions that are being read.
+    open: Vec<Reader<'a>>,
     /// The hashes of the keys of the backup, if all others are to be deleted.
     seen: Option<RefCell<BTreeSet<u128>>>,
+}
+
+/// A place in the walk. Every run of a command goes through the same keys in the same order.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Checkpoint {
+    partitions: u32,
+    /// The number of keys in each of the next [`PARTITIONS_AT_ONCE`] partitions.
+    keys: u64,
+}
+
+/// The keys of one partition.
+struct Reader<'a> {
+    saved: SavedKeys<'a>,
+    other: SavedKeys<'a>,
+    /// The number of keys read so far.
+    count: u64,
+    has_ended: bool,
 }
 
 /// The layers of one partition.
@@ -40,6 +60,22 @@ struct PartitionLayers<'a> {
     saved: &'a [Layer],
     /// The layers in the other backup of `--undo` or `--since`.
     other: &'a [Layer],
+}
+
+impl Walk<'_> {
+    fn has_ended(&self) -> bool {
+        self.done.partitions as usize >= self.partitions.len()
+    }
+}
+
+impl Checkpoint {
+    /// Returns the notes of this checkpoint. Releases up to 0.5.0 know only the first.
+    fn notes(self, id: u128) -> Vec<Note> {
+        vec![
+            Note::Finished(id, self.partitions),
+            Note::Reached(id, self.partitions, self.keys),
+        ]
+    }
 }
 
 impl Restore<'_> {
@@ -58,42 +94,69 @@ impl Restore<'_> {
     }
 
     /// Restores all keys. Periodically waits for the writes in flight, so that a checkpoint covers
-    /// only completed partitions.
+    /// only completed keys.
     pub(super) async fn write_all(&self) -> Result<(), Error> {
-        let notes = self.targets.iter().take(1).flat_map(|target| &target.notes);
-        let finished = notes.filter_map(|note| match *note {
-            Note::Finished(id, count) if id == self.id() && self.is_continued() => Some(count),
-            _ => None,
-        });
-        let mut noted = finished.max().unwrap_or(0);
         let deletes_extra = matches!(
             self.options.mode,
             Mode::Replace {
                 deletes_extra: true
             }
         );
+        let other_backup = self.options.mode.other();
+        let mut other_targets = other_backup
+            .map(|backup| self.targets_in(backup))
+            .unwrap_or_default();
+        other_targets.retain(|_, index| !self.refills(self.target(*index)));
         let mut walk = Walk {
             partitions: self.partitions(),
-            done: 0,
-            finished_before: noted as usize,
+            targets: &self.targets_in(self.backup),
+            other_targets: &other_targets,
+            done: self.checkpoint(),
+            open: Vec::new(),
             seen: deletes_extra.then(RefCell::default),
         };
-        while walk.done < walk.partitions.len() {
+        self.mention_checkpoint(&walk);
+        while !walk.has_ended() {
+            let noted = walk.done;
             run(async |work| self.read_some(&mut walk, work).await).await?;
-            let done = u32::try_from(walk.done).unwrap_or(0);
-            if self.filling().is_some() && !self.options.is_dry_run && done > noted {
-                let mut new = vec![Note::Finished(self.id(), done)];
+            if self.keeps_checkpoints() {
+                let [mut new, mut old] = [walk.done, noted].map(|at| at.notes(self.id()));
+                old.retain(|note| !new.contains(note));
                 new.extend(self.incomplete_note());
-                let old = Note::Finished(self.id(), noted);
-                self.notes
-                    .write(&self.targets[0].name, &new, &[old])
-                    .await?;
-                noted = done;
+                self.notes.write(&self.targets[0].name, &new, &old).await?;
             }
         }
         match &walk.seen.map(RefCell::into_inner) {
             Some(seen) => run(async |work| self.delete_extra(seen, work).await).await,
             None => Ok(()),
+        }
+    }
+
+    fn keeps_checkpoints(&self) -> bool {
+        self.filling().is_some() && !self.options.is_dry_run
+    }
+
+    /// Returns how far an interrupted run of this command got.
+    fn checkpoint(&self) -> Checkpoint {
+        let first = self.targets.first().filter(|_| self.is_continued());
+        let notes = first.into_iter().flat_map(|target| &target.notes);
+        let noted = notes.filter_map(|note| match *note {
+            Note::Finished(id, partitions) => Some((id, partitions, 0)),
+            Note::Reached(id, partitions, keys) => Some((id, partitions, keys)),
+            _ => None,
+        });
+        let own = noted.filter(|&(id, ..)| id == self.id());
+        let own = own.map(|(_, partitions, keys)| Checkpoint { partitions, keys });
+        own.max().unwrap_or_default()
+    }
+
+    fn mention_checkpoint(&self, walk: &Walk<'_>) {
+        if walk.done == Checkpoint::default() {
+            return;
+        }
+        (self.observer)(Event::Notice(CONTINUES));
+        if self.targets[0].notes.contains(&Note::LeftOut(self.id())) {
+            (self.observer)(Event::Skipped(&Error::Refused(LEFT_OUT.to_owned())));
         }
     }
 
@@ -138,21 +201,37 @@ impl Restore<'_> {
         by_id
     }
 
-    /// Reads partitions until the next checkpoint is due, and queues the work for their keys.
+    /// Reads keys until the next checkpoint is due, and queues the work for them.
     async fn read_some<'a>(
         &'a self,
-        walk: &mut Walk<'_>,
+        walk: &mut Walk<'a>,
         work: mpsc::Sender<Work<'a>>,
     ) -> Result<(), Error> {
         let loads = RefCell::default();
         let began = clock::now();
-        while walk.done < walk.partitions.len() && began.elapsed() < NOTE_EVERY {
+        while !walk.has_ended() {
             // Read several partitions at once, to spread the writes over more owners.
-            let end = walk.partitions.len().min(walk.done + PARTITIONS_AT_ONCE);
-            let reads = (walk.done..end).map(|at| self.read_partition(walk, at, &loads, &work));
-            try_join_all(reads).await?;
-            walk.done = end;
-            (self.observer)(Event::Read(walk.done, walk.partitions.len()));
+            let rest = &walk.partitions[walk.done.partitions as usize..];
+            let group = &rest[..rest.len().min(PARTITIONS_AT_ONCE)];
+            let mut open = std::mem::take(&mut walk.open);
+            if open.is_empty() {
+                open.extend(group.iter().filter_map(|layers| self.reader(walk, layers)));
+            }
+            let reads = open.iter_mut();
+            try_join_all(reads.map(|reader| self.read_step(walk, reader, &loads, &work))).await?;
+            open.retain(|reader| !reader.has_ended);
+            if open.is_empty() {
+                walk.done.partitions += u32::try_from(group.len()).unwrap_or(u32::MAX);
+                walk.done.keys = 0;
+            } else {
+                walk.done.keys += KEYS_PER_STEP;
+            }
+            walk.open = open;
+            let done = walk.done.partitions as usize;
+            (self.observer)(Event::Read(done, walk.partitions.len()));
+            if self.keeps_checkpoints() && began.elapsed() >= NOTE_EVERY {
+                break;
+            }
         }
         for load in loads.into_inner().into_rest() {
             work.send(Box::pin(load.send())).await.ok();
@@ -160,33 +239,37 @@ impl Restore<'_> {
         Ok(())
     }
 
-    async fn read_partition<'a>(
+    /// Returns `None` if nothing in the partition has changed between the two backups.
+    fn reader<'a>(&'a self, walk: &Walk<'a>, layers: &PartitionLayers<'_>) -> Option<Reader<'a>> {
+        let token = self.token().map(|token| token.0);
+        let has_changed = layers.saved != layers.other || walk.targets != walk.other_targets;
+        has_changed.then(|| Reader {
+            saved: SavedKeys::new(self.repository, layers.saved, walk.targets, token),
+            other: SavedKeys::new(self.repository, layers.other, walk.other_targets, token),
+            count: 0,
+            has_ended: false,
+        })
+    }
+
+    /// Queues the work for the next [`KEYS_PER_STEP`] keys of a partition.
+    async fn read_step<'a>(
         &'a self,
         walk: &Walk<'_>,
-        at: usize,
+        reader: &mut Reader<'a>,
         loads: &RefCell<Loads<'a>>,
         work: &mpsc::Sender<Work<'a>>,
     ) -> Result<(), Error> {
-        let targets = self.targets_in(self.backup);
-        let other_backup = self.options.mode.other();
-        let other_targets = other_backup
-            .map(|backup| self.targets_in(backup))
-            .unwrap_or_default();
-        let layers = walk.partitions[at];
-        if layers.saved == layers.other && targets == other_targets {
-            // Nothing has changed between the two backups.
-            return Ok(());
-        }
-        let progress = if at < walk.finished_before {
-            KeyProgress::Finished
-        } else {
-            KeyProgress::Unknown
-        };
-        let token = self.token().map(|token| token.0);
-        let mut keys = SavedKeys::new(self.repository, layers.saved, &targets, token);
-        let mut other = SavedKeys::new(self.repository, layers.other, &other_targets, token);
-        while let Some(saved) = self.unless_damaged(keys.next(&mut other).await)? {
-            let job = self.job(saved, progress);
+        while reader.count < walk.done.keys.saturating_add(KEYS_PER_STEP) {
+            let next = reader.saved.next(&mut reader.other).await;
+            let Some(saved) = self.unless_damaged(next)? else {
+                reader.has_ended = true;
+                break;
+            };
+            reader.count += 1;
+            if reader.count <= walk.done.keys {
+                continue;
+            }
+            let job = self.job(saved);
             if !self.selects(&job.key) || !job.machine.is_needed() {
                 continue;
             }
@@ -218,7 +301,7 @@ impl Restore<'_> {
                         contents: Vec::new(),
                         other: Vec::new(),
                     };
-                    let job = self.job(absent, KeyProgress::Unknown);
+                    let job = self.job(absent);
                     work.send(Box::pin(job.run())).await.ok();
                 }
             }
@@ -237,9 +320,7 @@ impl Restore<'_> {
         }
     }
 
-    /// Creates the job for a key. `progress` says how far an earlier run got with the key's
-    /// partition.
-    fn job(&self, saved: SavedKey, progress: KeyProgress) -> Job<'_> {
+    fn job(&self, saved: SavedKey) -> Job<'_> {
         let SavedKey {
             target: index,
             key,
@@ -254,6 +335,7 @@ impl Restore<'_> {
             mutant!(BegunKeySkipped => return false);
             has_begun && target.notes.contains(&Note::Begun(self.hash(index, &key)))
         };
+        let is_begun = is_begun();
         let rules = KeyRules {
             overwrites: match options.mode {
                 Mode::Empty if target.has_front_settings => Overwrites::Any,
@@ -262,21 +344,26 @@ impl Restore<'_> {
                 Mode::Replace { .. } => Overwrites::Any,
                 Mode::Undo(_) | Mode::Since(_) => Overwrites::Expected,
             },
-            progress: if is_begun() {
+            progress: if is_begun {
                 KeyProgress::Begun
             } else {
-                progress
+                KeyProgress::Unknown
             },
-            is_new: target.is_empty,
-            may_be_lacking: !self.backup.is_complete(),
+            is_new: target.is_empty && !is_begun,
+            may_be_lacking: self.backup.may_lack_keys_of(&target.saved.name),
             allows_oversell: options.allows_oversell || self.follows_elsewhere(index),
             is_dry_run: options.is_dry_run,
         };
+        let mut machine =
+            KeyRestore::new(&target.saved, contents, other, rules, self.time.now_ms());
+        if target.is_continued {
+            machine.read_first();
+        }
         Job {
             restore: self,
             index,
             key,
-            machine: KeyRestore::new(&target.saved, contents, other, rules, self.time.now_ms()),
+            machine,
         }
     }
 
@@ -340,6 +427,12 @@ async fn run<'a>(
     try_join(find(sender), writing).await.map(drop)
 }
 
+/// The meaning of a stored [`Checkpoint`] depends on this number.
 const PARTITIONS_AT_ONCE: usize = 8;
+const KEYS_PER_STEP: u64 = 128;
 const KEYS_AT_ONCE: usize = 64;
 const NOTE_EVERY: Duration = Duration::from_secs(2);
+const CONTINUES: &str =
+    "the keys before the checkpoint of an interrupted run are not counted again";
+const LEFT_OUT: &str = "the interrupted run could not restore every key, which a restore with \
+                        --missing tries again";

@@ -4,6 +4,7 @@ pub mod create;
 mod repository;
 pub mod restore;
 mod time;
+pub mod unfinished;
 
 use std::time::Duration;
 
@@ -27,8 +28,17 @@ pub enum BackupCommand {
     ///
     /// It holds every write that a majority acknowledged before it began, and stores only what has
     /// changed since the last one. After an interruption, the same command continues. Exit code 2
-    /// if parts of keys could not be read, or strong keys had no majority.
+    /// if parts of keys could not be read, or strong keys had no majority. A bucket whose restore
+    /// has not finished is saved too, and marked as incomplete.
     Create(create::Options),
+    /// Give up the unfinished restore of a bucket. The keys that it has written stay.
+    ///
+    /// Afterwards backups of the bucket count as complete, and `prune` may delete the backup that
+    /// was being restored.
+    AbandonRestore {
+        /// The bucket that the restore was writing.
+        bucket: String,
+    },
     /// The others.
     #[command(flatten)]
     Repository(RepositoryCommand),
@@ -63,8 +73,9 @@ pub enum RepositoryCommand {
     /// Delete old backups, and the objects that no remaining backup needs. The newest backup always
     /// stays.
     ///
-    /// The newest complete backup stays too. The command first reads both, and deletes nothing if
-    /// either is damaged.
+    /// Incomplete backups displace no complete one, and a backup stays while a kept backup names it
+    /// as being restored. The command first reads the newest backup and the newest complete one,
+    /// and deletes nothing if either is damaged.
     #[command(group = ArgGroup::new("keep").required(true).multiple(true))]
     Prune {
         /// Where the backups are.
@@ -194,6 +205,12 @@ async fn verify(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let verified = backup::verify(repository, only, reads).await?;
+    for (id, gaps) in &verified.incomplete {
+        output.note(format_args!(
+            "warning: backup {id} may lack {}",
+            gaps.join(", ")
+        ));
+    }
     if output.is_json() {
         let damage = verified.damage.iter().map(|damage| {
             let problem = damage.error.to_string();
@@ -205,6 +222,7 @@ async fn verify(
             "objects": verified.objects,
             "bytes": verified.bytes,
             "damage": Vec::from_iter(damage),
+            "incomplete": names(verified.incomplete.iter().map(|(id, _)| id)),
         }))?;
     } else {
         for damage in &verified.damage {
@@ -250,9 +268,15 @@ async fn prune(
         ),
         pruned => Ok(pruned?),
     }?;
-    if let Some(id) = pruned.complete {
+    for id in &pruned.complete {
         output.note(format_args!(
-            "note: {id} stays, because it is the newest complete backup"
+            "note: {id} stays, because incomplete backups do not displace the newest complete \
+             backups"
+        ));
+    }
+    for id in &pruned.restored {
+        output.note(format_args!(
+            "note: {id} stays, because its restore was unfinished during a later backup"
         ));
     }
     for id in &pruned.larger {
@@ -303,6 +327,8 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "unreadable": manifest.unreadable,
         "unconfirmed": manifest.unconfirmed,
         "complete": manifest.is_complete(),
+        "incomplete_buckets": Vec::from_iter(manifest.restoring.keys()),
+        "restored_backups": names(manifest.restored_backups()),
         "forming": manifest.forming.map(|forming| forming.to_string()),
         "larger_backups": names(manifest.larger_backups()),
     })

@@ -1,0 +1,118 @@
+//! What backups, prunes and `status` make of an unfinished restore.
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+
+use super::{back_up, run, says, single_node};
+use starling::Right;
+use starling_tests::access::everywhere;
+use starling_tests::cluster::{Cluster, Options};
+
+/// Restores the first three of four parts of a dropped bucket. Returns the name of the backup.
+async fn three_quarters() -> anyhow::Result<(Cluster, String)> {
+    let cluster = single_node(2).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("orders").await?;
+    for key in 0..100 {
+        client.bucket("orders").put(key.to_string(), "v").await?;
+    }
+    let (good, _) = back_up(&cluster, "r").await?;
+    client.create_bucket("other").await?;
+    back_up(&cluster, "r").await?;
+    client.drop_bucket("orders").await?;
+    for part in 1..=3 {
+        let line = format!("restore r --backup {good} --part {part}/4");
+        run(&cluster, &[&line]).await?;
+    }
+    Ok((cluster, good))
+}
+
+async fn json_of(cluster: &Cluster, line: &str) -> anyhow::Result<Value> {
+    let output = cluster.run_line(&format!("--json {line}")).await?;
+    output.expect(0, &[])?;
+    Ok(serde_json::from_str(&output.out)?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_between_two_parts_is_incomplete_and_keeps_the_restored_one() -> anyhow::Result<()>
+{
+    let (cluster, good) = three_quarters().await?;
+    let half = json_of(&cluster, "backup create r").await?;
+    ensure!(half["complete"] == false, "{half}");
+    ensure!(half["incomplete_buckets"] == json!(["orders"]));
+    ensure!(half["restored_backups"] == json!([good]));
+    let gap = format!("bucket orders (incomplete: unfinished restore of backup {good})");
+    for line in [
+        "backup create r",
+        "backup list r",
+        "backup verify r",
+        "restore r --bucket orders --into copy",
+    ] {
+        says(&cluster, line, 0, &[&gap]).await?;
+    }
+    // Only the bucket that was being restored may lack keys.
+    run(&cluster, &["put other k v", "put copy k v"]).await?;
+    let exact = "restore r --replace --delete-extra --bucket";
+    says(&cluster, &format!("{exact} other"), 0, &["1 deleted"]).await?;
+    let copy = format!("{exact} orders --into copy");
+    says(&cluster, &copy, 1, &["was not deleted"]).await?;
+
+    let prune = "backup prune r --keep-last 1 --accept-shrinkage";
+    says(&cluster, prune, 0, &[&format!("{good} stays")]).await?;
+    let last = format!("restore r --backup {good} --part 4/4");
+    says(&cluster, &last, 0, &["is complete"]).await?;
+    ensure!(json_of(&cluster, "backup create r").await?["complete"] == true);
+    says(&cluster, prune, 0, &[&format!("deleted {good}")]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_a_restore_to_the_clients_that_see_its_bucket() -> anyhow::Result<()> {
+    let (cluster, good) = three_quarters().await?;
+    let status = json_of(&cluster, "status").await?;
+    let restore = &status["unfinished_restores"][0];
+    ensure!(restore["backup"] == good, "{status}");
+    ensure!(restore["buckets"] == json!(["orders"]) && restore["unfinished_parts"] == json!([4]));
+
+    let admin = cluster.client().await?;
+    everywhere(|| admin.grant("timer", &[Right::Backup], &[])).await?;
+    everywhere(|| admin.grant("shop", &[Right::Manage], &["orders"])).await?;
+    for client in ["shop", "monitor"] {
+        everywhere(|| admin.grant(client, &[Right::Monitor], &[])).await?;
+    }
+    everywhere(|| admin.enforce_access(true)).await?;
+    for (client, line, is_told) in [
+        ("timer", "backup create r", true),
+        ("shop", "status", true),
+        ("monitor", "status", false),
+    ] {
+        let files = cluster.certificates().client(client)?;
+        let output = cluster.run_line_as(&files, line).await?;
+        output.expect(0, &[])?;
+        let text = format!("{output:?}");
+        let names = [text.contains(&good), text.contains("orders")];
+        ensure!(names == [is_told; 2], "{client}: {text}");
+    }
+
+    let next = format!("--backup {good} --part 4/4");
+    ensure!(restore["next"].to_string().contains(&next));
+    run(&cluster, &[&format!("restore r {next}")]).await?;
+    ensure!(json_of(&cluster, "status").await?["unfinished_restores"] == json!([]));
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_of_two_owners_tells_a_backup_which_bucket_is_being_restored() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options {
+        nodes: 2,
+        partition_bits: 1,
+        ..Options::default()
+    })
+    .await?;
+    let part = "restore r --bucket b --into copy --part 1/2";
+    run(&cluster, &["bucket create b", "backup create r", part]).await?;
+    cluster.node(1).kill()?;
+    let backup = json_of(&cluster, "backup create r").await?;
+    ensure!(backup["incomplete_buckets"] == json!(["copy"]), "{backup}");
+    cluster.finish()
+}
