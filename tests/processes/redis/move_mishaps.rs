@@ -184,6 +184,36 @@ async fn an_export_of_a_database_notices_a_flush() -> anyhow::Result<()> {
     cluster.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_half_restored_bucket_is_neither_exported_nor_moved_back() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let Some(server) = Server::start(VALKEY, cluster.directory(), "").await? else {
+        return Ok(());
+    };
+    let keys = "MSET a 1 b 1 c 1 d 1 e 1 f 1 g 1 h 1";
+    front.connect().await?.expect(keys, "+OK").await?;
+    let restore = "restore saved --bucket redis-0 --part";
+    for line in ["backup create saved", EMPTY, &format!("{restore} 1/2")] {
+        cluster.run_line(line).await?.expect(0, &[])?;
+    }
+    let copies = [
+        "export redis-0",
+        "export redis-0 -r 1 -o keys.jsonl",
+        "export redis-0 --redis",
+        &format!("redis-move copy --to {}", server.options()),
+    ];
+    for line in copies {
+        let refused = cluster.run_line(line).await?;
+        refused.expect(1, &["has not finished", "abandon-restore redis-0"])?;
+    }
+    let rest = cluster.run_line(&format!("{restore} 2/2")).await?;
+    rest.expect(0, &[])?;
+    for line in copies {
+        cluster.run_line(line).await?.expect(0, &["8 keys"])?;
+    }
+    cluster.finish()
+}
+
 async fn leave_first_node(cluster: &mut Cluster) -> anyhow::Result<()> {
     for at in [1, 2] {
         cluster.node(at).stop().await?;

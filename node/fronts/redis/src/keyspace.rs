@@ -45,6 +45,19 @@ impl Keyspace {
         Ok(Self { store })
     }
 
+    /// Returns the names of a database's buckets.
+    #[must_use]
+    pub fn buckets(&self, database: u8) -> Vec<String> {
+        self.store.bucket_names(database).collect()
+    }
+
+    /// Returns the names of the buckets of all visible databases.
+    #[must_use]
+    pub fn all_buckets(&self) -> Vec<String> {
+        let visible = (0..DATABASES).filter(|&number| self.store.sees_database(number));
+        visible.flat_map(|number| self.buckets(number)).collect()
+    }
+
     /// Returns a value that changes when a database is flushed, dropped or created.
     pub async fn generation(&self, database: u8) -> anyhow::Result<DatabaseGeneration> {
         Ok(DatabaseGeneration(self.store.generations(database).await?))

@@ -37,6 +37,6 @@ pub use repository::{
 pub use restore::{
     Event, KeyProgress, KeyRestore, KeyRules, Mode, Outcome, Overwrites, Part, PartsReport, Reason,
     RestoreOptions, RestoreStep, RestoreWrite, Selection, UnfinishedRestore, UnfinishedRestores,
-    abandon, restore, unfinished_restores,
+    abandon, has_unfinished_restore, restore, unfinished_restores,
 };
 pub use verify::{Damage, Verified, verify};

@@ -36,6 +36,7 @@ mod progress_bar;
 mod progress_file;
 pub mod redis;
 pub mod repair;
+mod restore_guard;
 pub mod ring;
 pub mod sigterm;
 pub mod status;

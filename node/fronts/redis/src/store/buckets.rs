@@ -179,7 +179,7 @@ impl Store {
         Ok(database)
     }
 
-    pub(super) fn bucket_names(&self, number: u8) -> impl Iterator<Item = String> + use<> {
+    pub(crate) fn bucket_names(&self, number: u8) -> impl Iterator<Item = String> + use<> {
         let name = format!("{}-{number}", self.settings.name);
         let strong = self
             .settings

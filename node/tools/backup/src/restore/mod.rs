@@ -43,7 +43,9 @@ pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, Restor
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
 pub use parts::{Part, PartsReport};
 pub(crate) use unfinished::RestoreState;
-pub use unfinished::{UnfinishedRestore, UnfinishedRestores, abandon, unfinished_restores};
+pub use unfinished::{
+    UnfinishedRestore, UnfinishedRestores, abandon, has_unfinished_restore, unfinished_restores,
+};
 
 /// The state of a restore, shared by the jobs for all keys.
 struct Restore<'a> {

@@ -67,6 +67,19 @@ pub async fn unfinished_restores(client: &Client, patience: Duration) -> Unfinis
     restores
 }
 
+/// Returns whether a restore into a bucket is running or was interrupted.
+///
+/// # Errors
+/// If the cluster does not answer in time, or the client may not read the bucket.
+pub async fn has_unfinished_restore(
+    client: &Client,
+    bucket: &str,
+    timeout: Duration,
+) -> Result<bool, starling::Error> {
+    let state = RestoreState::read(client, bucket, timeout).await?;
+    Ok(!state.unfinished().is_empty())
+}
+
 /// Gives up the unfinished restores of a bucket, and returns them. No key is written or deleted.
 ///
 /// # Errors

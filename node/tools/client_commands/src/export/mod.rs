@@ -112,7 +112,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
         };
         let database = Database::open(client, name).await?;
         return database
-            .export(options.output.as_deref(), existing, output)
+            .export(client, options.output.as_deref(), existing, output)
             .await;
     }
     client.refresh().await?;
@@ -134,7 +134,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
     if table.is_some() {
         table::check(kind)?;
     }
-    let source = ExportSource::open(client, name).await?;
+    let source = ExportSource::open(client, name, options.r).await?;
     let (sink, cursor) = match &options.output {
         Some(path) => {
             let escaped = if options.escape_formulas {

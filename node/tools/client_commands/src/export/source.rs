@@ -2,6 +2,7 @@
 
 use anyhow::{Context, ensure};
 
+use crate::restore_guard::{check_restored, check_restored_if_known};
 use starling::Client;
 use views::generation::Generation;
 
@@ -10,18 +11,23 @@ use views::generation::Generation;
 pub(super) struct ExportSource {
     client: Client,
     bucket: String,
+    /// The r that the user has chosen.
+    r: Option<u8>,
     pub(super) generation: Generation,
 }
 
 impl ExportSource {
-    pub(super) async fn open(client: &Client, bucket: &str) -> anyhow::Result<Self> {
+    pub(super) async fn open(client: &Client, bucket: &str, r: Option<u8>) -> anyhow::Result<Self> {
         let generation = Generation::of(client, bucket).await?;
-        Ok(Self {
+        let source = Self {
             client: client.clone(),
             bucket: bucket.to_owned(),
+            r,
             generation: generation
                 .with_context(|| format!("bucket {bucket} was dropped; nothing was exported"))?,
-        })
+        };
+        source.check_restored().await?;
+        Ok(source)
     }
 
     /// Checks the bucket after its last key was read.
@@ -32,6 +38,13 @@ impl ExportSource {
              its former keys: export it again, with --restart for the same file",
             self.bucket
         );
-        Ok(())
+        self.check_restored().await
+    }
+
+    async fn check_restored(&self) -> anyhow::Result<()> {
+        match self.r {
+            Some(_) => check_restored_if_known(&self.client, &self.bucket).await,
+            None => check_restored(&self.client, std::slice::from_ref(&self.bucket)).await,
+        }
     }
 }

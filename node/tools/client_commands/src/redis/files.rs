@@ -12,8 +12,10 @@ use super::keys::{Database, ttl};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_file::{JobLock, progress_path};
+use crate::restore_guard::check_restored;
 use crate::text_file::TextFile;
 use redis_front::{Existing, Record, check_limits};
+use starling::Client;
 use views::text::{escape, group_digits, quantity};
 
 type Line = (Vec<u8>, Record);
@@ -22,6 +24,7 @@ impl Database {
     /// A file appears only when it is complete.
     pub(crate) async fn export(
         &self,
+        client: &Client,
         path: Option<&Path>,
         existing: Existing,
         output: Output,
@@ -30,6 +33,8 @@ impl Database {
         let lock = path.map(|path| JobLock::acquire(&progress_path(path)));
         let _lock = lock.transpose().context("nothing was exported")?;
         let before = self.keyspace.generation(self.number).await?;
+        let buckets = self.keyspace.buckets(self.number);
+        check_restored(client, &buckets).await?;
         let (mut cursor, mut count) = (Some(0), 0);
         while let Some(at) = cursor {
             let keys;
@@ -55,6 +60,7 @@ impl Database {
             "the database was flushed or replaced during the export, which is therefore \
              incomplete; no file was written: run the command again"
         );
+        check_restored(client, &buckets).await?;
         if let Some((file, path)) = file.zip(path) {
             let file = file.into_inner()?;
             file.as_file().sync_all()?;

@@ -19,11 +19,13 @@ use crate::connect::GlobalOptions;
 use crate::exit::Exit;
 use crate::output::{Output, Style};
 use crate::progress_bar;
+use crate::restore_guard::check_restored;
 use crate::text::bytes_json;
 use redis_front::Keyspace;
 use redis_front::transfer::{
     CopyOptions, Fit, Inbound, Mode, Progress, RedisServer, RedisTls, Summary, check, copy_back,
 };
+use starling::Client;
 use views::clock::Stopwatch;
 use views::text::{escape, group_digits, milliseconds, quantity, seconds};
 
@@ -160,7 +162,7 @@ impl CopyArgs {
             .as_ref()
             .or(self.to.as_ref())
             .context("no Redis is named")?;
-        let (server, keyspace) = self.sides.open(url, global).await?;
+        let (server, client, keyspace) = self.sides.open(url, global).await?;
         let options = CopyOptions {
             mode: match (self.missing, self.replace) {
                 (true, _) => Mode::Missing,
@@ -173,7 +175,10 @@ impl CopyArgs {
             observer: &|progress| display.show(progress),
         };
         if self.to.is_some() {
-            return display.summarise(&copy_back(&keyspace, &server, options).await?);
+            let buckets = keyspace.all_buckets();
+            check_restored(&client, &buckets).await?;
+            let exit = display.summarise(&copy_back(&keyspace, &server, options).await?)?;
+            return check_restored(&client, &buckets).await.map(|()| exit);
         }
         let mut inbound = Inbound::claim(&server, &keyspace, options).await?;
         let copied = match self.follow {
@@ -187,7 +192,7 @@ impl CopyArgs {
 
 impl FinishArgs {
     async fn run(&self, global: &GlobalOptions, display: &Display) -> anyhow::Result<Exit> {
-        let (server, keyspace) = self.sides.open(&self.from, global).await?;
+        let (server, _, keyspace) = self.sides.open(&self.from, global).await?;
         let options = CopyOptions {
             mode: Mode::Empty,
             accepts_missing_owners: self.sides.accept_missing_owners,
@@ -218,12 +223,11 @@ impl Sides {
         &self,
         url: &str,
         global: &GlobalOptions,
-    ) -> anyhow::Result<(RedisServer, Keyspace)> {
+    ) -> anyhow::Result<(RedisServer, Client, Keyspace)> {
         let server = self.login.open(url).await?;
-        Ok((
-            server,
-            Keyspace::open(&global.connect().await?, &self.name).await?,
-        ))
+        let client = global.connect().await?;
+        let keyspace = Keyspace::open(&client, &self.name).await?;
+        Ok((server, client, keyspace))
     }
 }
 
