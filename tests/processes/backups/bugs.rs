@@ -346,7 +346,7 @@ async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> an
 async fn a_continued_restore_skips_its_finished_keys_and_writes_in_loads() -> anyhow::Result<()> {
     let scene = Scene::new(Kind::Counter).await?;
     let counter = |bucket, key: u32| scene.client.bucket(bucket).counter(key.to_string());
-    try_join_all((0..1_000).map(|key| counter("b", key).add(5).into_future())).await?;
+    try_join_all((0..3_000).map(|key| counter("b", key).add(5).into_future())).await?;
     scene.create(&drop).await?;
     let (steps, is_due) = (Cell::new(0), Notify::new());
     let observer = |event: Event<'_>| match event {
@@ -362,18 +362,18 @@ async fn a_continued_restore_skips_its_finished_keys_and_writes_in_loads() -> an
         () = is_due.notified() => {}
         _ = scene.restore("copy", Mode::Empty, &observer) => unreachable!(),
     }
-    let (writes, keys) = (Cell::new(0), Cell::new(0));
+    let [writes, created, equal] = [0; 3].map(Cell::new);
     let count = |event: Event<'_>| match event {
         Event::Writing => writes.update(|count| count + 1),
-        Event::Key(..) => keys.update(|count| count + 1),
+        Event::Key(_, _, Outcome::Created) => created.update(|count| count + 1),
+        Event::Key(..) => equal.update(|count| count + 1),
         _ => {}
     };
     scene.restore("copy", Mode::Empty, &count).await?;
-    ensure!(
-        writes.get() < 50 && keys.get() < 1_000,
-        "{writes:?} {keys:?}"
-    );
-    let reads = (0..1_000).map(|key| counter("copy", key).read().into_future());
+    let [writes, created, equal] = [writes, created, equal].map(Cell::into_inner);
+    ensure!(created > 10 * writes, "{created} keys in {writes} writes");
+    ensure!(created + equal < 3_000, "no key was skipped");
+    let reads = (0..3_000).map(|key| counter("copy", key).read().into_future());
     let copies = try_join_all(reads).await?;
     ensure!(copies.iter().all(|copy| copy.value() == 5));
     scene.cluster.finish()
