@@ -265,9 +265,12 @@ impl Problem {
             Self::Lagging => "check its disk, its CPU and its network; it recovers by itself",
             Self::SweepWaits(_) => "wait if that node is being refilled; otherwise fix or stop it",
             Self::TooManyClients(_) => "raise limits.connections, or let programs share clients",
-            Self::FetchesMissedWrites(_) => "wait before you stop another node",
+            Self::FetchesMissedWrites(_) => {
+                "wait before you stop another node; if its disk is full, free up space first"
+            }
             Self::CatchingUp { .. } => {
-                "wait; if the number does not fall, check that it can reach the other owners"
+                "wait; if the number does not fall, check that it has disk space, and can reach \
+                 the other owners"
             }
             Self::CertificateExpired { next, .. } | Self::CertificateEnds { next, .. } => next,
             Self::RenewalRefused(_) => {

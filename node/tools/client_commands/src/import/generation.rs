@@ -62,8 +62,8 @@ async fn local_start(client: &Client, generation: Generation) -> Duration {
 
 fn remedy(plan: &ImportPlan) -> &'static str {
     if plan.depends_on_age() && plan.document().is_none() {
-        "run the command with --restart to import all records again. If the bucket has some of \
-         them, empty it first, or they count twice"
+        "records that the bucket still has would count twice, so first delete them, or empty the \
+         bucket. Then run the command with --restart to import all records again"
     } else {
         "run the command with --restart to import all records again"
     }

@@ -101,8 +101,8 @@ const TOO_MANY_ROWS: &str = "the key's rows do not fit in one response; nothing 
 const DROPPED: &str = "the bucket was just emptied or dropped, and the request reached its earlier \
              contents; nothing of it remains: try again";
 const DISK_FULL: &str = "the node's disk is full; nothing was written, but reads and deletes still \
-                         work: ask another owner, delete data, or add space; the node then accepts \
-                         writes again automatically";
+                         work: delete data, or add space to the nodes that `starling status` \
+                         names; they then accept writes again automatically";
 const OWNERS_FULL: &str = "too many owners of the key have a full disk for the write to reach its \
                            quorum; nothing was written, but reads and deletes still work: delete \
                            data, or add space to the nodes that `starling status` names";

@@ -8,8 +8,8 @@ use common::health::{Assessment, BucketHealth, Fraction, MemberReports, Verdict}
 use starling::wire::LimitedBucket;
 
 /// Returns a paragraph for each group of buckets whose requests fail, or that lacks nodes.
-pub(super) fn bucket_advice(health: &Assessment) -> Vec<String> {
-    let advice = |buckets: &BucketHealth| [outage(buckets), lack_of_nodes(buckets)];
+pub(super) fn bucket_advice(health: &Assessment, reports: &MemberReports) -> Vec<String> {
+    let advice = |buckets: &BucketHealth| [outage(buckets, reports), lack_of_nodes(buckets)];
     health.buckets.iter().flat_map(advice).flatten().collect()
 }
 
@@ -90,11 +90,15 @@ fn survives_a_loss(buckets: &BucketHealth) -> bool {
     buckets.copies == 2 && buckets.group.r == Some(1) && buckets.group.w == Some(1)
 }
 
-fn outage(buckets: &BucketHealth) -> Option<String> {
+fn outage(buckets: &BucketHealth, reports: &MemberReports) -> Option<String> {
     let coverage = buckets.partitions;
     let keys = coverage.failing()?;
     let without_owner = Fraction::nonzero(coverage.unavailable, coverage.all);
+    let has_disk_problem = reports.values().any(|it| it.disk_problem().is_some());
     let why = match without_owner {
+        None if has_disk_problem => "too few of their owners are available and accept writes. A \
+                                     full disk alone does not stop reads"
+            .to_owned(),
         None => "too few of their owners are available".to_owned(),
         Some(all) if all == keys => "none of their owners is serving clients".to_owned(),
         Some(some) => format!("too few of their owners are available, and for {some} none is"),

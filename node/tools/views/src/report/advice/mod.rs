@@ -38,7 +38,7 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     };
     let split = split_advice(viewer, &known);
     let is_split = split.is_some();
-    let mut advice = bucket_advice(&cluster.health);
+    let mut advice = bucket_advice(&cluster.health, &cluster.reports);
     advice.extend(buckets::size_advice(&cluster.reports));
     advice.extend(
         cut_off
