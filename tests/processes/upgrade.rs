@@ -19,6 +19,8 @@ use starling_tests::cluster::{Cluster, Options, starling};
 use starling_tests::environment::number;
 use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
 
+const NEWEST: u64 = protocol::cluster::Gate::SUPPORTED as u64;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the binary of an earlier release: make upgrade"]
 async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()> {
@@ -57,7 +59,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
             }
             change_a_bucket(&cluster, &format!("b-{round}-{at}"), format).await?;
             use_a_document(&client, &format!("{round}-{at}"), format).await?;
-            if (round, at) == (0, 0) {
+            if (round, at) == (0, 0) && format < NEWEST {
                 let refused = cluster.run_line("upgrade finish").await?;
                 refused.expect(1, &["nothing was changed", "n2", "n3"])?;
             }
@@ -96,24 +98,26 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
 }
 
 /// Opens the gate and enforces the rules. Then the old command works within them, and the old node
-/// no longer starts.
+/// no longer starts, unless it has the newest format.
 async fn finish_and_enforce(cluster: &mut Cluster, old: &Path, format: u64) -> anyhow::Result<()> {
     let grant = "access grant shop read,write commands";
     if format < 3 {
         let refused = cluster.run_line(grant).await?;
         refused.expect(1, &["run `starling upgrade finish`"])?;
     }
-    for (line, code, expected) in [
-        ("upgrade status", 0, "until then you can go back"),
-        ("upgrade finish", 0, "is turned on"),
-        (grant, 0, "granted"),
-        ("access enforce", 0, "enforced now"),
-    ] {
-        cluster.run_line(line).await?.expect(code, &[expected])?;
+    let finish: &[_] = match format {
+        NEWEST => &[("upgrade finish", "turned on already")],
+        _ => &[
+            ("upgrade status", "until then you can go back"),
+            ("upgrade finish", "is turned on"),
+        ],
+    };
+    let enforce = [(grant, "granted"), ("access enforce", "enforced now")];
+    for (line, expected) in finish.iter().chain(&enforce) {
+        cluster.run_line(line).await?.expect(0, &[expected])?;
     }
-    let newest = format_of(cluster).await?;
-    ensure!(newest > format, "the format stays {format}");
-    change_a_bucket(cluster, "finished", newest).await?;
+    assert_eq!(format_of(cluster).await?, NEWEST);
+    change_a_bucket(cluster, "finished", NEWEST).await?;
     let shop = cluster.url_as(&cluster.certificates().client("shop")?);
     write_and_read(old, &shop, "enforced").await?;
     let mut command = Command::new(old);
@@ -123,13 +127,16 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path, format: u64) -> a
     let denied = String::from_utf8(denied.output().await?.stderr)?;
     println!("the old command says: {denied}");
     ensure!(denied.contains("starling access grant shop read other"));
+    if format == NEWEST {
+        return Ok(());
+    }
 
     let node = cluster.node(0);
     node.stop().await?;
     node.set_binary(Some(old.to_owned()))?;
     node.start()?;
     ensure!(!node.wait_end().await?.success());
-    ensure!(node.log()?.contains(&format!("format {newest}")));
+    ensure!(node.log()?.contains(&format!("format {NEWEST}")));
     node.set_binary(None)?;
     node.start()?;
     cluster.wait_ready().await
