@@ -12,6 +12,8 @@
 //! The thresholds differ by direction (hysteresis), so that a disk near a threshold does not switch
 //! the node back and forth.
 
+use std::time::Duration;
+
 use crate::base::storage::Budget;
 use crate::mutants::mutant;
 
@@ -141,6 +143,11 @@ impl RoomGauge {
         self.room
     }
 }
+
+/// How long a coordinator believes the report of a full disk. Reports come with the comparisons of
+/// clocks, about once a second. They expire, because the report of new space can be lost, and a
+/// node stops comparing with a former owner.
+pub(crate) const REPORT_LASTS: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {

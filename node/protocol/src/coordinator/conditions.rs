@@ -11,6 +11,9 @@ impl Coordinator {
         if !reachable && self.is_reachable(peer) {
             self.interrupt_polls();
         }
+        if !reachable {
+            self.full_disks.handle_unreachable(peer);
+        }
         self.peers.set_connected(peer, reachable);
     }
 

@@ -8,8 +8,8 @@
 //! pulled, so its reply counts once all owners have answered.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use crate::base::disk_space::REPORT_LASTS;
 use crate::base::messages::RowsRead;
 use crate::coordinator::node_set::NodeSet;
 use common::quorum::LiveOwners;
@@ -30,6 +30,11 @@ impl FullDisks {
         if is_full {
             self.until.insert(node, now.after(REPORT_LASTS));
         }
+    }
+
+    /// Forgets the report of a node that may be restarting with more space.
+    pub(super) fn handle_unreachable(&mut self, node: NodeId) {
+        self.until.remove(&node);
     }
 
     pub(super) fn at(&self, now: Time) -> NodeSet {
@@ -85,7 +90,3 @@ impl RequestCatchUp {
         !self.behind.is_empty()
     }
 }
-
-/// Reports come with the comparisons of clocks, about once a second. They expire, because the
-/// report of new space can be lost, and a node stops comparing with a former owner.
-const REPORT_LASTS: Duration = Duration::from_secs(3);

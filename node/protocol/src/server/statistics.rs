@@ -94,6 +94,8 @@ pub struct Statistics {
     pub clock_dispute: Option<(NodeId, i64)>,
     /// Which writes the free disk space allows.
     pub room: Room,
+    /// The level that peers may still assume, shortly after space was freed.
+    pub room_known_to_peers: Room,
     /// The free bytes of the disk. `None` if the store is in memory.
     pub free_bytes: Option<u64>,
     /// The files that wait for a compaction.
@@ -225,6 +227,7 @@ impl Statistics {
             clock_ahead_ms: manager.wall_ahead_ms(),
             clock_dispute: manager.clock_dispute(),
             room: manager.room(),
+            room_known_to_peers: manager.room_known_to_peers(now),
             scrub: manager.scrub_counts(),
             shown_at: now,
             pass_ages: manager.pass_ages(now),
@@ -312,6 +315,7 @@ impl Statistics {
         }
         self.stamps_ahead += other.stamps_ahead;
         self.room = self.room.max(other.room);
+        self.room_known_to_peers = self.room_known_to_peers.max(other.room_known_to_peers);
         self.scrub = ScrubCounts {
             walked: self.scrub.walked + other.scrub.walked,
             restored: self.scrub.restored + other.scrub.restored,

@@ -23,7 +23,7 @@ mod wrong;
 use std::collections::BTreeSet;
 
 use crate::base::command::{Command, Rejected};
-use crate::base::disk_space::Room;
+use crate::base::disk_space::{REPORT_LASTS, Room};
 use crate::base::messages::Refusal;
 use crate::base::storage::{Source, SourceError};
 use crate::mutants::mutant;
@@ -81,6 +81,8 @@ pub struct VnodeManager {
     syncs: Syncs,
     /// The free bytes of the disk, as measured last.
     free_bytes: u64,
+    /// The level of the disk in the last batch without ample space, and the time of that batch.
+    last_full: (Room, Time),
     /// How often a journal was cut at the cap.
     journal_cuts: u64,
     /// Until when records are kept for a node that was away.
@@ -134,6 +136,7 @@ impl VnodeManager {
             passes: passes::Passes::default(),
             syncs: Syncs::default(),
             free_bytes: u64::MAX,
+            last_full: (Room::Ample, Time::default()),
             journal_cuts: 0,
             keeps_records_until: Time::default(),
             reports: FinishedReports::default(),
@@ -160,6 +163,8 @@ impl VnodeManager {
         if self.vnodes.takes_growth() {
             self.vnodes.grew_at = batch.now.time;
             self.vnodes.fetched_bytes = 0;
+        } else {
+            self.last_full = (self.room(), batch.now.time);
         }
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
@@ -244,6 +249,14 @@ impl VnodeManager {
     #[must_use]
     pub fn room(&self) -> Room {
         self.vnodes.conditions.room
+    }
+
+    /// Returns the level that peers may still assume, and refuse writes for.
+    pub(crate) fn room_known_to_peers(&self, now: Time) -> Room {
+        match self.last_full {
+            (room, at) if now.since(at) < REPORT_LASTS => room,
+            _ => Room::Ample,
+        }
     }
 
     /// Sets which writes the free disk space allows. When space is low, writes that grow the store

@@ -102,10 +102,12 @@ impl Readiness {
         let catching_up = statistics.catching_up;
         let damaged = u64::try_from(statistics.quarantined.len()).unwrap_or(u64::MAX);
         let failure = statistics.failure.clone().map(Problem::StoreFailed);
-        let disk = match statistics.room {
+        // Writes can be refused until the peers know of new space.
+        let room = statistics.room.max(statistics.room_known_to_peers);
+        let disk = match room {
             Room::Ample => None,
             Room::Scarce | Room::Spent if catching_up > 0 => Some(Problem::FullWhileCatchingUp {
-                takes_deletes: statistics.room.takes_writes(),
+                takes_deletes: room.takes_writes(),
             }),
             Room::Scarce => Some(Problem::DiskNearlyFull),
             Room::Spent => Some(Problem::DiskFull),

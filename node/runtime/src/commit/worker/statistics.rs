@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Worker;
+use protocol::disk_space::Room;
 use protocol::keys::dots_of_event_keys;
 use protocol::messages::PeerReply;
 use protocol::server::Statistics;
@@ -78,6 +79,14 @@ impl Worker {
         if let Some(disk) = &self.disk {
             statistics.room = disk.shown_room();
             statistics.free_bytes = disk.free();
+        }
+        // Peers take a failed store for a full disk, but operators must see the real cause.
+        if statistics.room_known_to_peers == Room::Spent
+            && statistics.room != Room::Spent
+            && let Some(failure) = self.failure.as_ref().or(shown.failure.as_ref())
+        {
+            statistics.failure = Some(failure.clone());
+            statistics.room_known_to_peers = Room::Ample;
         }
         statistics.log_changes(&shown);
         self.parts.statistics.publish(shard, statistics);

@@ -63,6 +63,27 @@ fn a_write_is_stored_nowhere_while_full_owners_rule_out_its_quorum() {
 }
 
 #[test]
+fn a_node_reports_its_full_disk_until_its_peers_send_it_writes_again() {
+    let (mut cluster, [roomy, full]) = pair();
+    cluster.advance(3);
+    cluster.set_room(full, Room::Ample);
+    while cluster.report(full).disk_problem().is_some() {
+        cluster.advance_in_steps(1, 100);
+    }
+    write(&mut cluster, roomy, 2, Action::Increment(1)).unwrap();
+}
+
+#[test]
+fn a_reconnected_owner_does_not_count_as_full() {
+    let (mut cluster, [roomy, full]) = pair();
+    cluster.advance(3);
+    cluster.cut(full);
+    cluster.set_room(full, Room::Ample);
+    cluster.reconnect(full);
+    write(&mut cluster, roomy, 2, Action::Increment(1)).unwrap();
+}
+
+#[test]
 fn the_retry_of_an_applied_write_succeeds_beside_full_owners() {
     let (mut cluster, [roomy, _]) = pair();
     cluster.advance(3);
