@@ -24,7 +24,7 @@ use crate::answers::{FieldState, MapState};
 use crate::field::{WHOLE, kind_named};
 use wire::Kind;
 
-/// What the last pass has seen of the names in a map.
+/// The names that the last pass has seen in a map.
 pub(super) struct SeenNames {
     pub(super) aliases: Aliases,
     /// The fields that `flatten` would take. They are left out, because their types are unknown.

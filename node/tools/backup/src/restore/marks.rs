@@ -8,7 +8,7 @@
 use super::Mode;
 use crate::repository::BackupId;
 
-/// What a restore writes into one bucket. Repeating a command gives the same mark.
+/// Identifies the restore of one bucket. Repeating a command gives the same mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Mark {
     /// The hash of the backup, the saved bucket and the selected keys.

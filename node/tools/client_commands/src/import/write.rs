@@ -36,7 +36,7 @@ pub(super) struct WriteFailure {
     pub(super) lacks_owner: bool,
 }
 
-/// What the attempts of one write have in common.
+/// The parts that all attempts of one write share.
 struct Attempts {
     retries: OuterRetries,
     /// The age with which the attempts of this run have started.

@@ -45,7 +45,7 @@ pub(super) struct Progress {
     beyond: BTreeSet<u64>,
     /// Records that could not be imported.
     failed: BTreeSet<u64>,
-    /// Those of `failed` that may have been written after all, at `since_ms` or later.
+    /// The failed records that may have been written after all, at `since_ms` or later.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     retried: BTreeSet<u64>,
     /// Records after this one were never sent.
