@@ -329,6 +329,30 @@ pub enum Mutant {
     EntriesChangeEarly,
     /// Writes change no index entries until the agreed state has arrived.
     EntriesAwaitPolicies,
+    /// The delta of an alias is applied before a version that the alias has overwritten.
+    AliasOvertakes,
+    /// A full sync stores a row unchecked, although the vnode has deleted an alias of its version.
+    SyncKeepsNewAlias,
+    /// A sender's row is no evidence that an overwritten version is gone.
+    SendersRowIgnored,
+    /// A write opens a new lifetime although its key has expired since the clock query.
+    ExpiryDuringWriteIgnored,
+    /// The aliases of cleared versions show until the purge reaches them.
+    ClearSparesAliases,
+    /// The duplicate increments that a full sync reveals count until the next housekeeping.
+    SyncedDuplicatesWait,
+    /// Aliases are not judged again when a full sync has brought their records.
+    AliasesJudgedOnce,
+    /// A read returns an alias although another owner has removed the other one.
+    AliasShownBesideRemoved,
+    /// An owner with a full disk does not pull the proposal that it needs to vote for a delete.
+    FullOwnerCannotVote,
+    /// The event log is truncated although full owners need it for a majority.
+    LogCutForFullOwners,
+    /// An owner whose claim has lost claims again at once.
+    ClaimsInStep,
+    /// An owner drops the answer of a proposer that it no longer waits for.
+    LateAnswerDropped,
 }
 
 impl Mutant {

@@ -238,6 +238,7 @@ fn is_rare(key: &RowKey, dot: Dot, r: u8, replies: &Replies) -> bool {
 /// Returns a row's aliases (versions written by the same operation) if other owners have removed
 /// some of the aliases but not all.
 fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -> Vec<Dot> {
+    mutant!(AliasShownBesideRemoved => return Vec::new());
     let versions = || {
         row.versions()
             .iter()

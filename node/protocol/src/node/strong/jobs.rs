@@ -391,6 +391,7 @@ impl Owner<'_, '_> {
 
 /// Returns false if `answer` refuses a lease, which a later attempt could still acquire.
 fn is_final(action: &StrongAction, answer: &StrongResponse) -> bool {
+    mutant!(LateAnswerDropped => return false);
     let acquires = matches!(action, StrongAction::Lease(LeaseAction::Acquire { .. }));
     !acquires || answer.own_token().is_some()
 }

@@ -319,6 +319,7 @@ impl Owner<'_, '_> {
     /// Delays the next claim after a lost one. Each owner has another delay, or owners that claim
     /// in lockstep would keep outvoting each other.
     fn back_off(&mut self, winner: Option<NodeId>) {
+        mutant!(ClaimsInStep => return);
         let now = self.now();
         let view = &self.state.view;
         let previous_loss = self.state.outvoted_at.replace(now);

@@ -115,7 +115,10 @@ impl VnodeManager {
             vnode.log_cutter().begin_cut(
                 now,
                 |peer| self.peers.is_silent(peer),
-                |peer| spares_full_owners && self.peers.is_full(peer),
+                |peer| {
+                    mutant!(LogCutForFullOwners => return false);
+                    spares_full_owners && self.peers.is_full(peer)
+                },
             );
             excess = excess.saturating_sub(vnode.bytes_to_cut());
             has_begun |= vnode.bytes_to_cut() > 0;

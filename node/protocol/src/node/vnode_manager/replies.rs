@@ -2,6 +2,7 @@
 
 use crate::base::messages::{KeyedRow, PeerReply, Run};
 use crate::base::storage::SourceError;
+use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::node::replication::{Call, Purpose, Unanswered};
 use crate::node::vnode_manager::VnodeManager;
@@ -135,6 +136,7 @@ impl VnodeManager {
     /// Returns whether a node with a full disk stores a pulled strong key all the same. An owner
     /// that has missed a proposal can vote for the key's deletion only after such a pull.
     fn is_needed_for_vote(&mut self, call: &Call, reply: Option<&PeerReply>) -> bool {
+        mutant!(FullOwnerCannotVote => return false);
         let (Purpose::PullKey(id, _), Some(PeerReply::Pulled(pulled))) = (&call.purpose, reply)
         else {
             return false;

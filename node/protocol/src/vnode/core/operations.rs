@@ -225,6 +225,7 @@ impl State {
         (from, to): &Bounds,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
+        mutant!(ClearSparesAliases => return Ok(Vec::new()));
         let removed = cleared::removed(&stage.row(clear)?).unwrap_or_default();
         let uncovered = self.records.duplicates.dots().difference(&removed);
         let found = self
@@ -256,6 +257,7 @@ impl State {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         mutant!(DuplicateKept => return Ok(Vec::new()));
+        mutant!(SyncedDuplicatesWait => return Ok(Vec::new()));
         let open = self.records.duplicates.next_open();
         self.cancel_duplicates_of(hlc, open, stage)
     }

@@ -78,6 +78,7 @@ impl Records {
         is_seen: impl Fn(Dot) -> bool,
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
+        mutant!(AliasOvertakes => return Ok(false));
         match event.operation {
             Some(operation) if !event.covers.iter().all(is_seen) => {
                 Ok(self.get(operation.id, stage)?.is_some())
@@ -95,6 +96,7 @@ impl Records {
         seen: &Clock,
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
+        mutant!(SyncKeepsNewAlias => return Ok(false));
         for (&dot, version) in row.versions() {
             if has_aliases(key.leaf())
                 && !seen.contains(dot)
@@ -215,6 +217,7 @@ impl Alias<'_> {
         let was_gone_here = self.seen.contains(other) && self.change.lacked(self.dot, other);
         // A peer or a clear has removed `other`, and does not show this alias in its place.
         let is_gone_there = self.change.theirs.is_some_and(|theirs| {
+            mutant!(SendersRowIgnored => return false);
             let is_shown = |dot| theirs.versions().contains_key(&dot);
             theirs.context().contains(other) && !is_shown(other) && !is_shown(self.dot)
         });

@@ -53,6 +53,7 @@ impl FullSync {
     /// Queues a row for the alias check at the end of the sync. `other` is the row at an owner with
     /// the clock `seen`.
     pub(crate) fn note_undecided(&mut self, key: &RowKey, other: &Row, seen: &Clock) {
+        mutant!(AliasesJudgedOnce => return);
         if self.undecided.len() < MOST_UNDECIDED {
             let mut other = other.map_bodies(|_| Bytes::new());
             other.fill(seen);

@@ -78,6 +78,7 @@ impl Planner<'_> {
         command: &Command,
         target: &Target,
     ) -> Result<(), Rejected> {
+        mutant!(ExpiryDuringWriteIgnored => return Ok(()));
         let Some(heard) = self.heard.filter(|_| command.can_hear && target.grows()) else {
             return Ok(());
         };
