@@ -41,7 +41,8 @@ impl End {
     /// The window was opened without an end. Unlike [`End::NEVER`], this loses against a time.
     pub const UNSET: Self = Self(0);
 
-    /// The key was deleted, and created again without an end. This wins against the old end.
+    /// Earlier releases wrote this when a deleted key was created again without an end. It wins
+    /// against the old end.
     pub const UNSET_AGAIN: Self = Self(i64::MAX - 1);
 
     /// The window does not end.

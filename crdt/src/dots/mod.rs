@@ -52,6 +52,7 @@ impl DotSet {
             self.join_archive(archive);
         }
         self.join_entries(&other.actors);
+        debug_assert!(self.covers(other), "a join has every dot of both sets");
     }
 
     /// Adds every dot of an archive. The set keeps a reference to the larger of this archive and

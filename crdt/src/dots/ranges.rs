@@ -88,6 +88,10 @@ impl Ranges {
                 _ => joined.push((first, last)),
             }
         }
+        debug_assert!(
+            joined.is_sorted_by(|a, b| a.1.saturating_add(1) < b.0),
+            "ranges are ordered, and never touch"
+        );
         self.0 = joined.into();
     }
 

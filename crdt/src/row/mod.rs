@@ -134,6 +134,17 @@ impl Row {
             }
         }
         self.context.join(&other.context);
+        debug_assert!(
+            (self.versions.keys())
+                .all(|&dot| other.versions.contains_key(&dot) || !seen_there(dot)),
+            "a version that the other row has removed stays removed"
+        );
+        debug_assert!(
+            (other.versions.keys()).all(|&dot| {
+                self.versions.contains_key(&dot) || self.context.contains(dot) || here.contains(dot)
+            }),
+            "a join drops a version only if its dot was seen"
+        );
     }
 
     /// Adds the bases of the `clock` that the row was read with, so that the row says everything

@@ -118,6 +118,14 @@ impl Share {
         self.reset.join(other.reset);
         self.cancelled.extend(&other.cancelled);
         self.drop_reset_cancellations();
+        debug_assert!(
+            self.added.upto >= other.added.upto && self.reset.upto >= other.reset.upto,
+            "a join undoes neither an increment nor a reset"
+        );
+        debug_assert!(
+            (other.cancelled.keys()).all(|&counter| self.is_settled(counter)),
+            "a cancelled increment never counts again"
+        );
     }
 
     /// Adds `amount` under the actor's event `counter`, which must be greater than all before.
