@@ -235,7 +235,6 @@ mod operation_id;
 mod operations;
 mod outer_retries;
 pub mod prelude;
-mod retry;
 mod routing;
 
 #[doc(inline)]

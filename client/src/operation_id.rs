@@ -40,11 +40,6 @@ pub(crate) fn of_round(update: OperationId, round: u64, bucket: &str, key: &Key)
     }
 }
 
-/// Returns whether an id comes from an idempotency key. Other calls may then have the same id.
-pub(crate) fn is_of_idempotency_key(id: OperationId) -> bool {
-    id.sequence == 0
-}
-
 /// The hash domains of operation ids. Contexts and cursors have others.
 const UPPER: u128 = 2;
 const LOWER: u128 = 3;

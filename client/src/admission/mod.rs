@@ -29,11 +29,11 @@ use std::time::Duration;
 use crate::clock::{self, Clock};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
-use crate::retry::{self, Access, AttemptReport, Cause, NextStep};
 use queue::{MAX_WAITING, NodeQueue, PermitKind, WaitingCount};
 use ring::NodeId;
 use throttle::Throttle;
 use wire::FailureKind;
+use wire::call::{Access, AttemptReport, Cause, NextStep, policy};
 
 pub(crate) use queue::{CallPermit, ROOM};
 
@@ -175,8 +175,7 @@ impl Admission {
                 ..
             }) => return permit.handle_refusal(*retry_after),
             // A final error completes the call too.
-            Some(failure) if retry::policy(failure.cause, Access::Write).next == NextStep::Stop => {
-            }
+            Some(failure) if policy(failure.cause, Access::Write).next == NextStep::Stop => {}
             Some(_) => return,
         }
         let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);

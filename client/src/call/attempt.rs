@@ -7,13 +7,16 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::ClientCore;
+use super::cause::cause_of;
 use super::progress::AttemptError;
-use super::request::{is_large, measured_access, queued_access, set_times, weight};
+use super::request::{is_large, queued_access, weight};
 use crate::admission::CallPermit;
-use crate::retry::{self, Access, AttemptReport, AttemptTiming, Cause};
 use ring::NodeId;
 use ring::latency::SentRequest;
 use transport::Connection;
+use wire::call::{
+    Access, AttemptReport, AttemptTiming, Cause, EARLIEST_WRITE_HEDGE, measured_access, stamp,
+};
 use wire::trace::{Envelope, take_explanation};
 use wire::{FailureKind, Markers, Outcome, Request, Response};
 
@@ -55,17 +58,11 @@ impl ClientCore {
             return not_sent("has recently refused too many calls of this client");
         }
         let result = self.exchange(node, request, timing, permit).await;
-        match &result {
-            Ok(_) => self.ranking().handle_success(self.clock.now(), node),
-            Err(error) => {
-                let cause = error.report.cause;
-                if let Cause::Failed(_) = cause {
-                    self.ranking().handle_heard(self.clock.now(), node);
-                }
-                if retry::policy(cause, access.unwrap_or(Access::Read)).avoid {
-                    self.avoid(node);
-                }
-            }
+        let failure = result.as_ref().err().map(|error| &error.report);
+        let (now, access) = (self.clock.now(), access.unwrap_or(Access::Read));
+        let must_avoid = self.ranking().handle_attempt(now, node, access, failure);
+        if must_avoid {
+            self.avoid(node);
         }
         result
     }
@@ -131,14 +128,7 @@ impl ClientCore {
         request: &mut Request,
         timing: AttemptTiming,
     ) -> Result<Response, AttemptError> {
-        let timeout = timing.timeout.max(SHORTEST_TIMEOUT);
-        let age = self.clock.now().saturating_sub(timing.started);
-        let age = age.saturating_add(timing.tried_before);
-        set_times(
-            request,
-            timeout,
-            Some(age).filter(|_| timing.may_be_applied),
-        );
+        let timeout = stamp(request, timing, self.clock.now());
         let mut envelope = self.envelope(node, request);
         let markers = Markers {
             insists: timing.insists,
@@ -194,19 +184,14 @@ impl ClientCore {
             } else {
                 Outcome::NotApplied
             };
-            failed(Cause::of(&error), outcome, error.to_string())
+            failed(cause_of(&error), outcome, error.to_string())
         })?;
         if let (Some(text), Some(observer)) = (take_explanation(&mut reply), &self.observer.0) {
             observer.explained(&text);
         }
         match Response::decode(&reply) {
             Ok(Response::Failed(failure)) => Err(AttemptError {
-                report: AttemptReport {
-                    node,
-                    cause: Cause::Failed(failure.kind),
-                    outcome: failure.outcome,
-                    retry_after: Duration::from_millis(u64::from(failure.retry_after_ms)),
-                },
+                report: AttemptReport::of_failure(node, &failure),
                 message: failure.message,
                 code: failure.code,
                 key: failure.key,
@@ -287,6 +272,3 @@ impl Drop for LatencySample {
 
 /// How often to check whether the bytes of a large request arrive.
 const MOVING_CHECK: Duration = Duration::from_millis(10);
-/// No write is sent to a second node earlier than this.
-const EARLIEST_WRITE_HEDGE: Duration = Duration::from_millis(40);
-const SHORTEST_TIMEOUT: Duration = Duration::from_millis(1);

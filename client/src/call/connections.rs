@@ -17,13 +17,14 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::cause::cause_of;
 use crate::lock::lock;
-use crate::retry::Cause;
 use crate::routing::ClusterMap;
 use ring::{ClusterId, FormingId, NodeId};
 use transport::{
     Alpn, CloseCode, ConnectError, Connection, Connector, EndpointConfig, Expect, TransportError,
 };
+use wire::call::Cause;
 use wire::{FailureKind, Forming, Request, Response};
 
 /// The connections of one client.
@@ -289,7 +290,7 @@ impl From<ConnectError> for NodeError {
     fn from(error: ConnectError) -> Self {
         let cause = match &error {
             ConnectError::NoAddress | ConnectError::Unresolved { .. } => Cause::Unreachable,
-            ConnectError::Failed { error, .. } => Cause::of(error),
+            ConnectError::Failed { error, .. } => cause_of(error),
         };
         Self::new(cause, error.to_string())
     }
@@ -306,7 +307,7 @@ pub(super) async fn fetch(
     let reply = connection
         .call(body.freeze(), ANSWER_TIMEOUT)
         .await
-        .map_err(|error| NodeError::new(Cause::of(&error), error.to_string()))?;
+        .map_err(|error| NodeError::new(cause_of(&error), error.to_string()))?;
     match Response::decode(&reply) {
         Ok(Response::Failed(failure)) => {
             Err(NodeError::new(Cause::Failed(failure.kind), failure.message))

@@ -10,10 +10,10 @@ use tokio::time::timeout;
 use super::ClientCore;
 use super::progress::AttemptError;
 use super::request::location;
-use crate::retry::{Cause, RetryState};
 use ring::NodeId;
 use transport::race::HEAD_START;
-use wire::{FailureKind, Outcome, Request};
+use wire::call::{Call, Cause};
+use wire::{FailureKind, Outcome, Request, Response};
 
 impl ClientCore {
     /// Refreshes the map before an attempt if the node is unknown, has left or has no connection.
@@ -22,14 +22,14 @@ impl ClientCore {
         self: &Arc<Self>,
         node: NodeId,
         request: &Request,
-        retry: &RetryState,
+        call: &Call<Response>,
     ) -> Result<(), AttemptError> {
         let map = self.map();
-        let time_left = || retry.attempt_timeout(self.clock.now());
+        let time_left = || call.attempt_timeout(self.clock.now());
         // A node that has left answers about itself while it runs, so it gets a whole attempt.
         let is_about_node = location(request).is_none();
         if map.node(node).is_some() && (is_about_node || !map.has_left(node)) {
-            if is_about_node && retry.attempts() == 0 {
+            if is_about_node && call.attempts() == 0 {
                 return Ok(());
             }
             let connecting = self

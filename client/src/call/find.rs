@@ -15,8 +15,8 @@ use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
 use super::run::{CallReply, OutgoingCall};
 use crate::error::{Error, ErrorKind};
-use crate::retry::{AttemptTiming, StopReason};
 use ring::{NodeId, NodeRole};
+use wire::call::{AttemptTiming, StopReason};
 use wire::{FailureCode, FindRound, Outcome, Response};
 
 impl ClientCore {

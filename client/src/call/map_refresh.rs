@@ -17,10 +17,10 @@ use super::ClientCore;
 use super::connections::{ANSWER_TIMEOUT, NodeConnection, NodeError, fetch};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
-use crate::retry::Cause;
 use crate::routing::ClusterMap;
 use ring::NodeId;
 use transport::race::first_success;
+use wire::call::Cause;
 use wire::{Request, Response};
 
 type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, Miss>> + Send>>;

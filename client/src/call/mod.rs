@@ -1,16 +1,17 @@
 //! Runs calls: the state that all handles of a client share, and the way of a request to a node.
+//! The machine in [`wire::call`] takes the decisions.
 //!
 //! ```text
-//!   observe ──> run: order the nodes, wait for admission ──> hedge ──> attempt ──> connections
+//!   observe ──> run: order the nodes, wait for admission ──> round ──> attempt ──> connections
 //!                ^                                                        │
 //!                └───────────────── retry, after a failure ───────────────┘
 //! ```
 
 mod attempt;
+mod cause;
 mod connections;
 mod departure;
 mod find;
-mod hedge;
 mod lifecycle;
 mod map_refresh;
 mod observe;
@@ -19,6 +20,7 @@ mod poll;
 mod profile;
 mod progress;
 mod request;
+mod round;
 mod run;
 mod seeds;
 mod turns;
@@ -41,14 +43,14 @@ use crate::lock::lock;
 use crate::notice::{DocumentProblem, Notice, NoticeListener};
 use crate::observer::OptionalObserver;
 use crate::operation_id::FIRST_SEQUENCE;
-use crate::retry::Budget;
-use crate::routing::{ClusterMap, Ranking};
+use crate::routing::ClusterMap;
 use connections::Connections;
 use lifecycle::Phase;
 use own_operations::OwnOperations;
 use poll::PollPools;
 use ring::{NodeId, Region, Zone};
 use transport::{EndpointConfig, Identity, TransportError, TrustRoots};
+use wire::call::{Budget, Ranking};
 use wire::{Finished, OperationId};
 
 pub(crate) use own_operations::OwnOperation;
@@ -148,7 +150,7 @@ impl ClientCore {
             connections,
             poll_pools: PollPools::new(config),
             map: RwLock::new(Arc::new(map)),
-            ranking: Mutex::new(Ranking::new()),
+            ranking: Mutex::new(Ranking::default()),
             admission: [clock; 2].map(Admission::new),
             budget: [clock.now(); 2].map(Budget::new).map(Mutex::new),
             profile,

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use super::ClientCore;
 use super::connections::Connections;
-use super::request::set_times;
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
-use crate::retry::{self, Access, Cause};
 use ring::NodeId;
 use transport::{EndpointConfig, TransportError};
+use wire::call::{Access, AttemptTiming, Cause, policy, stamp};
 use wire::trace::Envelope;
 use wire::{FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
 
@@ -140,7 +139,8 @@ impl ClientCore {
         let began = self.clock.uptime();
         let timeout = wait + lock(&pool.patience).0;
         let mut request = Request::Watch(poll);
-        set_times(&mut request, timeout, None);
+        let now = self.clock.now();
+        stamp(&mut request, AttemptTiming::of_read(now, timeout), now);
         let map = self.map();
         // Hundreds of partitions would each wait for a node that is down. The handshake goes on.
         let is_avoided = self.ranking().is_avoided(node);
@@ -171,7 +171,7 @@ impl ClientCore {
         };
         if lock(&self.poll_pools.pools).is_none() {
             return Err(closed());
-        } else if retry::policy(cause, Access::Read).avoid {
+        } else if policy(cause, Access::Read).avoid {
             self.avoid(node);
         } else if cause == Cause::Failed(FailureKind::NotOwner) {
             self.refresh_if_due(Some(node)).await;

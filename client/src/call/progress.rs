@@ -1,13 +1,12 @@
 //! What has happened in a call so far, and the error of the whole call.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::run::CallOptions;
 use crate::error::{Details, Error, ErrorKind, FailedAttempt};
-use crate::retry::{Access, AttemptReport, Cause, RetryState, StopReason};
 use ring::NodeId;
-use wire::{FailureCode, Key, Outcome};
+use wire::call::{Access, AttemptReport, Call, Cause, StopReason};
+use wire::{FailureCode, Key, Outcome, Response};
 
 /// A failed attempt with its message.
 #[derive(Clone)]
@@ -20,7 +19,7 @@ pub(super) struct AttemptError {
 
 /// What has happened in a call so far.
 pub(super) struct CallProgress {
-    pub(super) retry: RetryState,
+    pub(super) call: Call<Response>,
     pub(super) log: AttemptLog,
 }
 
@@ -30,20 +29,12 @@ pub(super) struct AttemptLog {
     /// The most informative failure; of several equally informative ones the last.
     best: Option<AttemptError>,
     attempts: Vec<FailedAttempt>,
-    /// The nodes that have sent the call to other owners, because they lag.
-    pub(super) lagging: BTreeSet<NodeId>,
 }
 
 impl AttemptError {
     pub(super) fn new(node: NodeId, cause: Cause, outcome: Outcome, message: String) -> Self {
-        let report = AttemptReport {
-            node,
-            cause,
-            outcome,
-            retry_after: Duration::ZERO,
-        };
         Self {
-            report,
+            report: AttemptReport::new(node, cause, outcome),
             message,
             code: None,
             key: None,
@@ -56,9 +47,6 @@ impl AttemptLog {
         let AttemptError {
             report, message, ..
         } = error;
-        if error.code == Some(FailureCode::LAGGING) {
-            self.lagging.insert(report.node);
-        }
         let weight = |error: &AttemptError| error.report.cause.weight();
         if self
             .best
@@ -97,9 +85,9 @@ impl AttemptLog {
 }
 
 impl CallProgress {
-    pub(super) fn new(retry: RetryState) -> Self {
+    pub(super) fn new(call: Call<Response>) -> Self {
         Self {
-            retry,
+            call,
             log: AttemptLog::default(),
         }
     }
@@ -112,7 +100,7 @@ impl CallProgress {
         reason: StopReason,
         options: &CallOptions,
     ) -> Error {
-        let Self { retry, log } = self;
+        let Self { call, log } = self;
         let best = log.best.as_ref().filter(|_| reason != StopReason::Final);
         let AttemptError {
             report,
@@ -135,12 +123,12 @@ impl CallProgress {
             kind: report.cause.into(),
             code: code.clone(),
             key: key.as_deref().cloned(),
-            outcome: retry.outcome(),
+            outcome: call.outcome(),
             message,
             retry_after,
             operation: options.operation,
             node: Some(report.node),
-            attempts: retry.attempts(),
+            attempts: call.attempts(),
             tried: log.attempts,
         })
         .with_attempt_outcome(report.outcome)

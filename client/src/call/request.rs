@@ -1,40 +1,10 @@
 //! What the client needs to know about a request: where its data lies, whether it reads or writes,
 //! and how large it is.
 
-use std::time::Duration;
-
 use crate::admission::ROOM;
-use crate::operation_id::is_of_idempotency_key;
-use crate::retry::Access;
 use crate::routing::ClusterMap;
-use wire::{
-    BackupRequest, Kind, LoadRequest, Mutation, Part, ReadRequest, Request, SessionWork,
-    StrongAction, StrongRequest, WriteRequest,
-};
-
-/// Returns the write that a request carries, if any.
-pub(super) fn as_write(request: &Request) -> Option<&WriteRequest> {
-    match request {
-        Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => Some(write),
-        Request::InSession(session) => match &session.work {
-            SessionWork::Write(write) => Some(write),
-            SessionWork::Read(_) | SessionWork::Scan(_) => None,
-        },
-        _ => None,
-    }
-}
-
-/// Returns whether a write may find nothing to change.
-pub(super) fn may_change_nothing(write: &WriteRequest) -> bool {
-    let mut edits = write.items.iter().flat_map(|item| &item.edits);
-    edits.all(|edit| {
-        edit.kind == Kind::Sketch
-            || matches!(
-                edit.mutation,
-                Mutation::Delete | Mutation::Offer(_) | Mutation::Expire(_)
-            )
-    })
-}
+use wire::call::{Access, as_write};
+use wire::{Kind, LoadRequest, ReadRequest, Request, SessionWork, StrongAction, StrongRequest};
 
 /// Returns whether the client's zone may choose the coordinator of a request. `default_w` is that
 /// of the client's profile.
@@ -153,27 +123,6 @@ pub(super) fn queued_access(request: &Request) -> Option<Access> {
     location(request).map(|_| access)
 }
 
-/// Returns whether a request counts towards the latency of reads or of writes. Pages and listings
-/// count towards neither: how long they take depends on their size, not on the node.
-pub(super) fn measured_access(request: &Request) -> Option<Access> {
-    let read = match request {
-        Request::Read(read) => read,
-        Request::InSession(session) => match &session.work {
-            SessionWork::Read(read) => read,
-            SessionWork::Scan(_) => return None,
-            SessionWork::Write(_) => return Some(Access::Write),
-        },
-        // Its reads need the proposer too, so a second node would not answer sooner.
-        Request::Strong(strong) => return strong.action.wait().is_zero().then_some(Access::Write),
-        Request::Load(_) => return None,
-        _ => return as_write(request).map(|_| Access::Write),
-    };
-    match read.part {
-        Part::Whole | Part::Element(_) | Part::Excerpt(_) => (!read.local).then_some(Access::Read),
-        Part::Page(_) | Part::Slice { .. } | Part::Count(_) | Part::Estimate => None,
-    }
-}
-
 /// Returns whether a request is so large that it takes turns with others.
 pub(super) fn is_large(request: &Request) -> bool {
     weight(request) > 0
@@ -196,75 +145,6 @@ pub(super) fn weight(request: &Request) -> u32 {
     u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).min(ROOM)
 }
 
-/// Sets how long the node may work on a request: a little less than the client waits, so that the
-/// node's own report of a timeout still arrives, and at most what nodes allow. `age` is the age of
-/// the operation, if an earlier attempt may have been applied.
-pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
-    let allowed = timeout.saturating_sub((timeout / 10).min(LARGEST_MARGIN));
-    let allowed_ms = u32::try_from(allowed.min(LONGEST_TIMEOUT).as_millis())
-        .unwrap_or(u32::MAX)
-        .max(1);
-    match request {
-        Request::Read(read) => read.timeout_ms = allowed_ms,
-        Request::Scan(scan) => scan.timeout_ms = allowed_ms,
-        Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
-        Request::Find(find) => find.timeout_ms = allowed_ms,
-        Request::Sample(sample) => sample.timeout_ms = allowed_ms,
-        Request::Watch(watch) => watch.timeout_ms = allowed_ms.saturating_sub(watch.wait_ms).max(1),
-        Request::Backup(BackupRequest::Read(read)) => read.timeout_ms = allowed_ms,
-        Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => {
-            set_write_times(write, allowed_ms, age);
-        }
-        Request::Strong(strong) => (strong.timeout_ms, strong.age_ms) = (allowed_ms, age_ms(age)),
-        Request::InSession(session) => match &mut session.work {
-            SessionWork::Read(read) => read.timeout_ms = allowed_ms,
-            SessionWork::Scan(scan) => scan.timeout_ms = allowed_ms,
-            SessionWork::Write(write) => set_write_times(write, allowed_ms, age),
-        },
-        Request::Inspect(inspect) => inspect.timeout_ms = allowed_ms,
-        Request::Contents(contents) => contents.timeout_ms = allowed_ms,
-        Request::Restore(restore) => restore.timeout_ms = allowed_ms,
-        Request::Topology
-        | Request::Forming
-        | Request::Time
-        | Request::Traffic
-        | Request::Backup(BackupRequest::Buckets)
-        | Request::CreateBucket(_)
-        | Request::CreateStrongBucket { .. }
-        | Request::ShowBucket { .. }
-        | Request::Indexes { .. }
-        | Request::ChangeBucket { .. }
-        | Request::Status
-        | Request::NodeStatus
-        | Request::MemberInfo { .. }
-        | Request::Vnodes { .. }
-        | Request::Unreachable
-        | Request::Ring(_)
-        | Request::Drain(_)
-        | Request::DrainAcceptingOutage
-        | Request::Access(_)
-        | Request::FinishUpgrade => {}
-    }
-}
-
-fn set_write_times(write: &mut WriteRequest, allowed_ms: u32, age: Option<Duration>) {
-    write.timeout_ms = allowed_ms;
-    // The program may repeat a named write. If it changes nothing, only a retry leaves a record.
-    let needs_record = is_of_idempotency_key(write.operation) && may_change_nothing(write);
-    write.age_ms = age_ms(age).max(needs_record.into());
-}
-
-/// Rounds an age up, because an age of 0 marks a first attempt.
-fn age_ms(age: Option<Duration>) -> u64 {
-    age.map_or(0, |age| {
-        u64::try_from(age.as_millis()).map_or(u64::MAX, |ms| ms + 1)
-    })
-}
-
-/// The largest difference between the client's timeout and the node's.
-const LARGEST_MARGIN: Duration = Duration::from_millis(50);
-/// Nodes refuse to work longer on one request. A call with a longer timeout sends it again.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 const UNIT: usize = 64 << 10;
 
 #[cfg(test)]

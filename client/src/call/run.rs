@@ -7,16 +7,14 @@ use std::time::Duration;
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
 use super::request::{
-    Location, as_write, is_large, location, may_follow_zone, measured_access, needed_bucket,
-    queued_access, weight,
+    Location, is_large, location, may_follow_zone, needed_bucket, queued_access, weight,
 };
 use crate::admission::CallPermit;
 use crate::clock;
 use crate::error::{Error, ErrorKind};
-use crate::operation_id::is_of_idempotency_key;
-use crate::retry::{Access, Cause, Decision, GRACE_OF_COORDINATOR, RetryState, StopReason};
-use crate::routing::{ClusterMap, Ranking, has_write_affinity, needs_one_coordinator};
+use crate::routing::ClusterMap;
 use ring::{NodeId, NodeRole, PreferenceList, Ring};
+use wire::call::{Access, Call, CallSettings, Cause, Decision, Ranking, StopReason, as_write};
 use wire::{FailureCode, FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
@@ -148,56 +146,54 @@ impl ClientCore {
             mut nodes,
             mut permit,
         } = admitted;
-        self.budget().handle_call();
         let mut progress = self.begin(&options, &request);
         loop {
             if let Route::Node(node) = options.route {
                 // Boxed, because few calls need this future.
-                let presence = Box::pin(self.check_presence(node, &request, &progress.retry));
+                let presence = Box::pin(self.check_presence(node, &request, &progress.call));
                 if let Err(error) = presence.await {
                     return Err(progress.into_error(&error, StopReason::Final, &options));
                 }
                 nodes = self.nodes_for(&options.route, &request);
             }
-            let Some(node) = progress.retry.choose(&nodes) else {
+            let now = self.clock.now();
+            let Some(first) = progress.call.begin_round(now, &nodes, &mut self.ranking()) else {
                 return Err(Error::local(ErrorKind::BadRequest, UNKNOWN_NODE));
             };
-            attempts.store(progress.retry.attempts(), Ordering::Relaxed);
-            let begun = self.clock.now();
-            let permit = permit.take();
+            attempts.store(progress.call.attempts(), Ordering::Relaxed);
             let request = &mut request;
-            let (node, result) = self
-                .ask(node, &nodes, &options, request, permit, &mut progress)
+            let ended = self
+                .run_round(first, &nodes, request, permit.take(), &mut progress)
                 .await;
-            let CallProgress { retry, log } = &mut progress;
-            retry.handle_attempt_end(begun, self.clock.now());
-            attempts.store(retry.attempts(), Ordering::Relaxed);
-            let error = match result {
-                Ok(response) => {
+            let call = &progress.call;
+            attempts.store(call.attempts(), Ordering::Relaxed);
+            let (error, decision) = match ended {
+                Ok((node, response)) => {
                     return Ok(CallReply {
                         node,
                         response,
-                        others_not_applied: retry.others_not_applied(),
-                        attempts: retry.attempts(),
+                        others_not_applied: call.others_not_applied(),
+                        attempts: call.attempts(),
                     });
                 }
-                Err(error) => error,
+                Err(failed) => failed,
             };
-            log.add(&error);
             if self.check_open().is_err() {
                 return Err(progress
                     .into_error(&error, StopReason::Final, &options)
                     .of_closed_client());
             }
-            let (at, refresh) = match self.decide(retry, &error, nodes.len()) {
+            let (at, refresh) = match decision {
                 Decision::Retry { at, refresh } => (at, refresh),
                 Decision::Stop(reason) => {
+                    self.refresh_if_misrouted(&error);
                     return Err(progress.into_error(&error, reason, &options));
                 }
             };
+            let timeout = call.attempt_timeout(self.clock.now());
             if refresh
                 && self
-                    .is_final_after_refresh(&error, &options.route, request, retry)
+                    .is_final_after_refresh(&error, &options.route, request, timeout)
                     .await
             {
                 return Err(progress.into_error(&error, StopReason::Final, &options));
@@ -208,43 +204,25 @@ impl ClientCore {
     }
 
     pub(super) fn begin(&self, options: &CallOptions, request: &Request) -> CallProgress {
-        let timeout = options.timeout.unwrap_or(self.profile.timeout);
-        let retries = self.profile.max_retries;
-        let mut retry = RetryState::new(self.clock.now(), timeout, options.access, retries);
-        retry.set_large(is_large(request));
-        if as_write(request).is_some_and(needs_one_coordinator) {
-            retry.set_needs_one_coordinator();
-        }
-        let age_ms = match request {
-            Request::Strong(strong) => strong.age_ms,
-            _ => as_write(request).map_or(0, |write| write.age_ms),
+        let settings = CallSettings {
+            access: options.access,
+            timeout: options.timeout.unwrap_or(self.profile.timeout),
+            max_retries: self.profile.max_retries,
+            // Nodes delay background work on purpose, so a hedge would only double it.
+            may_hedge: matches!(options.route, Route::Owners) && !self.is_background(),
+            is_large: is_large(request),
         };
-        retry.handle_tried_before(Duration::from_millis(age_ms));
-        CallProgress::new(retry)
+        let now = self.clock.now();
+        CallProgress::new(Call::new(now, request, settings, &mut self.budget()))
     }
 
-    fn decide(
-        self: &Arc<Self>,
-        retry: &mut RetryState,
-        error: &AttemptError,
-        nodes: usize,
-    ) -> Decision {
-        let now = self.clock.now();
-        let fraction = clock::random_fraction();
-        let mut budget = self.budget();
-        let decision = retry.handle_failure(now, &error.report, nodes, &mut budget, fraction);
-        drop(budget);
-        let node = error.report.node;
-        let reason = &error.message;
-        tracing::debug!(%node, ?decision, reason, "an attempt failed");
-        let is_misrouted = error.report.cause == Cause::Failed(FailureKind::NotOwner);
-        if is_misrouted && matches!(decision, Decision::Stop(_)) {
-            // The next call must not make the same mistake.
-            let client = Arc::clone(self);
+    /// Keeps the next call from asking a node that is no owner.
+    fn refresh_if_misrouted(self: &Arc<Self>, error: &AttemptError) {
+        if error.report.cause == Cause::Failed(FailureKind::NotOwner) {
+            let (client, node) = (Arc::clone(self), error.report.node);
             self.runtime
                 .spawn(async move { client.refresh_if_due(Some(node)).await });
         }
-        decision
     }
 
     /// Returns the nodes to ask, the best one first. If any node will do, the order starts at a
@@ -280,31 +258,8 @@ impl ClientCore {
                 .unwrap_or_default(),
             (Route::Owners, None) | (Route::Any, _) => all_nodes(&map),
         };
-        let now = self.clock.now();
         let ranking = self.ranking();
-        match (measured_access(request), as_write(request)) {
-            // The first owner usually is the proposer.
-            _ if matches!(request, Request::Strong(_)) => {
-                ranking.order_for_write(now, true, &mut nodes);
-            }
-            (_, Some(write)) if needs_one_coordinator(write) => {
-                nodes.sort_by_key(|&node| {
-                    ranking.is_avoided(node)
-                        || ranking.has_been_silent(now, node, GRACE_OF_COORDINATOR)
-                });
-            }
-            (_, Some(write)) => {
-                let has_affinity =
-                    has_write_affinity(write) || is_of_idempotency_key(write.operation);
-                ranking.prefer(now, if has_affinity { &[] } else { &near }, &mut nodes);
-                ranking.order_for_write(now, has_affinity, &mut nodes);
-            }
-            (Some(_), None) => {
-                ranking.order_for_read(now, &mut nodes);
-                ranking.prefer(now, &near, &mut nodes);
-            }
-            (None, None) => ranking.order(&mut nodes),
-        }
+        ranking.order_for(self.clock.now(), request, &near, &mut nodes);
         if self.place.fails_over && matches!(route, Route::Owners) {
             nodes.splice(..0, failover_nodes(&map, &ranking, request));
         }
@@ -318,9 +273,8 @@ impl ClientCore {
         error: &AttemptError,
         route: &Route,
         request: &Request,
-        retry: &RetryState,
+        timeout: Duration,
     ) -> bool {
-        let timeout = retry.attempt_timeout(self.clock.now());
         // If no node sends a newer map in time, the call goes on with the old one.
         tokio::time::timeout(timeout, self.refresh_if_due(Some(error.report.node)))
             .await

@@ -11,10 +11,10 @@ use super::connections::{Connections, NodeConnection, NodeError, fetch};
 use super::map_refresh::fetch_map;
 use crate::error::{Error, ErrorKind};
 use crate::notice::{Notice, NoticeListener};
-use crate::retry::Cause;
 use crate::routing::ClusterMap;
 use ring::{FormingId, NodeId, Region};
 use transport::race::first_success;
+use wire::call::Cause;
 use wire::{ForeignNode, Request, Response};
 
 /// What a seed has answered.

@@ -7,8 +7,8 @@ use super::Client;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::OperationFuture;
-use crate::retry::Access;
 use ring::NodeId;
+use wire::call::Access;
 use wire::{
     BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,
     Request, Response, RingReport, RingRequest, Status, TrafficReport, VnodeStatus,

@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use super::{AdminRequest, Client};
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
-use crate::retry::Access;
+use wire::call::Access;
 use wire::{
     BackupRequest, BackupResponse, BucketChange, Confirmation, LoadRequest, Outcome, ReadRequest,
     Request, Response, RestoreAction, RestoreRequest, RestoreResponse,

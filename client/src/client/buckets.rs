@@ -9,7 +9,7 @@ use super::{AdminRequest, Client};
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::OperationFuture;
-use crate::retry::Access;
+use wire::call::Access;
 use wire::{
     Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
     CreateBucket, KeyExpiry, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,

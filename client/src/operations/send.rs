@@ -12,8 +12,8 @@ use crate::call::{CallOptions, ClientCore, Profile, Route};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use crate::retry::Access;
 use ring::NodeId;
+use wire::call::Access;
 use wire::{
     Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationEnding, OperationId,
     Outcome, Pick, Request, Requirement, Response, WriteItem, WriteRequest,

@@ -1,10 +1,8 @@
-//! Where requests go: the client's copy of the ring, the members and the buckets, and the order in
-//! which it asks nodes. Nothing here does I/O. Each change of the map creates a new copy.
+//! Where requests go: the client's copy of the ring, the members and the buckets. Nothing
+//! here does I/O. Each change of the map creates a new copy.
 
-mod ranking;
 #[cfg(test)]
 mod tests;
-mod write_affinity;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +11,6 @@ use ring::{
     PreferenceList, Region, ReplicaCount, Ring,
 };
 use wire::{AllRegions, Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
-
-pub(crate) use ranking::Ranking;
-pub(crate) use write_affinity::{has_write_affinity, needs_one_coordinator};
 
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -22,6 +22,8 @@
 mod access;
 mod backup;
 mod buckets;
+#[doc(hidden)]
+pub mod call;
 mod codec;
 mod contents;
 mod decoders;

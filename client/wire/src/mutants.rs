@@ -24,6 +24,8 @@ pub enum Mutant {
     FindMatchesLeastElement,
     /// A find skips the values that share their term with an excluded bound.
     FindExcludesTermOfBound,
+    /// A call believes the answer of a first attempt without a record, beside its hedge.
+    FirstAnswerBelieved,
 }
 
 ring::mutant_switch!();

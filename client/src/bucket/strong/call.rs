@@ -9,7 +9,7 @@ use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operation_id::of_idempotency_key;
-use crate::retry::Access;
+use wire::call::Access;
 use wire::{
     OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
     StrongResponse, StrongTtl,

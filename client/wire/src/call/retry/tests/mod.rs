@@ -13,9 +13,8 @@ use proptest::sample::select;
 use super::{
     Access, AttemptReport, Budget, Cause, Decision, NextStep, RetryState, StopReason, policy,
 };
+use crate::{FailureKind, Outcome};
 use ring::NodeId;
-use transport::TransportError;
-use wire::{FailureKind, Outcome};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -76,6 +75,7 @@ impl TestCall {
             cause,
             outcome,
             retry_after,
+            is_lagging: false,
         };
         let decision = self
             .retry
@@ -164,22 +164,6 @@ fn retries_that_may_have_cost_work_are_paid_and_those_after_a_refusal_are_free()
 }
 
 #[test]
-fn no_connection_and_a_lost_connection_are_different_causes() {
-    let lost = TransportError::ConnectionLost {
-        reason: String::new(),
-    };
-    let closed = TransportError::Closed {
-        reason: String::new(),
-    };
-    assert_eq!(Cause::of(&lost), Cause::ConnectionLost);
-    assert_eq!(Cause::of(&closed), Cause::Unreachable);
-    for error in [lost, closed] {
-        let is_lost = Cause::of(&error) == Cause::ConnectionLost;
-        assert_eq!(error.request_may_have_arrived(), is_lost);
-    }
-}
-
-#[test]
 fn a_write_without_an_answer_goes_to_the_same_coordinator_first() {
     let mut call = TestCall::new(Access::Write);
     for expected in [A, A, B, B, C, C] {
@@ -203,6 +187,7 @@ fn a_refused_spend_is_retried_at_the_owner_that_has_asked_for_rights() {
             cause: Cause::Failed(FailureKind::Insufficient),
             outcome: Outcome::NotApplied,
             retry_after: Duration::from_millis(200),
+            is_lagging: false,
         };
         let now = call.now;
         let decision = call
@@ -255,6 +240,7 @@ fn a_node_may_ask_for_a_longer_pause() {
         cause: Cause::Failed(FailureKind::Overloaded),
         outcome: Outcome::NotApplied,
         retry_after: Duration::from_millis(700),
+        is_lagging: false,
     };
     let decision = call
         .retry
@@ -329,6 +315,7 @@ fn the_outcome_covers_both_of_two_parallel_attempts() {
         cause: Cause::ConnectionLost,
         outcome: Outcome::MaybeApplied,
         retry_after: Duration::ZERO,
+        is_lagging: false,
     });
     let refused = Cause::Failed(FailureKind::Unavailable);
     call.fail(B, refused, Outcome::NotApplied);
@@ -377,7 +364,7 @@ proptest! {
             let node = call.choose();
             let retry_after = Duration::ZERO;
             let outcome = Outcome::MaybeApplied;
-            let attempt = AttemptReport { node, cause, outcome, retry_after };
+            let attempt = AttemptReport { retry_after, ..AttemptReport::new(node, cause, outcome) };
             let budget = &mut call.budget;
             match call.retry.handle_failure(call.now, &attempt, 3, budget, fraction) {
                 Decision::Stop(_) => { ended = true; break; }

@@ -13,26 +13,29 @@
 //!   only what the coordinator has seen;
 //! - conditional writes, since concurrent writers are detected only at a common coordinator;
 //! - writes that return their value, since a count is exact only at a common coordinator;
-//! - writes with a time to live, since two coordinators would each begin a life of the key.
+//! - writes with a time to live, since two coordinators would each begin a life of the key;
+//! - writes with an idempotency key, since the program may repeat them.
 //!
 //! Most of them still go to a second owner after a short silence of the first. Those that promise
 //! an exact count or a single winner do not, since a busy node is often silent for that long.
 //! Nor does the delete of a map: an update requires that its document exists, and a delete at
 //! another coordinator would leave the updated fields behind.
 
-use wire::{Edit, Kind, Mutation, NO_TTL, WriteItem, WriteRequest};
+use super::request::is_of_idempotency_key;
+use crate::{Edit, Kind, Mutation, NO_TTL, WriteItem, WriteRequest};
 
 /// Returns whether a write stays with its first owner for as long as that answers.
-pub(crate) fn has_write_affinity(write: &WriteRequest) -> bool {
+pub(super) fn has_write_affinity(write: &WriteRequest) -> bool {
     let mut edits = write.items.iter().flat_map(|item| &item.edits);
     write.ttl_ms.is_some_and(|ttl_ms| ttl_ms != NO_TTL)
         || needs_one_coordinator(write)
+        || is_of_idempotency_key(write.operation)
         || write.items.iter().any(|item| item.only_if_current)
         || edits.any(|edit| edit.expiry().is_some() || depends_on_coordinator(edit.kind))
 }
 
 /// Returns whether a write leaves its first owner only if that seems to have failed.
-pub(crate) fn needs_one_coordinator(write: &WriteRequest) -> bool {
+pub(super) fn needs_one_coordinator(write: &WriteRequest) -> bool {
     let mut items = write.items.iter();
     write.return_value
         || items.any(|item| {
@@ -63,36 +66,10 @@ fn depends_on_coordinator(kind: Kind) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{Kind, WriteRequest, has_write_affinity};
-    use wire::{Edit, Expiry, Mutation, OperationId, Scope, WriteItem};
+    use crate::{Edit, Expiry, Mutation};
 
     fn increment(change: impl FnOnce(&mut WriteRequest)) -> WriteRequest {
-        let mut write = WriteRequest {
-            bucket: "b".to_owned(),
-            partition: b"k".to_vec().into(),
-            items: vec![WriteItem {
-                sort: Vec::new().into(),
-                edits: vec![Edit::of_key(Kind::Counter, Mutation::Increment(1))],
-                context: Vec::new().into(),
-                only_if_current: false,
-                fingerprint: None,
-                excerpt: Vec::new(),
-                requirements: Vec::new(),
-            }],
-            operation: OperationId {
-                client: (0, 0),
-                sequence: 0,
-            },
-            age_ms: 0,
-            ttl_ms: None,
-            w: None,
-            durability: None,
-            return_value: false,
-            timeout_ms: 1,
-            sloppy: None,
-            pw: None,
-            scope: Scope::Local,
-            finished: None,
-        };
+        let mut write = crate::call::tests::write(Mutation::Increment(1));
         change(&mut write);
         write
     }
@@ -110,6 +87,7 @@ mod tests {
             increment(|write| write.items[0].edits.push(extend)),
             increment(|write| write.return_value = true),
             increment(|write| write.ttl_ms = Some(1)),
+            increment(|write| write.operation.sequence = 0),
         ] {
             assert!(has_write_affinity(&write), "{write:?}");
         }

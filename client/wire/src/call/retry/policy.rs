@@ -1,11 +1,10 @@
 //! The retry policy as one table, with the reason for each row.
 
-use transport::TransportError;
-use wire::FailureKind;
+use crate::FailureKind;
 
 /// How an attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
     /// There was no connection. Nothing was sent.
     Unreachable,
     /// The node refused the client's certificate, or the client refused the node's.
@@ -28,7 +27,7 @@ pub(crate) enum Cause {
 
 /// Whether a call reads or writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Access {
+pub enum Access {
     /// Changes nothing, so it can be sent to any node any number of times.
     Read,
     /// Has an operation id, so it counts once however often it arrives.
@@ -37,26 +36,30 @@ pub(crate) enum Access {
 
 /// What to do after an attempt that failed in a certain way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RetryPolicy {
-    pub(crate) next: NextStep,
+pub struct RetryPolicy {
+    /// Where to send the request next.
+    pub next: NextStep,
     /// Whether to pause even if another owner was not asked yet.
-    pub(crate) pause: bool,
+    pub pause: bool,
     /// Whether the retry is paid from the budget, because it costs the cluster work.
-    pub(crate) is_paid: bool,
+    pub is_paid: bool,
     /// How many such retries one call may have.
-    pub(crate) at_most: u32,
+    pub at_most: u32,
     /// Whether other calls should avoid the node for a while.
-    pub(crate) avoid: bool,
+    pub avoid: bool,
 }
 
 /// Where to send the request next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NextStep {
+pub enum NextStep {
     /// Nowhere: a retry cannot help.
     Stop,
     /// To the same node, which may have the record of the operation. After this many times in a
     /// row, to the next owner.
-    SameNode { times: u32 },
+    SameNode {
+        /// The most attempts in a row at that node.
+        times: u32,
+    },
     /// To the next owner.
     NextOwner,
     /// To the next owner in a refreshed map.
@@ -67,7 +70,7 @@ impl Cause {
     /// Returns how informative a failure is. Of several failures the caller sees the one with the
     /// most weight: a node's answer, then a broken connection, then a node that accepts nothing,
     /// then no connection at all.
-    pub(crate) fn weight(self) -> u8 {
+    pub fn weight(self) -> u8 {
         match self {
             Self::Unreachable => 0,
             Self::OtherForming
@@ -79,39 +82,11 @@ impl Cause {
             Self::Failed(_) => 4,
         }
     }
-
-    pub(crate) fn of(error: &TransportError) -> Self {
-        match error {
-            TransportError::AddressInUse { .. }
-            | TransportError::Bind { .. }
-            | TransportError::Unreachable { .. }
-            | TransportError::ConnectTimeout { .. }
-            | TransportError::Refused { .. }
-            | TransportError::WrongNode { .. }
-            | TransportError::Closed { .. } => Self::Unreachable,
-            TransportError::Identity(_)
-            | TransportError::Setup { .. }
-            | TransportError::WrongCluster { .. }
-            | TransportError::CertificateRequired
-            | TransportError::NotANode { .. }
-            | TransportError::Unidentified { .. }
-            | TransportError::UntrustedAuthority { .. }
-            | TransportError::CertificateRefused { .. }
-            | TransportError::VersionMismatch { .. } => Self::Denied,
-            TransportError::Revoked { .. } => Self::Failed(FailureKind::Denied),
-            TransportError::FrameTooLarge { .. } => Self::TooLarge,
-            TransportError::BadFrame { .. }
-            | TransportError::ConnectionLost { .. }
-            | TransportError::NoReply { .. } => Self::ConnectionLost,
-            TransportError::Deadline { .. } => Self::NoAnswer,
-            TransportError::Overloaded { .. } => Self::QueueFull,
-        }
-    }
 }
 
-/// Returns the retry policy for a failure. The documentation of the crate shows the same table to
+/// Returns the retry policy for a failure. The documentation of the client shows the same table to
 /// users; change both together.
-pub(crate) fn policy(cause: Cause, access: Access) -> RetryPolicy {
+pub fn policy(cause: Cause, access: Access) -> RetryPolicy {
     match (cause, access) {
         // Nothing was sent, so the next owner is the first real attempt.
         (Cause::Unreachable, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding(),

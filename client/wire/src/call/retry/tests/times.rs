@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::super::{Access, AttemptReport, Cause, Decision, HEAD_START, RetryState, StopReason};
 use super::{A, B, C, OWNERS, TIMEOUT, TestCall};
-use wire::{FailureKind, Outcome};
+use crate::{FailureKind, Outcome};
 
 #[test]
 fn an_attempt_leaves_time_for_another() {
@@ -76,6 +76,7 @@ fn a_retry_is_free_if_the_program_noticed_the_timeout_late() {
         cause: Cause::Failed(FailureKind::Timeout),
         outcome: Outcome::MaybeApplied,
         retry_after: Duration::ZERO,
+        is_lagging: false,
     };
     let mut end = |took| {
         call.retry.handle_attempt_end(Duration::ZERO, took);

@@ -21,7 +21,7 @@ fn ordered(ranking: &Ranking, ms: u64, access: Access) -> [u64; 3] {
 
 /// Node 1 has answered once, in 40 ms, and the other two in 2 ms.
 fn one_is_slow(access: Access) -> Ranking {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     for (node, ms) in [(1, 40), (2, 2), (3, 2)] {
         let request = ranking.handle_sent(at(0), NodeId(node), access);
         let measured = ranking.latencies(access);
@@ -32,7 +32,7 @@ fn one_is_slow(access: Access) -> Ranking {
 
 #[test]
 fn a_node_that_hangs_on_reads_is_asked_last_for_writes_too() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     ranking.handle_sent(at(0), NodeId(1), Access::Read);
     assert_eq!(ordered(&ranking, 100, Access::Write), [1, 2, 3]);
     assert_eq!(ordered(&ranking, 1_000, Access::Write), [2, 3, 1]);
@@ -41,7 +41,7 @@ fn a_node_that_hangs_on_reads_is_asked_last_for_writes_too() {
 
 #[test]
 fn a_node_is_silent_if_it_answers_nothing_for_several_times_the_usual_latency() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     let node = NodeId(1);
     let silent_at = ranking.silent_at(node, at(100));
     assert_eq!(silent_at, at(100) + 3 * super::LONGEST);
@@ -60,7 +60,7 @@ fn a_node_is_silent_if_it_answers_nothing_for_several_times_the_usual_latency() 
 
 #[test]
 fn a_short_pause_is_not_silence_however_fast_writes_are() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     for _ in 0..100 {
         let request = ranking.handle_sent(at(0), NodeId(1), Access::Write);
         let writes = ranking.latencies(Access::Write);
@@ -90,7 +90,7 @@ fn reads_prefer_a_faster_node_and_writes_their_first_owner() {
 
 #[test]
 fn a_failing_node_is_asked_after_one_that_hangs() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     ranking.handle_failure(A);
     ranking.handle_sent(at(0), B, Access::Read);
     for access in [Access::Read, Access::Write] {
@@ -106,7 +106,7 @@ fn by_health(ranking: &Ranking) -> [NodeId; 3] {
 
 #[test]
 fn a_failing_node_is_asked_last_until_a_probe_succeeds() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     assert_eq!(ranking.handle_failure(A), Some(FIRST_PROBE));
     assert_eq!(by_health(&ranking), [B, C, A]);
     assert_eq!(ranking.handle_probe(A, true), None);
@@ -115,7 +115,7 @@ fn a_failing_node_is_asked_last_until_a_probe_succeeds() {
 
 #[test]
 fn there_is_one_probe_at_a_time_after_ever_longer_pauses() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     let mut pause = ranking.handle_failure(A);
     assert_eq!(ranking.handle_failure(A), None, "a probe is pending");
     let mut pauses = Vec::new();
@@ -133,7 +133,7 @@ fn there_is_one_probe_at_a_time_after_ever_longer_pauses() {
 
 #[test]
 fn only_a_successful_call_shortens_the_pause_again() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     ranking.handle_failure(A);
     ranking.handle_probe(A, true);
     assert_eq!(ranking.handle_failure(A), Some(FIRST_PROBE * 2));
@@ -144,7 +144,7 @@ fn only_a_successful_call_shortens_the_pause_again() {
 
 #[test]
 fn probing_ends_when_a_call_succeeds() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     ranking.handle_failure(A);
     ranking.handle_success(at(0), A);
     assert_eq!(ranking.handle_probe(A, false), None);
@@ -153,7 +153,7 @@ fn probing_ends_when_a_call_succeeds() {
 
 #[test]
 fn a_silent_node_is_asked_last_before_its_answer_is_overdue() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     ranking.handle_silent(at(50), A);
     assert_eq!(ordered(&ranking, 60, Access::Write), [2, 3, 1]);
     assert_eq!(ordered(&ranking, 1_050, Access::Write), [1, 2, 3]);
@@ -163,7 +163,7 @@ fn a_silent_node_is_asked_last_before_its_answer_is_overdue() {
 
 #[test]
 fn silence_is_counted_from_the_first_request_that_a_node_has_left_open() {
-    let mut ranking = Ranking::new();
+    let mut ranking = Ranking::default();
     let (node, grace) = (NodeId(1), at(1_000));
     let first = ranking.handle_sent(at(100), node, Access::Write);
     let second = ranking.handle_sent(at(900), node, Access::Write);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::super::{Access, Cause, Decision, StopReason};
 use super::{A, B, TIMEOUT, TestCall};
-use wire::{FailureKind, Outcome};
+use crate::{FailureKind, Outcome};
 
 const BELOW: Outcome = Outcome::AppliedBelowQuorum {
     acks: 1,

@@ -5,18 +5,20 @@ use std::time::Duration;
 
 /// A token bucket. Each call adds a tenth of a retry, and each paid retry takes one.
 ///
-/// A client that sends little has [`RESERVE`] retries, which refill at one a second. A client that
-/// sends much can save up to [`SAVINGS`] for the moment when a node fails. When the budget is
+/// A client that sends little has 10 retries, which refill at one a second. A client that
+/// sends much can save up to 1,000 for the moment when a node fails. When the budget is
 /// empty, calls fail with their first error instead of being retried.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub struct Budget {
     /// In tenths of a retry.
     tenths: u32,
     refilled: Duration,
 }
 
 impl Budget {
-    pub(crate) fn new(now: Duration) -> Self {
+    /// Creates a budget with its reserve.
+    #[must_use]
+    pub fn new(now: Duration) -> Self {
         Self {
             tenths: RESERVE * RETRY,
             refilled: now,
@@ -24,12 +26,12 @@ impl Budget {
     }
 
     /// Counts a call.
-    pub(crate) fn handle_call(&mut self) {
+    pub(in crate::call) fn handle_call(&mut self) {
         self.tenths = self.tenths.saturating_add(1).min(SAVINGS * RETRY);
     }
 
     /// Takes one retry. Returns `false` if there is none.
-    pub(crate) fn take(&mut self, now: Duration) -> bool {
+    pub(in crate::call) fn take(&mut self, now: Duration) -> bool {
         self.refill(now);
         match self.tenths.checked_sub(RETRY) {
             Some(rest) => {

@@ -1,4 +1,4 @@
-//! The order in which this client asks nodes: fast nodes first, then nodes with an overdue answer,
+//! The order in which a client asks nodes: fast nodes first, then nodes with an overdue answer,
 //! and failing nodes last.
 //!
 //! Failures work like a circuit breaker. A node whose call failed is avoided until a probe
@@ -15,13 +15,16 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::retry::Access;
+use super::request::{as_write, measured_access};
+use super::retry::{Access, AttemptReport, Cause, GRACE_OF_COORDINATOR, policy};
+use super::write_affinity::{has_write_affinity, needs_one_coordinator};
+use crate::Request;
 use ring::NodeId;
 use ring::latency::{LatencyTracker, SentRequest};
 
-/// What this client has observed of all nodes.
+/// What a client has observed of all nodes.
 #[derive(Debug)]
-pub(crate) struct Ranking {
+pub struct Ranking {
     reads: LatencyTracker,
     writes: LatencyTracker,
     nodes: BTreeMap<NodeId, NodeHealth>,
@@ -41,8 +44,8 @@ struct NodeHealth {
     is_avoided: bool,
 }
 
-impl Ranking {
-    pub(crate) fn new() -> Self {
+impl Default for Ranking {
+    fn default() -> Self {
         Self {
             reads: LatencyTracker::new(LONGEST),
             writes: LatencyTracker::new(LONGEST),
@@ -50,19 +53,49 @@ impl Ranking {
             last_request: 0,
         }
     }
+}
+
+impl Ranking {
+    /// Orders the nodes that could serve a request, the best one first. `near` are those that the
+    /// client prefers for their zone.
+    pub fn order_for(
+        &self,
+        now: Duration,
+        request: &Request,
+        near: &[NodeId],
+        nodes: &mut [NodeId],
+    ) {
+        match (measured_access(request), as_write(request)) {
+            // The first owner usually is the proposer.
+            _ if matches!(request, Request::Strong(_)) => self.order_for_write(now, true, nodes),
+            (_, Some(write)) if needs_one_coordinator(write) => nodes.sort_by_key(|&node| {
+                self.is_avoided(node) || self.has_been_silent(now, node, GRACE_OF_COORDINATOR)
+            }),
+            (_, Some(write)) => {
+                let has_affinity = has_write_affinity(write);
+                self.prefer(now, if has_affinity { &[] } else { near }, nodes);
+                self.order_for_write(now, has_affinity, nodes);
+            }
+            (Some(_), None) => {
+                self.order_for_read(now, nodes);
+                self.prefer(now, near, nodes);
+            }
+            (None, None) => self.order(nodes),
+        }
+    }
 
     /// Moves avoided nodes to the end, and keeps the order otherwise.
-    pub(crate) fn order(&self, nodes: &mut [NodeId]) {
+    pub fn order(&self, nodes: &mut [NodeId]) {
         nodes.sort_by_key(|&node| self.is_avoided(node));
     }
 
     /// Orders nodes for a read: the faster ones first.
-    pub(crate) fn order_for_read(&self, now: Duration, nodes: &mut [NodeId]) {
+    fn order_for_read(&self, now: Duration, nodes: &mut [NodeId]) {
         nodes.sort_by_key(|&node| (self.trouble(now, node), self.reads.rank(now, node)));
     }
 
     /// Moves the healthy ones of these nodes to the front, and keeps the order otherwise.
-    pub(crate) fn prefer(&self, now: Duration, preferred: &[NodeId], nodes: &mut [NodeId]) {
+    fn prefer(&self, now: Duration, preferred: &[NodeId], nodes: &mut [NodeId]) {
         nodes.sort_by_key(|&node| {
             !preferred.contains(&node) || self.trouble(now, node) != (false, false)
         });
@@ -70,7 +103,7 @@ impl Ranking {
 
     /// Orders nodes for a write. A healthy first owner stays first, so that concurrent writes of a
     /// key reach the same coordinator. Only a write without affinity moves away from a slow one.
-    pub(crate) fn order_for_write(&self, now: Duration, has_affinity: bool, nodes: &mut [NodeId]) {
+    fn order_for_write(&self, now: Duration, has_affinity: bool, nodes: &mut [NodeId]) {
         let all = nodes.to_vec();
         let is_slow = |node| {
             let others = all.iter().copied().filter(|&other| other != node);
@@ -80,25 +113,25 @@ impl Ranking {
     }
 
     /// Returns whether calls should go to another node if there is one.
-    pub(crate) fn is_avoided(&self, node: NodeId) -> bool {
+    pub fn is_avoided(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.is_avoided)
     }
 
     /// Returns when a node counts as silent if it answers nothing until then. It was sent a request
     /// at `since`.
-    pub(crate) fn silent_at(&self, node: NodeId, since: Duration) -> Duration {
+    pub(in crate::call) fn silent_at(&self, node: NodeId, since: Duration) -> Duration {
         let heard = self.nodes.get(&node).map_or(since, |node| node.heard);
         heard.max(since).saturating_add(self.patience())
     }
 
     /// Returns since when a node has answered nothing although it was asked, at the latest `asked`.
-    pub(crate) fn unanswered_since(&self, node: NodeId, asked: Duration) -> Duration {
+    pub(in crate::call) fn unanswered_since(&self, node: NodeId, asked: Duration) -> Duration {
         let unanswered = self.nodes.get(&node).and_then(|node| node.unanswered);
         unanswered.map_or(asked, |since| since.min(asked))
     }
 
     /// Returns whether a call has found a node silent, and it has been so for this much longer.
-    pub(crate) fn has_been_silent(&self, now: Duration, node: NodeId, grace: Duration) -> bool {
+    fn has_been_silent(&self, now: Duration, node: NodeId, grace: Duration) -> bool {
         let since = self.unanswered_since(node, now);
         self.nodes
             .get(&node)
@@ -116,7 +149,7 @@ impl Ranking {
     }
 
     /// Returns the latencies of reads or of writes.
-    pub(crate) fn latencies(&mut self, access: Access) -> &mut LatencyTracker {
+    pub fn latencies(&mut self, access: Access) -> &mut LatencyTracker {
         match access {
             Access::Read => &mut self.reads,
             Access::Write => &mut self.writes,
@@ -124,24 +157,19 @@ impl Ranking {
     }
 
     /// Records that a request is sent to a node.
-    pub(crate) fn handle_sent(
-        &mut self,
-        now: Duration,
-        node: NodeId,
-        access: Access,
-    ) -> SentRequest {
+    pub fn handle_sent(&mut self, now: Duration, node: NodeId, access: Access) -> SentRequest {
         let since = self.unanswered_since(node, now);
         // A request that its caller has dropped is no sign of silence.
         let is_dropped = now.saturating_sub(since) > LONGEST_STALL && !self.is_overdue(now, node);
         self.nodes.entry(node).or_default().unanswered = Some(if is_dropped { now } else { since });
-        self.last_request += 1;
+        self.last_request = self.last_request.wrapping_add(1);
         let request = (now, self.last_request);
         self.latencies(access).handle_sent(node, request);
         request
     }
 
     /// Records that a node has answered any request, even with an error.
-    pub(crate) fn handle_heard(&mut self, now: Duration, node: NodeId) {
+    pub fn handle_heard(&mut self, now: Duration, node: NodeId) {
         let node = self.nodes.entry(node).or_default();
         node.heard = now;
         node.unanswered = None;
@@ -150,12 +178,31 @@ impl Ranking {
 
     /// Records that a node is silent. Its hedged requests raise the usual latency, by which alone
     /// it would soon not count as overdue any more.
-    pub(crate) fn handle_silent(&mut self, now: Duration, node: NodeId) {
+    pub(in crate::call) fn handle_silent(&mut self, now: Duration, node: NodeId) {
         self.nodes.entry(node).or_default().silent = Some(now);
     }
 
+    /// Records the end of an attempt, with its `failure` if it has failed. Returns whether the
+    /// driver has to avoid the node, by [`Self::handle_failure`].
+    pub fn handle_attempt(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        access: Access,
+        failure: Option<&AttemptReport>,
+    ) -> bool {
+        let Some(&AttemptReport { cause, .. }) = failure else {
+            self.handle_success(now, node);
+            return false;
+        };
+        if let Cause::Failed(_) = cause {
+            self.handle_heard(now, node);
+        }
+        policy(cause, access).avoid
+    }
+
     /// Records a successful call.
-    pub(crate) fn handle_success(&mut self, now: Duration, node: NodeId) {
+    fn handle_success(&mut self, now: Duration, node: NodeId) {
         let healthy = NodeHealth {
             heard: now,
             ..NodeHealth::default()
@@ -165,14 +212,14 @@ impl Ranking {
 
     /// Records a failed call. Returns the pause before the node should be probed, or `None` if it
     /// is already being probed.
-    pub(crate) fn handle_failure(&mut self, node: NodeId) -> Option<Duration> {
+    pub fn handle_failure(&mut self, node: NodeId) -> Option<Duration> {
         let node = self.nodes.entry(node).or_default();
         let was_avoided = std::mem::replace(&mut node.is_avoided, true);
         (!was_avoided).then(|| node.count_failure())
     }
 
     /// Records the result of a probe. Returns the pause before the next one, if one is needed.
-    pub(crate) fn handle_probe(&mut self, node: NodeId, succeeded: bool) -> Option<Duration> {
+    pub fn handle_probe(&mut self, node: NodeId, succeeded: bool) -> Option<Duration> {
         let node = self.nodes.get_mut(&node)?;
         node.is_avoided &= !succeeded;
         node.unanswered.take_if(|_| succeeded);

@@ -1,4 +1,4 @@
-//! The retries of one call, as a pure state machine: time, jitter and answers are arguments.
+//! The retries of one call: which node is next, when, and with how much time.
 //!
 //! ```text
 //!          choose(owners)                handle_failure
@@ -20,16 +20,15 @@ mod tests;
 
 use std::time::Duration;
 
+use crate::{Failure, FailureCode, FailureKind, Outcome};
 use ring::NodeId;
-use transport::race::HEAD_START;
-use wire::{FailureKind, Outcome};
 
-pub(crate) use budget::Budget;
-pub(crate) use policy::{Access, Cause, NextStep, RetryPolicy, policy};
+pub use budget::Budget;
+pub use policy::{Access, Cause, NextStep, RetryPolicy, policy};
 
 /// The state of a call in progress.
 #[derive(Debug)]
-pub(crate) struct RetryState {
+pub(in crate::call) struct RetryState {
     access: Access,
     is_large: bool,
     /// How much longer than usual a node may take before another one is asked.
@@ -60,24 +59,24 @@ pub(crate) struct RetryState {
 
 /// The time limits of one attempt, and the age of its operation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AttemptTiming {
+pub struct AttemptTiming {
     /// How long the attempt may take.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
     /// How long to wait for a connection.
-    pub(crate) connect: Duration,
+    pub connect: Duration,
     /// When the call began.
-    pub(crate) started: Duration,
+    pub started: Duration,
     /// How long before the call the same operation was first tried.
-    pub(crate) tried_before: Duration,
+    pub tried_before: Duration,
     /// Whether another attempt of the call may have been applied, or may still be.
-    pub(crate) may_be_applied: bool,
+    pub may_be_applied: bool,
     /// The node has sent this call away before, and no other owner has served it.
-    pub(crate) insists: bool,
+    pub insists: bool,
 }
 
 impl AttemptTiming {
     /// Returns the timing of a read that may use all of `timeout`.
-    pub(crate) fn of_read(now: Duration, timeout: Duration) -> Self {
+    pub fn of_read(now: Duration, timeout: Duration) -> Self {
         Self {
             timeout,
             connect: timeout,
@@ -89,7 +88,7 @@ impl AttemptTiming {
     }
 
     /// Subtracts time that has passed from both limits.
-    pub(crate) fn subtract(&mut self, time: Duration) {
+    pub fn subtract(&mut self, time: Duration) {
         self.timeout = self.timeout.saturating_sub(time);
         self.connect = self.connect.min(self.timeout);
     }
@@ -97,27 +96,54 @@ impl AttemptTiming {
 
 /// How an attempt failed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AttemptReport {
+pub struct AttemptReport {
     /// The node that was asked.
-    pub(crate) node: NodeId,
-    pub(crate) cause: Cause,
+    pub node: NodeId,
+    /// Why the attempt failed.
+    pub cause: Cause,
     /// What a write may have done in this attempt.
-    pub(crate) outcome: Outcome,
+    pub outcome: Outcome,
     /// How long the node asks the client to wait.
-    pub(crate) retry_after: Duration,
+    pub retry_after: Duration,
+    /// The node lags, and has sent the call to other owners.
+    pub is_lagging: bool,
 }
 
 impl AttemptReport {
+    /// Reports an attempt that ended without a response.
+    #[must_use]
+    pub fn new(node: NodeId, cause: Cause, outcome: Outcome) -> Self {
+        Self {
+            node,
+            cause,
+            outcome,
+            retry_after: Duration::ZERO,
+            is_lagging: false,
+        }
+    }
+
+    /// Reports an attempt to which the node has responded with a failure.
+    #[must_use]
+    pub fn of_failure(node: NodeId, failure: &Failure) -> Self {
+        Self {
+            retry_after: Duration::from_millis(failure.retry_after_ms.into()),
+            is_lagging: failure.code == Some(FailureCode::LAGGING),
+            ..Self::new(node, Cause::Failed(failure.kind), failure.outcome)
+        }
+    }
+
     /// Returns whether a bounded counter is too low in total. The node then gives no time to wait.
-    pub(crate) fn is_sold_out(&self) -> bool {
+    pub fn is_sold_out(&self) -> bool {
         self.cause == Cause::Failed(FailureKind::Insufficient) && self.retry_after.is_zero()
     }
 }
 
 /// What to do after a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub enum Decision {
+    /// Make another attempt.
     Retry {
+        /// When to make the attempt.
         at: Duration,
         /// Whether to refresh the map of the cluster first.
         refresh: bool,
@@ -128,7 +154,7 @@ pub(crate) enum Decision {
 
 /// Why a call is not retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StopReason {
+pub enum StopReason {
     /// A retry cannot help.
     Final,
     /// The deadline comes before the next attempt.
@@ -140,7 +166,12 @@ pub(crate) enum StopReason {
 }
 
 impl RetryState {
-    pub(crate) fn new(now: Duration, timeout: Duration, access: Access, max_retries: u32) -> Self {
+    pub(in crate::call) fn new(
+        now: Duration,
+        timeout: Duration,
+        access: Access,
+        max_retries: u32,
+    ) -> Self {
         Self {
             access,
             is_large: false,
@@ -163,7 +194,7 @@ impl RetryState {
     }
 
     /// Records that an earlier call has tried the same operation, so it may have been applied.
-    pub(crate) fn handle_tried_before(&mut self, ago: Duration) {
+    pub(in crate::call) fn handle_tried_before(&mut self, ago: Duration) {
         if !ago.is_zero() {
             self.tried_before = ago;
             self.outcome = Outcome::MaybeApplied;
@@ -171,23 +202,23 @@ impl RetryState {
     }
 
     /// Gives the attempts of a large request more time.
-    pub(crate) fn set_large(&mut self, is_large: bool) {
+    pub(in crate::call) fn set_large(&mut self, is_large: bool) {
         self.is_large = is_large;
     }
 
     /// Gives each node more time to connect or to answer, for a write that needs one coordinator.
-    pub(crate) fn set_needs_one_coordinator(&mut self) {
+    pub(in crate::call) fn set_needs_one_coordinator(&mut self) {
         self.grace = GRACE_OF_COORDINATOR;
     }
 
     /// Returns how much longer than usual a silence must last before another node is asked.
-    pub(crate) fn grace(&self) -> Duration {
+    pub(in crate::call) fn grace(&self) -> Duration {
         self.grace
     }
 
     /// Returns the node to ask now: the same one again if the policy says so, else the first of
     /// `owners` that was not asked in this round. `None` if there are no owners.
-    pub(crate) fn choose(&mut self, owners: &[NodeId]) -> Option<NodeId> {
+    pub(in crate::call) fn choose(&mut self, owners: &[NodeId]) -> Option<NodeId> {
         let same = self.same_again.take().filter(|node| owners.contains(node));
         let untried = || {
             owners
@@ -204,12 +235,12 @@ impl RetryState {
     }
 
     /// Returns whether the call may go on to a node that was not asked in this round.
-    pub(crate) fn has_untried(&self, owners: &[NodeId]) -> bool {
+    pub(in crate::call) fn has_untried(&self, owners: &[NodeId]) -> bool {
         self.max_retries > 0 && owners.iter().any(|node| !self.asked.contains(node))
     }
 
     /// Returns a second node to ask before the first has answered, if `may` allows it.
-    pub(crate) fn choose_second(
+    pub(in crate::call) fn choose_second(
         &mut self,
         owners: &[NodeId],
         may: impl FnOnce(NodeId) -> bool,
@@ -224,7 +255,7 @@ impl RetryState {
 
     /// Records the outcome of a failed attempt without deciding what to do next. Used directly when
     /// one of two parallel attempts has failed and the other one goes on.
-    pub(crate) fn handle_outcome(&mut self, report: &AttemptReport) {
+    pub(in crate::call) fn handle_outcome(&mut self, report: &AttemptReport) {
         let outcome = match self.access {
             Access::Read => Outcome::NotApplied,
             Access::Write => report.outcome,
@@ -237,10 +268,12 @@ impl RetryState {
     /// noticed the end too late, for example because it started 300,000 operations before it
     /// awaited the first. The deadline then moves, so that a third of that time is left for a
     /// retry.
-    pub(crate) fn handle_attempt_end(&mut self, begun: Duration, now: Duration) {
-        let longest = self.attempt_timeout(begun) * (1 + u32::from(self.was_hedged));
+    pub(in crate::call) fn handle_attempt_end(&mut self, begun: Duration, now: Duration) {
+        let longest = self
+            .attempt_timeout(begun)
+            .saturating_mul(if self.was_hedged { 2 } else { 1 });
         self.was_late = now.saturating_sub(begun) > longest.saturating_add(NOTICED_LATE);
-        let third = self.deadline.saturating_sub(begun) / 3;
+        let third = third_of(self.deadline.saturating_sub(begun));
         if third >= SHORTEST_ATTEMPT {
             self.deadline = self.deadline.max(now.saturating_add(third));
         }
@@ -248,7 +281,7 @@ impl RetryState {
 
     /// Records a failed attempt and decides what to do next. `owners` is the number of nodes that
     /// could be asked, `fraction` a random number in `0.0..1.0`.
-    pub(crate) fn handle_failure(
+    pub(in crate::call) fn handle_failure(
         &mut self,
         now: Duration,
         report: &AttemptReport,
@@ -267,7 +300,7 @@ impl RetryState {
         let asks_same = matches!(policy.next, NextStep::SameNode { times } if self.repeats < times);
         if asks_same {
             self.same_again = Some(report.node);
-            self.repeats += 1;
+            self.repeats = self.repeats.saturating_add(1);
         } else {
             self.repeats = 0;
         }
@@ -303,7 +336,7 @@ impl RetryState {
 
     /// Returns the timing of an attempt that begins now. `owners` is the number of nodes that could
     /// be asked.
-    pub(crate) fn timing(&self, now: Duration, owners: usize) -> AttemptTiming {
+    pub(in crate::call) fn timing(&self, now: Duration, owners: usize) -> AttemptTiming {
         AttemptTiming {
             timeout: self.attempt_timeout(now),
             connect: self.connect_timeout(now, owners),
@@ -315,40 +348,43 @@ impl RetryState {
     }
 
     /// Returns how long an attempt that begins now may take.
-    pub(crate) fn attempt_timeout(&self, now: Duration) -> Duration {
+    pub(in crate::call) fn attempt_timeout(&self, now: Duration) -> Duration {
         let left = self.deadline.saturating_sub(now);
         let thirds = if self.is_large { 2 } else { 1 };
         if self.max_retries == 0 {
             left
         } else {
-            (left / 3 * thirds).max(SHORTEST_ATTEMPT).min(left)
+            third_of(left)
+                .saturating_mul(thirds)
+                .max(SHORTEST_ATTEMPT)
+                .min(left)
         }
     }
 
     /// Returns how long to wait for a connection. While another owner was not asked in this round,
     /// this is only [`HEAD_START`] and the grace; connecting continues in the background, and the
     /// next round finds the connection ready.
-    pub(crate) fn connect_timeout(&self, now: Duration, owners: usize) -> Duration {
+    pub(in crate::call) fn connect_timeout(&self, now: Duration, owners: usize) -> Duration {
         let timeout = self.attempt_timeout(now);
         if self.max_retries > 0 && self.asked.len() < owners {
-            timeout.min(HEAD_START + self.grace)
+            timeout.min(HEAD_START.saturating_add(self.grace))
         } else {
             timeout
         }
     }
 
     /// Returns what the write may have done, over all attempts.
-    pub(crate) fn outcome(&self) -> Outcome {
+    pub(in crate::call) fn outcome(&self) -> Outcome {
         self.outcome
     }
 
     /// Returns whether no attempt but the last one can have been applied.
-    pub(crate) fn others_not_applied(&self) -> bool {
+    pub(in crate::call) fn others_not_applied(&self) -> bool {
         self.outcome == Outcome::NotApplied && !self.was_hedged
     }
 
     /// Returns how many requests were sent to nodes.
-    pub(crate) fn attempts(&self) -> u32 {
+    pub(in crate::call) fn attempts(&self) -> u32 {
         self.attempts
     }
 
@@ -400,7 +436,9 @@ fn worse(one: Outcome, other: Outcome) -> Outcome {
 /// itself was late.
 const NOTICED_LATE: Duration = Duration::from_millis(100);
 /// How much longer a write that needs one coordinator waits for a node.
-pub(crate) const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
+pub(in crate::call) const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
+/// How long an attempt waits for a connection while another owner could be asked.
+const HEAD_START: Duration = Duration::from_millis(250);
 /// An attempt gets at least this long, if the call's deadline allows it.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
 /// An attempt with less time than this is not started.
@@ -415,3 +453,7 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(1);
 const ATTEMPTS_WITHOUT_PAUSE: u32 = 4;
 /// The most attempts of a call. It limits the retries that are free.
 const MAX_ATTEMPTS: u32 = 100;
+
+fn third_of(time: Duration) -> Duration {
+    time.checked_div(3).unwrap_or_default()
+}

@@ -1,0 +1,150 @@
+//! Tests of which answer a hedged call believes.
+
+use std::time::Duration;
+
+use super::{
+    Access, Answered, AttemptReport, Budget, Call, CallSettings, Cause, Decision,
+    EARLIEST_WRITE_HEDGE, Ranking,
+};
+use crate::{
+    Edit, FailureKind, Kind, Mutation, OperationId, Outcome, Request, Scope, WriteItem,
+    WriteRequest,
+};
+use ring::NodeId;
+
+const A: NodeId = NodeId(1);
+const B: NodeId = NodeId(2);
+const NODES: [NodeId; 2] = [A, B];
+
+pub(super) fn write(mutation: Mutation) -> WriteRequest {
+    WriteRequest {
+        bucket: "b".to_owned(),
+        partition: b"k".to_vec().into(),
+        items: vec![WriteItem {
+            sort: Vec::new().into(),
+            edits: vec![Edit::of_key(Kind::Counter, mutation)],
+            context: Vec::new().into(),
+            only_if_current: false,
+            fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
+        }],
+        operation: OperationId {
+            client: (0, 0),
+            sequence: 1,
+        },
+        age_ms: 0,
+        ttl_ms: None,
+        w: None,
+        durability: None,
+        return_value: false,
+        timeout_ms: 1,
+        sloppy: None,
+        pw: None,
+        scope: Scope::Local,
+        finished: None,
+    }
+}
+
+/// A write that was sent to A, and then to B because A was silent.
+struct Hedged {
+    call: Call<&'static str>,
+    budget: Budget,
+    now: Duration,
+}
+
+impl Hedged {
+    fn new(mutation: Mutation) -> Self {
+        let (mut ranking, mut budget) = (Ranking::default(), Budget::new(Duration::ZERO));
+        let settings = CallSettings {
+            access: Access::Write,
+            timeout: Duration::from_secs(30),
+            max_retries: 10,
+            may_hedge: true,
+            is_large: false,
+        };
+        let request = Request::Write(write(mutation));
+        let mut call = Call::new(Duration::ZERO, &request, settings, &mut budget);
+        let first = call.begin_round(Duration::ZERO, &NODES, &mut ranking);
+        assert!(first.is_some_and(|first| first.node == A && !first.timing.may_be_applied));
+        let early = call.handle_timeout(EARLIEST_WRITE_HEDGE, &NODES, &mut ranking, &mut budget);
+        assert!(early.is_none());
+        let now = call.poll_timeout().unwrap();
+        let hedge = call.handle_timeout(now, &NODES, &mut ranking, &mut budget);
+        assert!(hedge.is_some_and(|hedge| hedge.node == B && hedge.timing.may_be_applied));
+        assert_eq!(call.poll_timeout(), None);
+        Self { call, budget, now }
+    }
+
+    fn answer(&mut self, node: NodeId, response: &'static str) -> Option<&'static str> {
+        match self.call.handle_answer(self.now, node, response, 2) {
+            Answered::Done(response) => Some(response),
+            Answered::Confirm(attempt) => {
+                assert!(attempt.node == A && attempt.timing.may_be_applied);
+                None
+            }
+        }
+    }
+
+    fn fail(&mut self, node: NodeId, cause: Cause, outcome: Outcome) -> Option<Decision> {
+        let mut report = AttemptReport::new(node, cause, outcome);
+        (self.call).handle_failure(self.now, &mut report, 2, &mut self.budget, 0.5)
+    }
+}
+
+#[test]
+fn either_answer_ends_a_write_that_always_leaves_a_record() {
+    for node in NODES {
+        let mut hedged = Hedged::new(Mutation::Increment(1));
+        assert_eq!(hedged.answer(node, "done"), Some("done"));
+        assert!(!hedged.call.others_not_applied());
+    }
+}
+
+#[test]
+fn the_first_answer_to_a_hedged_delete_counts_only_after_a_retry() {
+    let mut hedged = Hedged::new(Mutation::Delete);
+    assert_eq!(hedged.answer(A, "first"), None);
+    assert_eq!(hedged.answer(A, "confirmation"), Some("first"));
+    assert_eq!(Hedged::new(Mutation::Delete).answer(B, "b"), Some("b"));
+}
+
+#[test]
+fn a_hedge_that_has_failed_may_still_be_applied() {
+    let mut hedged = Hedged::new(Mutation::Delete);
+    assert_eq!(
+        hedged.fail(B, Cause::ConnectionLost, Outcome::MaybeApplied),
+        None
+    );
+    assert_eq!(hedged.answer(A, "first"), None);
+
+    let mut hedged = Hedged::new(Mutation::Delete);
+    assert_eq!(
+        hedged.fail(B, Cause::Unreachable, Outcome::NotApplied),
+        None
+    );
+    assert_eq!(hedged.answer(A, "first"), Some("first"));
+}
+
+#[test]
+fn a_refused_confirmation_leaves_the_outcome_unknown() {
+    let mut hedged = Hedged::new(Mutation::Delete);
+    assert_eq!(hedged.answer(A, "first"), None);
+    let refusal = Cause::Failed(FailureKind::Denied);
+    let decision = hedged.fail(A, refusal, Outcome::NotApplied);
+    assert!(matches!(decision, Some(Decision::Stop(_))));
+    assert_eq!(hedged.call.outcome(), Outcome::MaybeApplied);
+}
+
+#[test]
+fn a_refusal_of_one_attempt_waits_for_the_other() {
+    let mut hedged = Hedged::new(Mutation::Increment(1));
+    let refusal = Cause::Failed(FailureKind::NotCurrent);
+    assert_eq!(hedged.fail(B, refusal, Outcome::NotApplied), None);
+    assert!(
+        hedged
+            .fail(A, Cause::NoAnswer, Outcome::MaybeApplied)
+            .is_some()
+    );
+    assert_eq!(hedged.call.outcome(), Outcome::MaybeApplied);
+}
