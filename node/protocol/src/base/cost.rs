@@ -12,6 +12,9 @@ pub struct Cost {
 }
 
 impl Cost {
+    /// The most [work](Self::work) that counts as cheap.
+    pub const MAX_CHEAP_WORK: usize = 16;
+
     /// The cost of a page of a backup, a transfer or a scrub.
     pub const PAGE: Self = Self::of_rows(256);
 
@@ -68,11 +71,10 @@ impl Cost {
     /// Returns whether the request may overtake expensive requests.
     #[must_use]
     pub fn is_cheap(self) -> bool {
-        self.work() <= MAX_CHEAP_WORK
+        self.work() <= Self::MAX_CHEAP_WORK
     }
 }
 
 /// Storing this many bytes takes about as long as storing a small row.
 const BYTES_PER_ROW: usize = 4 << 10;
 const MEMORY_PER_ROW: usize = 512;
-const MAX_CHEAP_WORK: usize = 16;

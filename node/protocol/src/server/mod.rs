@@ -26,12 +26,14 @@
 //! | `read_memory` | when a read may begin |
 //! | `peers` | whose requests are served, and who may be called |
 //! | `vnode_managers` | what goes to the vnode managers, and where their outputs go |
+//! | `commit_queue` | in which order the committer takes the inputs of the vnode managers |
 //! | `verdicts` | whether this node lags, and sends clients elsewhere |
 //! | `control_plane` | what follows from the effects of `Control` |
 //! | `report`, `readiness`, `statistics` | what a node says of itself |
 
 mod accounts;
 mod clients;
+mod commit_queue;
 mod compaction_lag;
 mod control_plane;
 mod effect;
@@ -71,6 +73,7 @@ use ring::Ring;
 
 pub use accounts::{Judgement, SharedAccounts};
 pub use clients::{Client, ClientRequest, Handled, RequestKind, RowCache, Task};
+pub use commit_queue::CommitQueue;
 pub use control_plane::{FinishedJob, Job, SizeJob};
 pub use effect::{Calls, Effect, Notice, Queued};
 pub use messages::{Caller, NodeReply, NodeRequest};

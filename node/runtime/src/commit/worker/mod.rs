@@ -2,7 +2,6 @@
 
 mod backlog;
 mod disk;
-mod queue;
 mod statistics;
 mod syncer;
 
@@ -14,10 +13,10 @@ use std::time::Duration;
 use super::{CommitterParts, Queued, Shared, past_keys};
 use backlog::Watch;
 use disk::{BatchError, Disk};
+use protocol::server::CommitQueue;
 use protocol::storage::Table;
 use protocol::time::Time;
 use protocol::vnode_manager::{Commit, Input, Output, Past};
-use queue::Queue;
 use store::{Engine, StoreError};
 use wire::Durability;
 
@@ -30,7 +29,7 @@ pub(super) struct Worker {
     inputs: Receiver<Vec<Queued>>,
     shared: Arc<Shared>,
     syncer: Syncer,
-    queue: Queue,
+    queue: CommitQueue,
     /// Which opening of the store the vnodes have started from.
     opening: u64,
     watch: Watch,
@@ -65,7 +64,7 @@ impl Worker {
             inputs,
             shared,
             syncer,
-            queue: Queue::default(),
+            queue: CommitQueue::default(),
             opening: 0,
             watch: Watch::default(),
             catching_up: true,

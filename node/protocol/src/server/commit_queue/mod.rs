@@ -15,22 +15,30 @@
 //! Two orders always hold: that of the clients' writes to one partition key, and that of a setting,
 //! such as a new layout, and all other inputs.
 
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other inputs need no special place in the queue"
+)]
+
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::commit::Queued;
-use protocol::cost::Cost;
-use protocol::messages::{PeerReply, PeerRequest};
-use protocol::time::Time;
-use protocol::vnode_manager::Input;
+use crate::base::cost::Cost;
+use crate::base::messages::{PeerReply, PeerRequest};
+use crate::node::batch::Input;
+use crate::server::Queued;
+use common::time::Time;
 use ring::Token;
 use wire::Durability;
 
-#[derive(Debug, Default)]
-pub(super) struct Queue {
+/// The inputs that wait for the committer.
+#[derive(Debug)]
+pub struct CommitQueue {
+    /// The most [work](Cost::work) of an input in the cheap lane.
+    max_cheap_work: usize,
     /// Indexed by [`Lane`].
     lanes: [VecDeque<Entry>; 3],
     /// The tokens of the writes in the expensive lane, each with the number of its entry.
@@ -59,19 +67,44 @@ struct Entry {
     input: Input,
 }
 
-impl Queue {
-    pub(super) fn is_empty(&self) -> bool {
+impl Default for CommitQueue {
+    fn default() -> Self {
+        Self::new(Cost::MAX_CHEAP_WORK)
+    }
+}
+
+impl CommitQueue {
+    /// Creates a queue in which inputs with more than this much [work](Cost::work) are expensive.
+    #[must_use]
+    pub fn new(max_cheap_work: usize) -> Self {
+        Self {
+            max_cheap_work,
+            lanes: Default::default(),
+            expensive_tokens: BTreeSet::new(),
+            last_number: 0,
+            turn: 0,
+            last_cheap_write: None,
+            huge_since: None,
+            rests_until: Time::default(),
+        }
+    }
+
+    /// Returns whether no input waits.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.lanes.iter().all(VecDeque::is_empty)
     }
 
     /// Returns whether only cheap writes wait, none of which needs a sync.
-    pub(super) fn is_quick(&self) -> bool {
+    #[must_use]
+    pub fn is_quick(&self) -> bool {
         let mut entries = self.lanes.iter().flatten();
         entries.all(|entry| entry.cost.is_cheap() && is_quick(&entry.input))
     }
 
     /// Returns when [`Self::take`] will have inputs.
-    pub(super) fn poll_timeout(&self, now: Time) -> Option<Time> {
+    #[must_use]
+    pub fn poll_timeout(&self, now: Time) -> Option<Time> {
         match TURNS.into_iter().any(|lane| self.is_ready(now, lane)) {
             true => Some(now),
             false => (!self.is_empty()).then_some(self.rests_until),
@@ -79,7 +112,7 @@ impl Queue {
     }
 
     /// Ends a commit, and lets the expensive lane rest if that is due.
-    pub(super) fn handle_committed(&mut self, now: Time) {
+    pub fn handle_committed(&mut self, now: Time) {
         if let Some(took) = self.huge_since.take().map(|since| now.since(since))
             && took >= LONG_COMMIT
             && self
@@ -91,7 +124,7 @@ impl Queue {
     }
 
     /// Takes the inputs of the next commit. Also returns their [memory](Cost::memory).
-    pub(super) fn take(&mut self, now: Time) -> (Vec<Input>, usize) {
+    pub fn take(&mut self, now: Time) -> (Vec<Input>, usize) {
         let turns = (1..=TURNS.len()).map(|step| (self.turn + step) % TURNS.len());
         let Some(turn) = turns
             .into_iter()
@@ -169,7 +202,9 @@ impl Queue {
                 request: PeerRequest::Strong(..) | PeerRequest::Compare(_),
                 ..
             } => Lane::Cheap,
-            _ if cost.is_cheap() && !self.follows_expensive_write(input) => Lane::Cheap,
+            _ if cost.work() <= self.max_cheap_work && !self.follows_expensive_write(input) => {
+                Lane::Cheap
+            }
             Input::Request { request, .. } if request.as_replicate().is_some() => Lane::Copies,
             _ => Lane::Expensive,
         }
@@ -198,7 +233,7 @@ impl Queue {
     }
 }
 
-impl Extend<Queued> for Queue {
+impl Extend<Queued> for CommitQueue {
     fn extend<T: IntoIterator<Item = Queued>>(&mut self, inputs: T) {
         inputs.into_iter().for_each(|queued| self.push(queued));
     }

@@ -3,12 +3,12 @@
 use std::iter;
 use std::time::Duration;
 
-use super::{CHEAP_WORK, Input, Queue, Queued};
+use super::{CHEAP_WORK, CommitQueue, Input, Queued};
+use crate::cluster::Gate;
+use crate::keys::KeyPrefix;
+use crate::vnode::{Action, Command};
+use common::time::Time;
 use crdt::{Context, OpId};
-use protocol::cluster::Gate;
-use protocol::keys::KeyPrefix;
-use protocol::time::Time;
-use protocol::vnode::{Action, Command};
 use ring::{BucketId, PartitionId, ReplicaCount, Token, VnodeId};
 use wire::Durability;
 
@@ -36,7 +36,7 @@ fn write(ticket: u64, token: u64, keys: usize) -> Queued {
     })
 }
 
-fn commit(queue: &mut Queue) -> Vec<u64> {
+fn commit(queue: &mut CommitQueue) -> Vec<u64> {
     let ticket = |input| match input {
         Input::Write { ticket, .. } => ticket,
         _ => SETTING,
@@ -50,7 +50,7 @@ fn commit(queue: &mut Queue) -> Vec<u64> {
 }
 
 fn order(inputs: impl IntoIterator<Item = Queued>) -> Vec<u64> {
-    let mut queue = Queue::default();
+    let mut queue = CommitQueue::default();
     queue.extend(inputs);
     let commits = iter::from_fn(|| (!queue.is_empty()).then(|| commit(&mut queue)));
     let order = commits.flatten().collect();
@@ -61,7 +61,7 @@ fn order(inputs: impl IntoIterator<Item = Queued>) -> Vec<u64> {
 #[test]
 fn a_small_write_waits_for_one_batch_however_many_are_queued() {
     for batches in [16, 160] {
-        let mut queue = Queue::default();
+        let mut queue = CommitQueue::default();
         queue.extend((0..batches).map(|ticket| write(ticket, 0, 200)));
         for ticket in 0..batches {
             assert_eq!(commit(&mut queue), [ticket]);
@@ -73,7 +73,7 @@ fn a_small_write_waits_for_one_batch_however_many_are_queued() {
 
 #[test]
 fn a_flood_of_small_writes_leaves_batches_a_commit_in_each_round() {
-    let mut queue = Queue::default();
+    let mut queue = CommitQueue::default();
     queue.extend((0..3).map(|ticket| write(ticket, 0, 200)));
     queue.extend((0..5_000).map(|_| write(999, 1, 1)));
     for ticket in 0..3 {
@@ -109,7 +109,7 @@ fn a_setting_keeps_its_place_among_all_inputs() {
 fn huge_batches_rest_only_beside_cheap_writes() {
     let at = |ms| Time::at(Duration::from_millis(ms));
     for (cheap_writes, next_ms) in [(0, 20), (1, 60)] {
-        let mut queue = Queue::default();
+        let mut queue = CommitQueue::default();
         queue.extend((0..cheap_writes).map(|_| write(9, 1, 1)));
         commit(&mut queue);
         queue.extend([write(0, 0, 1_000), write(1, 0, 1_000)]);
