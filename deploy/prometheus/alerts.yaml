@@ -156,6 +156,13 @@ groups:
         annotations:
           summary: "An owner will soon have to copy whole vnodes from {{ $labels.instance }}."
           runbook_url: docs/disk-problems.md#the-disk-is-full
+      - alert: StarlingIdSpaceFilling
+        expr: starling_id_space_used_percent >= 25
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node is away, and retried writes at {{ $labels.instance }} may soon count twice."
+          runbook_url: docs/troubleshoot.md#the-space-for-operation-ids-fills-up
       - alert: StarlingHintsKept
         expr: starling_hints > 0
         for: 1h

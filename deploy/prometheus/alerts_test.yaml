@@ -211,6 +211,18 @@ tests:
               runbook_url: docs/disk-problems.md#the-disk-is-full
   - interval: 1m
     input_series:
+      - {series: 'starling_id_space_used_percent{instance="a"}', values: 0 30x80}
+    alert_rule_test:
+      - {alertname: StarlingIdSpaceFilling, eval_time: 0m}
+      - alertname: StarlingIdSpaceFilling
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: A node is away, and retried writes at a may soon count twice.
+              runbook_url: docs/troubleshoot.md#the-space-for-operation-ids-fills-up
+  - interval: 1m
+    input_series:
       - {series: 'starling_hints{instance="a"}', values: 0 5x80}
     alert_rule_test:
       - {alertname: StarlingHintsKept, eval_time: 0m}

@@ -80,6 +80,8 @@ pub enum Problem {
         /// The vnodes whose logs were cut.
         cut_vnodes: u64,
     },
+    /// A node is away, and this percentage of the space for operation ids is used.
+    IdSpaceFills(u64),
     /// The certificate files cannot be loaded, for this reason.
     RenewalRefused(String),
     /// A certificate expires soon that the node or one of its clients depends on.
@@ -121,6 +123,7 @@ impl Problem {
             Self::SweepWaits(_) => codes::SWEEP_WAITS,
             Self::RecoversVotes(_) | Self::LacksVoters(_) => codes::RECOVERS_VOTES,
             Self::LongEventLog { .. } => codes::LONG_EVENT_LOG,
+            Self::IdSpaceFills(_) => codes::ID_SPACE_FILLS,
             Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
         }
     }
@@ -199,6 +202,10 @@ impl Problem {
                 percent,
                 cut_vnodes,
             } => long_event_log(owner, *percent, *cut_vnodes),
+            Self::IdSpaceFills(percent) => format!(
+                "the space for operation ids is {percent} % full, because a node is away; writes \
+                 still succeed, but once it is full, a new write that is retried can count twice"
+            ),
             Self::RecoversVotes(vnodes) => format!(
                 "{vnodes} vnodes do not vote on strong keys until they have their data and have \
                  heard all other owners; other buckets are not affected"
@@ -280,6 +287,10 @@ impl Problem {
                 "if that node is down, bring it back or remove it with `starling ring remove`; \
                  otherwise wait"
             }
+            Self::IdSpaceFills(_) => {
+                "bring the missing node back or remove it with `starling ring remove`; if clients \
+                 reach it and its peers do not, stop it"
+            }
             Self::RecoversVotes(_) => "if an owner is down, start or remove it; otherwise wait",
             Self::LacksVoters(_) => {
                 "put the lost disks back, or see `starling ring accept-loss --help`"
@@ -318,6 +329,7 @@ impl Problem {
             | Self::RecoversVotes(_)
             | Self::LacksVoters(_)
             | Self::LongEventLog { .. }
+            | Self::IdSpaceFills(_)
             | Self::RenewalRefused(_)
             | Self::CertificateEnds { .. } => false,
         }

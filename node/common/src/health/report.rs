@@ -35,6 +35,8 @@ pub mod codes {
     pub const CERTIFICATE_ENDS: &str = "certificate_ends";
     /// The event log grows because another owner lags. That does this node no harm.
     pub const LONG_EVENT_LOG: &str = "long_event_log";
+    /// The space for operation ids fills up because a node is away.
+    pub const ID_SPACE_FILLS: &str = "id_space_fills";
     /// Expired keys stay because another owner lags.
     pub const SWEEP_WAITS: &str = "sweep_waits";
     /// Vnodes were refilled from too few intact owners. They serve requests again.
@@ -170,6 +172,7 @@ pub fn is_urgent(reason: &Reason) -> bool {
     ![
         codes::CERTIFICATE_ENDS,
         codes::LONG_EVENT_LOG,
+        codes::ID_SPACE_FILLS,
         codes::SWEEP_WAITS,
         codes::POSSIBLE_LOSS,
     ]

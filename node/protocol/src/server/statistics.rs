@@ -75,6 +75,8 @@ pub struct Statistics {
     pub events: u64,
     /// How much of its cap the event log takes.
     pub log: LogUsage,
+    /// How much of its space for operation ids the fullest vnode has used while a node is away.
+    pub id_space_percent: u64,
     /// The bytes of the store's files.
     pub disk_bytes: u64,
     /// How often the store has slowed its writers down, or stopped them.
@@ -223,6 +225,7 @@ impl Statistics {
             region_lags: manager.region_lags(now),
             events: manager.awake().map(Vnode::logged_events).sum(),
             log: manager.log_usage(),
+            id_space_percent: manager.id_space_percent(),
             stamps_ahead: manager.stamps_ahead(),
             clock_ahead_ms: manager.wall_ahead_ms(),
             clock_dispute: manager.clock_dispute(),
@@ -278,6 +281,7 @@ impl Statistics {
         self.log.bytes += other.log.bytes;
         self.log.limit += other.log.limit;
         self.log.cut_vnodes += other.log.cut_vnodes;
+        self.id_space_percent = self.id_space_percent.max(other.id_space_percent);
         self.clocks = ClockSize {
             actors: self.clocks.actors + other.clocks.actors,
             beyond_bases: self.clocks.beyond_bases + other.clocks.beyond_bases,

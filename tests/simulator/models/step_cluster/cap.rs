@@ -263,6 +263,28 @@ fn later_writes_do_not_displace_the_record_of_a_first_attempt() {
 }
 
 #[test]
+fn the_space_for_operation_ids_is_reported_as_it_fills() {
+    let mut cluster = capped(3);
+    let [a, b, c] = cluster.nodes();
+    fill(&mut cluster, &[a], 2);
+    assert_eq!(cluster.manager(a).id_space_percent(), 0);
+    cluster.cut(c);
+    cluster.advance(10);
+    let mut reported = Vec::new();
+    for key in 0..400 {
+        cluster.put(a, &key.to_string()).unwrap();
+        reported.push(cluster.manager(a).id_space_percent());
+    }
+    assert!(
+        reported.is_sorted() && reported.ends_with(&[100]),
+        "{reported:?}"
+    );
+    assert!(reported.iter().any(|percent| (25..30).contains(percent)));
+    heal(&mut cluster, &[a, b, c]);
+    assert_eq!(cluster.manager(a).id_space_percent(), 0);
+}
+
+#[test]
 fn finished_writes_leave_the_spare_records_to_later_retries() {
     let mut cluster = capped(3);
     let [a, b, c] = cluster.nodes();

@@ -14,6 +14,7 @@
 //! "not an owner". The scrub pass finds out whether the error is permanent.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::field_indexes::FieldIndexes;
 use super::indexes::Indexes;
@@ -99,6 +100,11 @@ impl Vnodes {
             read_error: None,
             started: Vec::new(),
         }
+    }
+
+    /// Returns a random duration up to `longest`.
+    pub(crate) fn random_part_of(&mut self, longest: Duration) -> Duration {
+        longest.mul_f64(self.random.f64())
     }
 
     /// Returns true if there is enough free disk space for writes that grow the store.

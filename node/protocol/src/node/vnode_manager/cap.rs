@@ -48,8 +48,7 @@ impl VnodeManager {
     pub(super) fn keep_records_for_absent_nodes(&mut self, now: Time) {
         mutant!(RecordsExpireDuringAbsence => return);
         let usage = self.log_usage();
-        let is_silent = |(peer, _)| self.peers.is_silent(peer);
-        if usage.cut_vnodes > 0 || self.peers.iter().any(is_silent) {
+        if self.may_lack_attempts() {
             // A node that returns needs time to deliver its attempts.
             let window_ms = self.config.limits.retry_window.milliseconds();
             self.keeps_records_until = now.after(Duration::from_millis(window_ms));
@@ -60,6 +59,26 @@ impl VnodeManager {
             true => (usage.limit / 2 / RECORD_BYTES / vnodes()).max(limits.least_spare_records),
             false => 0,
         };
+    }
+
+    /// Returns true if another node may hold attempts that this node has not seen.
+    fn may_lack_attempts(&self) -> bool {
+        let is_silent = |(peer, _)| self.peers.is_silent(peer);
+        self.peers.iter().any(is_silent) || self.vnodes.awake().any(Vnode::was_cut)
+    }
+
+    /// Returns how much of its space for operation ids the fullest vnode has used, while a node is
+    /// away. Records that have not expired yet count too, because they are first in line for it.
+    #[must_use]
+    pub fn id_space_percent(&self) -> u64 {
+        let spare = self.vnodes.conditions.spare_records;
+        let space = spare.min(self.config.limits.records / 2);
+        let used = self.vnodes.values().map(Vnode::stored_records).max();
+        let used = used.filter(|_| self.may_lack_attempts()).unwrap_or(0);
+        used.saturating_mul(100)
+            .checked_div(space)
+            .unwrap_or(0)
+            .min(100)
     }
 
     /// Cuts the largest journals until they fit beside the event logs.

@@ -84,6 +84,10 @@ impl Health {
             .extend(statistics.connections_at_limit.map(Problem::TooManyClients));
         let long_log = long_event_log(statistics, &self.names);
         readiness.problems.extend(long_log);
+        let percent = statistics.id_space_percent;
+        readiness
+            .problems
+            .extend((percent >= ID_SPACE_WARNING).then_some(Problem::IdSpaceFills(percent)));
         let losses = statistics.possible_losses;
         readiness
             .problems
@@ -173,6 +177,7 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
         | Problem::SweepWaits(_)
         | Problem::LacksVoters(_)
         | Problem::LongEventLog { .. }
+        | Problem::IdSpaceFills(_)
         | Problem::RenewalRefused(_)
         | Problem::CertificateEnds { .. } => true,
         Problem::FullWhileCatchingUp { takes_deletes } => *takes_deletes,
@@ -241,6 +246,8 @@ fn long_event_log(statistics: &Statistics, names: &BTreeMap<NodeId, String>) -> 
 
 /// One vnode in this many may be catching up or damaged while the node stays ready.
 const TOLERATED: u64 = 10;
+/// At a steady rate of writes, an operator then has three times as long again to act.
+const ID_SPACE_WARNING: u64 = 25;
 
 #[cfg(test)]
 mod tests;

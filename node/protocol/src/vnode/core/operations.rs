@@ -28,6 +28,10 @@ impl Vnode {
         self.state.records.count() + self.deferred_records() as u64
     }
 
+    pub(crate) fn stored_records(&self) -> u64 {
+        self.state.records.count()
+    }
+
     /// Returns the number of records that only the event log holds.
     #[must_use]
     pub fn deferred_records(&self) -> usize {

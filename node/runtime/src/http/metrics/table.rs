@@ -187,6 +187,9 @@ table! {
         event_log_limit_bytes: Gauge => statistics.log.limit;
         /// Vnodes that another owner has to copy whole, because the event log reached its limit.
         event_log_cut_vnodes: Gauge => statistics.log.cut_vnodes;
+        /// While a node is away: how much of its space for operation ids the fullest vnode has
+        /// used. At 100, a retried write can count twice.
+        id_space_used_percent: Gauge => statistics.id_space_percent;
     }
 
     "Memory" {
