@@ -329,6 +329,9 @@ impl Owner<'_, '_> {
             return;
         };
         let was_forward = job.open_forwards.remove(&call);
+        if let Some(PeerReply::Strong(StrongReply::Decided(Ok(_)))) = reply {
+            self.state.lost_claims = 0;
+        }
         match (&mut job.step, reply) {
             (Step::Voting(round, _), Some(PeerReply::Refused(Refusal::Dropped)))
                 if round.calls.awaits(call) =>

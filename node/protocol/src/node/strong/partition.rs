@@ -41,8 +41,8 @@ pub(super) struct Partition {
     pub(super) relays_until: Time,
     /// The earliest start of a takeover after losing to a competing claim.
     pub(super) claims_again_at: Time,
-    /// When a claim of this node has last lost.
-    pub(super) outvoted_at: Option<Time>,
+    /// The claims that this node has lost since it last won, or a proposer answered it.
+    pub(super) lost_claims: u32,
     /// When a round of this node has last reached a quorum.
     pub(super) decided_at: Time,
     /// When the first owner may take the term back from another proposer.
@@ -102,7 +102,7 @@ impl Partition {
             heard: None,
             suspect: None,
             claims_again_at: Time::default(),
-            outvoted_at: None,
+            lost_claims: 0,
             decided_at: Time::default(),
             relays_until: Time::default(),
             returns_at: now.after(RETURN_AFTER),

@@ -266,6 +266,7 @@ impl Owner<'_, '_> {
             return Ok(Role::Claiming(candidacy));
         }
         *self.takeovers += 1;
+        self.state.lost_claims = 0;
         self.hurry_leases();
         self.state.returns_at = self.now().after(RETURN_AFTER);
         self.state.relays_until = self.state.returns_at;
@@ -301,8 +302,8 @@ impl Owner<'_, '_> {
             Role::Claiming(mut candidacy) if candidacy.round.calls.awaits(call) => {
                 let is_outvoted =
                     matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
-                if let Some(PeerReply::Strong(StrongReply::Outvoted(winner))) = reply {
-                    self.back_off(winner);
+                if is_outvoted {
+                    self.back_off();
                 }
                 self.count(&mut candidacy.round, call, reply);
                 if !is_outvoted {
@@ -316,21 +317,14 @@ impl Owner<'_, '_> {
         }
     }
 
-    /// Delays the next claim after a lost one. Each owner has another delay, or owners that claim
-    /// in lockstep would keep outvoting each other.
-    fn back_off(&mut self, winner: Option<NodeId>) {
+    /// Delays the next claim after a lost one. Owners that claim in lockstep would keep outvoting
+    /// each other, so the delay is random, and grows until it exceeds their round trips.
+    fn back_off(&mut self) {
         mutant!(ClaimsInStep => return);
-        let now = self.now();
-        let view = &self.state.view;
-        let previous_loss = self.state.outvoted_at.replace(now);
-        let longest = match (previous_loss, winner) {
-            // With many owners, short delays differ by less than a round trip, and the supposed
-            // winner has often lost too.
-            (Some(at), _) if now.since(at) < 4 * view.patience => 2 * view.patience,
-            (_, None) => view.patience / 2,
-            (_, Some(_)) => return,
-        };
-        self.state.claims_again_at = now.after(view.share_of(longest));
+        let first = self.state.view.patience / 2;
+        let longest = first * (1 << self.state.lost_claims.min(MOST_DOUBLINGS));
+        self.state.lost_claims = self.state.lost_claims.saturating_add(1);
+        self.state.claims_again_at = self.now().after(self.vnodes.random_part_of(longest));
     }
 
     /// Returns the survey reply if `from` would vote for this node's claim. If `from` is busy with
@@ -365,3 +359,5 @@ impl Owner<'_, '_> {
 
 /// How long a survey or a claim may take before the takeover begins again.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(2);
+/// The longest delay after a lost claim is then four times the patience for a proposer.
+const MOST_DOUBLINGS: u32 = 3;
