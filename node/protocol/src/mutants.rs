@@ -353,6 +353,24 @@ pub enum Mutant {
     ClaimsInStep,
     /// An owner drops the answer of a proposer that it no longer waits for.
     LateAnswerDropped,
+    /// A pulled row does not name the events that the search of the log has not reached.
+    UnsearchedEventsIgnored,
+    /// A row that is pulled without an event keeps its context for ever.
+    PulledContextStays,
+    /// A request gives up if one pull cannot bring all events that it needs.
+    LargePullGivenUp,
+    /// A clear that covers no event is stored.
+    EmptyClearStored,
+    /// The sweep overlooks a cancelled increment whose lifetime has no row.
+    CancelledShareStays,
+    /// An end that only an abandoned attempt has written survives later changes.
+    AbandonedEndStays,
+    /// A removal succeeds although its context covers only one application of an old write.
+    OldContextSparesDuplicate,
+    /// A share whose lifetime has no row counts as expired when duplicates are cancelled.
+    MissingRowTakenForExpired,
+    /// The coordinator of a reset leaves it to the other owners to cancel a duplicate increment.
+    ResetLeavesDuplicateToOthers,
 }
 
 impl Mutant {

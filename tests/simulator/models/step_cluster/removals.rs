@@ -230,10 +230,13 @@ fn a_removal_is_not_acknowledged_for_an_earlier_one_that_only_its_coordinator_ha
 #[test]
 fn an_owner_far_behind_leaves_a_delete_to_one_that_needs_one_event() {
     let (mut cluster, [first, second, lagging]) = three();
-    let elements = (0..5_000).map(|number: u32| Bytes::from(number.to_string()));
-    let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
-    write_without(&mut cluster, first, lagging, command(1, add));
-    let delete = command(2, Action::Clear(Some(Leaf::Element)));
+    // A request pulls no more events than one write can have.
+    for (sequence, numbers) in [(1, 0..6_000), (2, 6_000..12_000)] {
+        let elements = numbers.map(|number: u32| Bytes::from(number.to_string()));
+        let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
+        write_without(&mut cluster, first, lagging, command(sequence, add));
+    }
+    let delete = command(3, Action::Clear(Some(Leaf::Element)));
     cluster.cut(first);
     // What it lacks may be another attempt of this delete, and a later write.
     let refused = cluster.coordinate(lagging, delete.clone(), 2, 0, false);

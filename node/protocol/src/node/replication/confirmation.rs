@@ -18,6 +18,7 @@ use crate::base::disk_space::Room;
 use crate::base::event::Event;
 use crate::base::messages::{Again, Need, PeerReply, PeerRequest, Pull, Pulled, Refusal};
 use crate::base::storage::SourceError;
+use crate::mutants::mutant;
 use crate::node::batch::{Batch, Held, Output};
 use crate::node::replication::Replication;
 use crate::node::replication::peers::Purpose;
@@ -184,9 +185,12 @@ impl Replication<'_> {
         if !has_room {
             return Some(PeerReply::Refused(Refusal::DiskFull));
         }
-        let page = u64::try_from(self.config.limits.events_per_pull).unwrap_or(u64::MAX);
-        if want.len() > page && waiting.need.is_none() {
-            // The events do not fit into one pull, and anti-entropy is fetching them anyway.
+        let most = u64::try_from(self.config.limits.rows_per_operation).unwrap_or(u64::MAX);
+        mutant!(LargePullGivenUp => if want.len() > self.config.limits.events_per_pull as u64 {
+            return Some(PeerReply::Refused(Refusal::Behind));
+        });
+        if want.len() > most && waiting.need.is_none() {
+            // That is a backlog, not one write, and anti-entropy is fetching it anyway.
             return Some(PeerReply::Refused(Refusal::Behind));
         }
         let pull = Pull {
@@ -218,12 +222,7 @@ impl Replication<'_> {
                 waiting.answer(PeerReply::Refused(refusal), batch);
                 return Ok(());
             }
-            // Anti-entropy pulls nothing onto a full disk, so the request searches the whole
-            // backlog.
-            if pulled.more
-                && waiting.need.is_some()
-                && self.count_missing(&waiting) < missing_before
-            {
+            if pulled.more && self.count_missing(&waiting) < missing_before {
                 if let Some(reply) = self.confirm(waiting.clone(), batch) {
                     waiting.answer(reply, batch);
                 }

@@ -170,13 +170,6 @@ impl Absorber<'_> {
             self.state.put_row(key, row, stage);
         }
         for event in &new {
-            if let Some(before) = before.get(&event.row) {
-                self.state
-                    .rows
-                    .lifetimes
-                    .removals
-                    .handle_event(event, before);
-            }
             let row = rows.get(&event.row);
             let is_unsettled = row.is_some_and(|row| !row.context().is_empty());
             self.state.log_event(
@@ -193,6 +186,14 @@ impl Absorber<'_> {
         let mut by_row: BTreeMap<&RowKey, Vec<&Event>> = BTreeMap::new();
         for event in &new {
             by_row.entry(&event.row).or_default().push(event);
+        }
+        for KeyedRow { key, row } in &bundle.rows {
+            mutant!(PulledContextStays => break);
+            // No log entry will settle this row, and its context may name events of a later pull.
+            if !row.context().is_empty() && rows.contains_key(key) && !by_row.contains_key(key) {
+                let (pass, context) = (self.full_sync.settle_pass(), row.context().dots());
+                pass.defer(self.state.id, context, self.state.clocks(), stage);
+            }
         }
         let sent = bundle.rows.iter();
         let sent = sent.filter(|keyed| self.state.records.may_have_aliases(&keyed.key));

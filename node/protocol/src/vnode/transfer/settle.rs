@@ -72,7 +72,7 @@ impl SettlePass {
 
     /// Returns true if a pass is pending, or an awaited gap has been filled.
     pub(crate) fn is_due(&self, clock: &Clock) -> bool {
-        self.next.is_some() || self.gaps.iter().any(|gap| clock.contains(gap))
+        self.next.is_some() || !self.gaps.intersection(clock.dots()).is_empty()
     }
 
     /// Settles the next `rows` rows of a range, if due. Returns the number of rows read.

@@ -10,6 +10,9 @@
 //! - for a duplicate in a bounded counter, the record and the rows that revert the duplicate,
 //! - for a row in a cleared range, the row of the clear.
 //!
+//! If the receiver lacks more events than a search of the log may read, each row names them in its
+//! context instead.
+//!
 //! The record goes along in a full sync too, although all records follow the rows there. While a
 //! page is under way, the receiver may get a retry of the operation, and its removal.
 //!
@@ -55,6 +58,8 @@ pub(super) struct BundleBuilder<'a> {
     /// The row of each event found for `wanted` and `others`.
     rows_of: BTreeMap<Dot, RowKey>,
     beyond: DotSet,
+    /// The sender's bases for the actors in `beyond`.
+    unsearched: Clock,
     are_rights_indexed: bool,
     /// How many of [`MAX_RIGHTS`] events may still be added.
     rights_left: usize,
@@ -91,9 +96,15 @@ impl<'a> BundleBuilder<'a> {
             },
             ..Bundle::default()
         };
+        let mut unsearched = DotSet::default();
+        for actor in lacked.beyond.actors() {
+            unsearched.insert_range(actor, 1, donor.clock.base(actor));
+        }
+        mutant!(UnsearchedEventsIgnored => unsearched = DotSet::default());
         Self {
             donor,
             stage,
+            unsearched: Clock::of(unsearched),
             have,
             wanted: BTreeMap::new(),
             rows_of: rows_of(&lacked.events),
@@ -200,7 +211,10 @@ impl<'a> BundleBuilder<'a> {
             Some(row) => self.donor.rows.without_cleared(&key, row, self.donor.clock),
             None => self.donor.rows.get(&key, self.donor.clock, self.stage)?,
         };
-        let row = self.donor.full_sync.with_whole_context(&key, row);
+        let mut row = self.donor.full_sync.with_whole_context(&key, row);
+        // The row may reflect events that the search has not reached. Without them in its context,
+        // an overwritten version would return if it came later from an owner that lags too.
+        row.fill(&self.unsearched);
         let mut events = Vec::new();
         let lacked = row.versions().iter();
         for (&dot, version) in lacked.filter(|(dot, _)| !self.have.contains(**dot)) {
