@@ -98,8 +98,7 @@ pub(crate) fn is_in_lifetime(row: &Row) -> bool {
     row.versions().windows().next().is_some()
 }
 
-/// Returns true if a counter share belongs to a lifetime that has ended by `now_ms`, or whose row
-/// is gone.
+/// Returns true if a counter share belongs to a lifetime that has ended by `now_ms`.
 pub(crate) fn is_hidden(
     share: &RowKey,
     now_ms: u64,
@@ -109,7 +108,15 @@ pub(crate) fn is_hidden(
         return Ok(false);
     };
     let end = extremum::end(&stage.row(&share.prefix().lifetime(id))?);
-    Ok(end.is_none_or(|end| end.has_passed(now_ms)))
+    mutant!(MissingRowTakenForExpired => return Ok(end.is_none_or(|end| end.has_passed(now_ms))));
+    if let Some(end) = end {
+        return Ok(end.has_passed(now_ms));
+    }
+    // The sweep removes the shares of an ended lifetime before its row. So a share that is still
+    // here has lost the row of an open lifetime, and readers go by the end that the share notes.
+    let row = stage.row(share)?;
+    let noted = last_end(row.versions().windows().map(|(_, lifetime)| lifetime.end));
+    Ok(row.versions().is_empty() || noted.is_some_and(|end| end.has_passed(now_ms)))
 }
 
 pub(crate) fn last_end(ends: impl Iterator<Item = End>) -> Option<End> {

@@ -193,8 +193,9 @@ impl ClientApi {
         done: Result<WriteDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Write))?;
-        // The key may have expired while the write was waiting.
-        let now_ms = query.now_ms.max(done.at_ms);
+        // While the write was waiting, the key may have expired, or the node may have corrected its
+        // clock. So the time of the request's arrival is of no use.
+        let now_ms = done.at_ms;
         let query = StateQuery { now_ms, ..query };
         let tokens = &self.cluster()?.tokens;
         let sealed = subjects.iter().zip(&done.contexts);

@@ -75,7 +75,6 @@ impl State {
             origin != EventOrigin::Retry || event.dot == Dot::new(self.actor, event.first),
             "only the first event of a locally coordinated write is marked as a retry"
         );
-        self.rows.lifetimes.removals.handle_event(event, &row);
         row.join(delta);
         self.clock.insert(event.dot);
         row.strip(&self.clock);

@@ -1,11 +1,14 @@
 //! Applies a client's write at the coordinator's vnode: assigns dots, stages the rows, and returns
 //! the deltas for the other owners.
 
+use std::collections::BTreeSet;
+
 use crate::base::command::{Action, Command, FieldEdit, QuorumClocks, Rejected, Sending, Written};
 use crate::base::event::{Event, Operation};
 use crate::base::keys::RowKey;
 use crate::base::messages::{Change, KeyedRow, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
+use crate::mutants::mutant;
 use crate::vnode::core::plan::{Body, Plan, Planned, Planner, Seen};
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::{Conditions, Limits, State, Vnode};
@@ -14,7 +17,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::{Leaf, register};
 use crdt::window::Window as Lifetime;
-use crdt::{Context, Dot, Hlc, Row, Version};
+use crdt::{Context, Dot, Hlc, OpId, Row, Version};
 
 impl Vnode {
     /// Bounds the context of a client that keeps putting without a read, where each put adds a dot.
@@ -187,6 +190,14 @@ impl Writer<'_> {
             let is_behind = |heard: &QuorumClocks| !self.state.clock.dots().covers(&heard.by_any);
             if command.needs_recent_state() && command.heard.as_deref().is_some_and(is_behind) {
                 return Ok(Err(Rejected::OwnersDiffer));
+            }
+            // The answer would tell the time to live by a clock that may be wrong.
+            let mut expiries = command.targets.iter().filter_map(|target| target.expiry);
+            if expiries.any(|expiry| expiry.is_reported)
+                && !conditions.certainty.suffices(command.can_hear)
+                && Planner::new(self.state, limits, conditions, stage).needs_time(command)?
+            {
+                return Ok(Err(Rejected::TimeUnknown));
             }
             return self.repeat(command, &earlier.dots, stage).map(Ok);
         }
@@ -398,7 +409,10 @@ impl Writer<'_> {
                 ttl_ms,
                 plan.lifetime,
             );
-            if recording == Recording::Again || self.state.records.may_have_aliases(&event.row) {
+            if recording == Recording::Again
+                || self.state.records.may_have_aliases(&event.row)
+                || self.state.may_count_twice(&event.row)
+            {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 let covered = delta.context().clone();
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?, covered));
@@ -425,17 +439,8 @@ impl Writer<'_> {
             Recording::Deferred => self.state.defer_record(id, &events),
             Recording::Never => {}
         }
-        // This comes last, since removals of aliases take further dots of this vnode.
-        for (key, before, covered) in &changed_rows {
-            let change = RowChange {
-                key,
-                before,
-                events: &[],
-                write: Some((id, covered)),
-                theirs: None,
-            };
-            changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
-        }
+        // This comes last, since removals of aliases and cancellations take further dots.
+        changes.extend(self.follow_up(hlc, id, &changed_rows, stage)?);
         Ok(Written {
             sending: if changes.is_empty() {
                 Sending::Nothing
@@ -450,6 +455,33 @@ impl Writer<'_> {
             end: None,
             at_ms: 0,
         })
+    }
+
+    /// Removes the aliases and cancels the duplicates that a write has outdated. Each row comes
+    /// with its state before the write, and with the versions that the write covered.
+    fn follow_up(
+        &mut self,
+        hlc: Hlc,
+        id: OpId,
+        rows: &[(RowKey, Row, Context)],
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut changes = Vec::new();
+        let mut duplicates = BTreeSet::new();
+        for (key, before, covered) in rows {
+            let change = RowChange {
+                key,
+                before,
+                events: &[],
+                write: Some((id, covered)),
+                theirs: None,
+            };
+            changes.extend(self.state.remove_aliases(hlc, &change, stage)?);
+            duplicates.extend(self.state.duplicates_in(&change, stage)?);
+        }
+        mutant!(ResetLeavesDuplicateToOthers => duplicates.clear());
+        changes.extend(self.state.cancel_duplicates_of(hlc, duplicates, stage)?);
+        Ok(changes)
     }
 }
 
@@ -491,7 +523,7 @@ fn delta(
     body: Body,
     event: &Event,
     timestamp: Hlc,
-    context: Context,
+    mut context: Context,
     ttl_ms: Option<u64>,
     lifetime: Option<Lifetime>,
 ) -> Row {
@@ -500,7 +532,13 @@ fn delta(
     let is_removal = event.row.leaf() == Leaf::Cleared || matches!(body, Body::Reset(_));
     let may_expire = !is_removal && event.row.lifetime().is_none();
     let body = match body {
-        Body::None => return Row::delete(context),
+        Body::None => {
+            // Such an event is expected to leave a version, so a removal covers its own dot (I2).
+            if event.has_version() {
+                context.insert(event.dot);
+            }
+            return Row::delete(context);
+        }
         Body::Bytes(body) | Body::Reset(body) | Body::Rights(body, _) => body,
         Body::Added(mut share, amount) => {
             share.add(event.dot.counter, amount);

@@ -5,6 +5,7 @@
 //! **Removed together.** A removal may have missed an alias that was still in transit. So when a
 //! vnode finds one alias gone from a row and another surviving, the vnode removes the survivor with
 //! an event of its own. This also applies to maxima, minima, sketches and the ends of lifetimes.
+//! An attempt that finds an end as it should be writes none, which counts like a removed alias.
 //!
 //! **No lost writes** takes precedence. An add or an assignment overwrites the versions that its
 //! coordinator has, so the survivor may be the last trace of another client's write:
@@ -132,7 +133,9 @@ impl Records {
                 let others = others.filter(|&alias| alias != dot && seen.contains(alias));
                 let (visible, gone): (Vec<Dot>, Vec<Dot>) =
                     others.partition(|alias| after.versions().contains_key(alias));
-                if gone.is_empty() {
+                let overwritten = covered_by(&record, &[dot]);
+                if gone.is_empty() && !is_optional_end(&record, dot, &overwritten, change.key, seen)
+                {
                     continue;
                 }
                 let alias = Alias {
@@ -143,7 +146,7 @@ impl Records {
                     change,
                     seen,
                 };
-                if !self.has_overwritten_alone(&alias, &covered_by(&record, &[dot]), stage)? {
+                if !self.has_overwritten_alone(&alias, &overwritten, stage)? {
                     outdated.insert(dot);
                 }
             }
@@ -183,6 +186,27 @@ impl Records {
         }
         Ok(false)
     }
+}
+
+/// Returns true if `dot` has changed the end of a lifetime, and another application has left that
+/// end as it was.
+fn is_optional_end(
+    record: &Record,
+    dot: Dot,
+    overwritten: &DotSet,
+    key: &RowKey,
+    seen: &Clock,
+) -> bool {
+    mutant!(AbandonedEndStays => return false);
+    if key.lifetime().is_none() || overwritten.is_empty() {
+        return false;
+    }
+    let ends = record.aliases_of(dot, key);
+    record.applied.spans().any(|(first, last)| {
+        let is_in_span =
+            |end: &Dot| end.actor == first.actor && (first.counter..=last).contains(&end.counter);
+        seen.contains(first) && !ends.is_empty() && !ends.iter().any(is_in_span)
+    })
 }
 
 /// Returns the versions of other operations that the given applications overwrote unseen.
@@ -235,7 +259,9 @@ impl RowChange<'_> {
     fn operations(&self, after: &Row) -> BTreeSet<OpId> {
         let (before, after) = (self.before.versions(), after.versions());
         let both = before.iter().chain(after);
-        let is_unchanged = self.events.is_empty() && before == after;
+        // An end may become needless although its own version is untouched.
+        let is_unchanged =
+            (self.events.is_empty() && before == after) || self.key.lifetime().is_some();
         let changed = both
             .filter(|(dot, _)| is_unchanged || before.contains_key(dot) != after.contains_key(dot));
         let changed = changed.filter_map(|(_, version)| version.op);

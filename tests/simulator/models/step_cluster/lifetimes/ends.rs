@@ -5,9 +5,11 @@ use bytes::Bytes;
 use super::{LATE, Owners, SOON, add};
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
+use protocol::batch::WriteError;
 use protocol::messages::Selection;
-use protocol::vnode::Action;
-use wire::Expiry::{self, After, AtLeast};
+use protocol::mutants::{Mutant, assert_catches};
+use protocol::vnode::{Action, Rejected};
+use wire::Expiry::{self, After, AtLeast, IfNone};
 use wire::Siblings;
 
 #[test]
@@ -92,4 +94,70 @@ fn a_late_attempt_in_a_swept_lifetime_does_not_undo_a_later_end() {
         owners.cluster.advance(20);
         assert!(owners.elements().is_empty(), "{delay}, {seconds_cut}");
     }
+}
+
+#[test]
+fn both_attempts_open_one_lifetime_although_only_one_owner_has_swept_the_old_one() {
+    assert_catches(Mutant::DeletedEndInherited, || {
+        (0..15).all(|delay| {
+            let mut owners = Owners::new();
+            owners.add(0, "deleted", After(LATE));
+            owners.delete(0);
+            owners.cluster.advance_in_steps(delay, 100);
+            owners.cut(2);
+            let mut write = owners.command("k", Some(add("x")), After(LATE));
+            owners.send(2, write.clone());
+            owners.cluster.advance(5);
+            // The owner of the retry has no memory of the sweep.
+            owners.cluster.restart(owners.all[1]);
+            owners.cluster.advance(5);
+            write.age_ms = 10_000;
+            owners.send(1, write);
+            owners.expire(1, After(10 * SOON));
+            assert_eq!(owners.elements_after_healing(), ["x"]);
+            owners.cluster.advance(20);
+            owners.elements().is_empty()
+        })
+    });
+}
+
+#[test]
+fn a_repeated_write_tells_no_time_to_live_by_an_unconfirmed_clock() {
+    let mut owners = Owners::new();
+    let write = owners.command("k", Some(add("x")), After(LATE));
+    owners.send(0, write.clone());
+    owners.cluster.advance(5);
+    let wrong = owners.all[1];
+    owners.cluster.set_clock(wrong, 60_000);
+    owners.cluster.restart(wrong);
+    let refused = owners.cluster.write_at(wrong, write, false);
+    assert_eq!(
+        refused.err(),
+        Some(WriteError::Rejected(Rejected::TimeUnknown))
+    );
+}
+
+#[test]
+fn an_end_that_only_an_abandoned_attempt_wrote_does_not_undo_a_later_one() {
+    let ends_well = |expiry, [abandoned_ms, answered_ms]: [u64; 2]| {
+        let mut owners = Owners::new();
+        owners.add(0, "x", After(LATE / 2));
+        owners.cut(2);
+        owners.expire(0, After(2 * LATE));
+        let mut write = owners.command("k", Some(add("y")), expiry);
+        write.age_ms = abandoned_ms;
+        owners.send(2, write.clone());
+        // This attempt finds the end as it should be.
+        write.age_ms = answered_ms;
+        owners.send(0, write);
+        owners.expire(0, After(10 * SOON));
+        assert_eq!(owners.elements_after_healing(), ["x", "y"]);
+        owners.cluster.advance(20);
+        owners.elements().is_empty()
+    };
+    assert_catches(Mutant::AbandonedEndStays, || {
+        let expiries = [AtLeast(LATE), IfNone(LATE)].into_iter();
+        let mut cases = expiries.flat_map(|expiry| [(expiry, [0, 1]), (expiry, [1, 0])]);
+        cases.all(|(expiry, ages)| ends_well(expiry, ages))
+    });
 }

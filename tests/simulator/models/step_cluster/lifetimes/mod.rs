@@ -1,6 +1,7 @@
 //! Keys that expire as a whole, under cuts, restarts and retries. Each rule of lifetimes has a
 //! history that ends badly without it.
 
+mod counters;
 mod defaults;
 mod ends;
 mod outages;
@@ -372,9 +373,17 @@ fn a_lifetime_that_is_used_again_while_it_waits_for_its_removal_keeps_its_end() 
         let other = owners.command("other", Some(add("x")), After(1_000));
         owners.send(0, other);
         owners.cluster.advance(30);
-        owners.delete(0);
+        // A write that is concurrent with the delete arrives when the lifetime counts as unused.
+        let [first, second, third] = owners.all;
+        owners.cluster.cut(second);
+        let concurrent = owners.command("k", Some(add("y")), Expiry::Default);
+        owners.cluster.write_at(second, concurrent, false).unwrap();
+        let delete = owners.command("k", Some(Action::Clear(None)), Expiry::Default);
+        owners.cluster.write_at(first, delete, false).unwrap();
         owners.cluster.advance(30);
-        owners.add(0, "y", Expiry::Never);
+        owners.cluster.heal();
+        owners.cluster.cut(third);
+        owners.cluster.advance(5);
         owners.expire(0, After(1_000));
         owners.cluster.advance(4);
         owners.heal();

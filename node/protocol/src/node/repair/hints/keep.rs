@@ -140,7 +140,8 @@ impl Hints {
         });
         let written = self.changed(id, written).map_err(WriteError::Refused)?;
         let written = written.ok_or(WriteError::Refused(Refusal::Storage))?;
-        let written = written.map_err(WriteError::Rejected)?;
+        let mut written = written.map_err(WriteError::Rejected)?;
+        written.at_ms = hlc.milliseconds();
         // The coordinator counts this store as a copy, so a retry succeeds only if the original
         // events are logged here.
         let is_kept = match &written.sending {

@@ -13,6 +13,7 @@ mod kinds;
 mod respond;
 mod scans;
 mod sessions;
+mod times;
 
 use std::time::Duration;
 

@@ -22,7 +22,6 @@
 //! if no node has had contact with the owner since, or if the owner confirms after a barrier that
 //! its disk has stayed full.
 
-mod removals;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +39,6 @@ use crdt::Row;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::End;
-use removals::RecentRemovals;
 use ring::NodeId;
 pub(crate) use sweep::LifetimeSweeper;
 
@@ -54,7 +52,6 @@ pub(super) struct LifetimeQueue {
     /// The first lane waits for all owners, the second only for the owners that are not absent.
     lanes: [Lane; 2],
     pub(super) absence: Option<Absence>,
-    pub(super) removals: RecentRemovals,
 }
 
 /// Owners of a vnode that do not answer, or have a full disk.

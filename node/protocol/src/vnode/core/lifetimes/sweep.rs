@@ -63,13 +63,14 @@ impl LifetimeSweeper<'_> {
         stage: &Stage<'_>,
     ) -> Result<usize, SourceError> {
         let mut used = BTreeMap::new();
+        let passed_ms = self.queue().passed_ms;
         for KeyedRow { key, row } in rows {
-            if shows_something(key, row) {
-                let lifetimes = row.versions().windows();
-                used.extend(
-                    lifetimes.map(|(_, Lifetime { id, end })| (key.prefix().lifetime(id), end)),
-                );
-            }
+            // A cancelled increment shows nothing, and so outlives the row of its lifetime.
+            let is_shown = shows_something(key, row);
+            mutant!(CancelledShareStays => if !is_shown { continue });
+            let lifetimes = row.versions().windows().map(|(_, lifetime)| lifetime);
+            let lifetimes = lifetimes.filter(|it| is_shown || it.end.has_passed(passed_ms));
+            used.extend(lifetimes.map(|Lifetime { id, end }| (key.prefix().lifetime(id), end)));
         }
         let mut work = 0;
         for KeyedRow { key, row } in rows.iter().filter(|keyed| keyed.key.lifetime().is_some()) {
@@ -308,7 +309,10 @@ impl LifetimeSweeper<'_> {
             (Step::RemoveUnused, Some(_)) if !self.has_versions(&key, stage)? => {
                 self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
             }
-            (Step::WriteRow(end), None) if self.has_versions(&key, stage)? => {
+            (Step::WriteRow(end), None)
+                if end.has_passed(self.state.rows.lifetimes.passed_ms)
+                    || self.has_versions(&key, stage)? =>
+            {
                 self.write_end(&key, end, swept, stage)?;
             }
             _ => {}

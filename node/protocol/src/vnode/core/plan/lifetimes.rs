@@ -4,8 +4,11 @@
 //! | the key | the write |
 //! |---|---|
 //! | has visible data | joins the open lifetime that ends last |
-//! | was deleted, but its lifetime is still open | joins, and sets the end as for a new key |
-//! | has no open lifetime | opens a new lifetime |
+//! | has none | opens its own lifetime, and removes the rows of the open ones, which are unused |
+//!
+//! So all attempts of a write that creates a key choose the same lifetime, whatever their owners
+//! have seen of the sweep. A write that is concurrent with both the delete and the creation keeps
+//! the end that its writer knew.
 //!
 //! Changing the time to live writes only the rows of the open lifetimes, and so cannot bring back a
 //! deleted version. Only the sweep (`vnode/lifetimes`) removes expired versions and lifetimes: a
@@ -23,7 +26,7 @@ use common::gate::Feature;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
-use crdt::{Context, OpId, Row};
+use crdt::{OpId, Row};
 use wire::Expiry;
 
 /// The lifetimes of the key that is being planned.
@@ -37,8 +40,8 @@ pub(super) struct KeyLifetimes {
     changed: Vec<Lifetime>,
     /// A lifetime that the write opens while an owner is absent, and the time of the first attempt.
     opened: Option<(LifetimeId, u64)>,
-    /// A removed lifetime whose row a retry writes again, and the removed versions of that row.
-    restored: Option<(LifetimeId, Context)>,
+    /// The open lifetimes of a deleted key, whose rows the write removes.
+    unused: Vec<Lifetime>,
 }
 
 impl KeyLifetimes {
@@ -119,10 +122,10 @@ impl Planner<'_> {
                     _ => changed_end(lifetime.end, last, expiry.if_present, began_ms),
                 };
                 // An unchanged end is rewritten if other owners lack it and so must acknowledge it.
-                // A retry rewrites it too, as an alias of any end that the first attempt wrote.
                 let is_unconfirmed = || -> Result<bool, SourceError> {
                     let row = self.stage.row(&target.prefix.lifetime(lifetime.id))?;
-                    Ok(self.is_lacking_there(&row) || self.retry.is_some())
+                    mutant!(AbandonedEndStays => if self.retry.is_some() { return Ok(true) });
+                    Ok(self.is_lacking_there(&row))
                 };
                 let is_asked = expiry.if_present != Expiry::Default;
                 // An explicit end is always rewritten, or a concurrent end would win.
@@ -138,36 +141,14 @@ impl Planner<'_> {
             }
         } else if target.grows() {
             let end = first_end(expiry.if_new, began_ms);
-            let opens = open.is_empty();
-            if command.age_ms > 0 {
-                let removals = &rows.lifetimes.removals;
-                let removed = removals.joinable_at(&target.prefix, began_ms, &self.vnode.owners);
-                lifetimes.restored = removed.filter(|&(id, _)| !lifetimes.before.contains(id));
-                open.extend(
-                    lifetimes
-                        .restored
-                        .iter()
-                        .map(|&(id, _)| Lifetime { id, end }),
-                );
-            }
-            for lifetime in &mut open {
-                mutant!(DeletedEndInherited => continue);
-                // "Unset" would lose against the old end if another owner closes the lifetime.
-                lifetime.end = match end {
-                    End::UNSET if self.conditions.gate.has(Feature::LastingExpiry) => {
-                        End::UNSET_AGAIN
-                    }
-                    End::UNSET => End::NEVER,
-                    end => end,
-                };
-            }
-            if opens {
-                let id = new_id(command.operation, end, &lifetimes.before);
-                open.push(Lifetime { id, end });
-                let is_noted = rows.lifetimes.absence.is_some()
-                    && self.conditions.gate.has(Feature::LastingExpiry);
-                lifetimes.opened = is_noted.then_some((id, began_ms));
-            }
+            let id = new_id(command.operation, end, &lifetimes.before);
+            lifetimes.unused = std::mem::replace(&mut open, vec![Lifetime { id, end }]);
+            mutant!(DeletedEndInherited => if !lifetimes.unused.is_empty() {
+                open = std::mem::take(&mut lifetimes.unused);
+            });
+            let is_noted = rows.lifetimes.absence.is_some()
+                && self.conditions.gate.has(Feature::LastingExpiry);
+            lifetimes.opened = is_noted.then_some((id, began_ms));
             lifetimes.changed.extend(&open);
             // Close ended lifetimes, or a reader whose clock is behind would see old and new data
             // together.
@@ -188,30 +169,36 @@ impl Planner<'_> {
         Ok(lifetimes)
     }
 
-    /// Plans the rows of the lifetimes whose ends change.
+    /// Plans the rows of the lifetimes whose ends change, and the removal of unused ones.
     pub(super) fn write_lifetimes(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
         mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
         mutant!(OpeningRemoves => self.remove_ended(key)?);
         let KeyLifetimes {
             changed,
             opened,
-            restored,
+            unused,
             ..
         } = std::mem::take(&mut self.lifetimes);
         for lifetime in changed {
             let key = key.lifetime(lifetime.id);
             let row = self.stage.row(&key)?;
-            let replaced = match &restored {
-                // Another owner may not have the removal yet.
-                Some((id, removed)) if *id == lifetime.id => removed.clone(),
-                Some(_) | None => versions_of(&row),
-            };
+            let replaced = versions_of(&row);
             let opened_ms = match opened {
                 Some((id, opened_ms)) if id == lifetime.id => Some(opened_ms),
                 Some(_) | None => extremum::opened_ms(&row),
             };
             let body = extremum::encode_window(lifetime.end, opened_ms);
             self.push(key, row, Body::Bytes(body), replaced);
+        }
+        for lifetime in unused {
+            let key = key.lifetime(lifetime.id);
+            let row = self.stage.row(&key)?;
+            // An extension may have overtaken the key's data, which would then lose its end.
+            let is_whole = self.vnode.clock.dots().covers(row.context().dots());
+            if is_whole {
+                let removed = versions_of(&row);
+                self.push(key, row, Body::None, removed);
+            }
         }
         Ok(())
     }

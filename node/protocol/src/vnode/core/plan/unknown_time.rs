@@ -12,7 +12,10 @@ use wire::Expiry;
 impl Planner<'_> {
     /// Returns true if the command sets a time to live, or depends on whether something has
     /// expired.
-    pub(super) fn needs_time(&self, command: &Command) -> Result<bool, SourceError> {
+    pub(in crate::vnode::core) fn needs_time(
+        &self,
+        command: &Command,
+    ) -> Result<bool, SourceError> {
         let is_timed = |expiry| !matches!(expiry, Expiry::Default | Expiry::Never);
         let mut needs_time = command.ttl_ms.is_some();
         for target in &command.targets {
