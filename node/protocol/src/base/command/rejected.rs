@@ -41,6 +41,8 @@ pub enum Rejected {
     KeyMissing,
     /// A removal cannot tell how much of a counter its context has seen.
     CounterChanged,
+    /// The context covers only some applications of a retried write, whose record has expired.
+    OldContext,
     /// The key is larger than the write allows.
     KeyTooLarge,
     /// This vnode lacks events of other owners that the write depends on.

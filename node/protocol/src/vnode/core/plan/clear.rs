@@ -20,7 +20,7 @@ use crate::base::keys::{Bounds, RowKey};
 use crate::base::marks::in_maps;
 use crate::base::messages::KeyedRow;
 use crate::base::storage::{SourceError, Step, Table, decode_keyed, versions_of};
-use crate::mutants::mutant;
+use crate::mutants::{Mutant, is_active, mutant};
 use crate::vnode::core::plan::{Body, Checked, Planner};
 use crate::vnode::core::write::share_of;
 use crdt::dots::DotSet;
@@ -103,6 +103,9 @@ impl Planner<'_> {
                 return Ok(Err(Rejected::Unheard));
             }
             covered = covered.intersection(earlier);
+        }
+        if let Err(rejected) = self.check_cleared_rows(target, &step)? {
+            return Ok(Err(rejected));
         }
         self.write_clear(target, path, leaf, &covered)?;
         if leaf.is_some() {
@@ -196,6 +199,10 @@ impl Planner<'_> {
         leaf: Option<Leaf>,
         covered: &DotSet,
     ) -> Result<(), SourceError> {
+        // An empty clear would never be in effect, and so never be forgotten.
+        if covered.is_empty() && !is_active(Mutant::EmptyClearStored) {
+            return Ok(());
+        }
         let scope = leaf.map_or(ClearScope::Below, ClearScope::Leaf);
         let key = target.prefix.cleared(path, scope);
         let row = self.row(&key)?;
@@ -262,7 +269,9 @@ impl Planner<'_> {
             self.has_changed_counter |= seen == Seen::Unknown;
             return Ok(());
         }
-        let is_reset = share.is_some_and(|share| share.is_reset());
+        let is_reset = share.as_ref().is_some_and(Share::is_reset);
+        self.has_changed_counter |=
+            share.is_some() && !is_reset && self.spares_increment(target, &key, &row);
         if !is_reset && self.is_full(&key) {
             self.is_step = true;
             return Ok(());

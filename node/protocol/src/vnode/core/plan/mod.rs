@@ -15,6 +15,7 @@ mod disagreement;
 mod late_attempts;
 mod lifetimes;
 mod offers;
+mod old_contexts;
 mod results;
 mod seen_shares;
 mod size;
@@ -144,11 +145,13 @@ impl Plan {
         if leaf == Leaf::Sketch {
             covers.insert(dot);
         }
+        // No client sees the end of a lifetime as a version.
+        let is_seen = |dot| target.context.contains(dot) && self.row.lifetime().is_none();
         let others = self.before.versions().iter();
         let others = others.filter(|(_, version)| version.op != Some(command.operation));
         others
             .map(|(&dot, _)| dot)
-            .filter(|&dot| self.context.contains(dot) && !target.context.contains(dot))
+            .filter(|&dot| self.context.contains(dot) && !is_seen(dot))
             .for_each(|dot| covers.insert(dot));
         covers
     }
@@ -262,6 +265,9 @@ impl<'a> Planner<'a> {
             }
             if self.has_changed_counter {
                 return Ok(Err(Rejected::CounterChanged));
+            }
+            if let Err(rejected) = self.check_old_context(command, target)? {
+                return Ok(Err(rejected));
             }
             if command.keeps_results {
                 self.add_results(target)?;

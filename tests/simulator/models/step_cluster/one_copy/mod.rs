@@ -1,10 +1,13 @@
 //! Attempts that nobody waits for, and what callers that take turns see afterwards.
 
+mod old_contexts;
+mod pulls;
+
 use std::collections::BTreeMap;
 
-use crdt::Row;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter, extremum, hll, value};
+use crdt::{Context, Row};
 use protocol::batch::WriteError;
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadOperation, WriteDone,
@@ -14,7 +17,7 @@ use protocol::keys::RowKey;
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::time::Time;
-use protocol::vnode::{Action, Command, QuorumClocks, Rejected, TargetExpiry};
+use protocol::vnode::{Action, Command, Limits, QuorumClocks, Rejected, TargetExpiry};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command, increment};
@@ -33,7 +36,15 @@ type Read = fn(&mut Owners) -> Rows;
 
 impl Owners {
     fn new(absent: usize) -> Self {
-        let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
+        Self::with(absent, Limits::default())
+    }
+
+    fn with(absent: usize, limits: Limits) -> Self {
+        let config = VnodeManagerConfig {
+            limits,
+            ..VnodeManagerConfig::default()
+        };
+        let mut cluster = StepCluster::new(3, 3, config);
         cluster.advance(3);
         let all: [NodeId; 3] = cluster.nodes();
         let [absent, other, third] = [0, 1, 2].map(|next| all[(absent + next) % 3]);
@@ -94,6 +105,20 @@ fn of_another_client(mut write: Command) -> Command {
 
 fn delete(sequence: u64) -> Command {
     command(sequence, Action::Clear(None))
+}
+
+fn with_context(mut write: Command, context: &Context) -> Command {
+    write.targets[0].context = context.clone();
+    write.targets[0].has_context = true;
+    write
+}
+
+fn add_elements(sequence: u64, count: u8) -> Command {
+    let elements = (0..count).map(|element| vec![element].into()).collect();
+    command(
+        sequence,
+        Action::each(Leaf::Element, elements, &Update::Add),
+    )
 }
 
 fn offer(sequence: u64, number: i64) -> Command {

@@ -1,0 +1,107 @@
+//! Owners that lack more events than one pull can bring.
+
+use super::{Owners, add_elements, delete, shows_nothing, with_context};
+use crdt::{Context, Row};
+use protocol::messages::{Absorb, Bundle, PeerReply, PeerRequest, Pull};
+use protocol::mutants::{Mutant, assert_catches};
+use protocol::storage::decode_row;
+use protocol::vnode::{Action, Limits};
+use simulator::step_cluster::{command, dots_of};
+use wire::Durability;
+
+fn with_short_pulls(absent: usize) -> Owners {
+    let limits = Limits {
+        events_per_pull: 2,
+        ..Limits::default()
+    };
+    Owners::with(absent, limits)
+}
+
+/// Returns owners of which the absent one has missed some writes of the third.
+fn lagging() -> Owners {
+    let mut owners = with_short_pulls(0);
+    owners.cluster.cut(owners.absent);
+    for key in 0..5 {
+        owners.cluster.put(owners.third, &key.to_string()).unwrap();
+    }
+    owners.cluster.advance(10);
+    owners
+}
+
+/// Writes the key at the other owner, and returns the reply to a pull of only this event.
+fn write_and_pull(owners: &mut Owners, context: &Context) -> Bundle {
+    let write = with_context(command(2, Action::Put("new".into())), context);
+    let written = owners.cluster.write_at(owners.other, write, false).unwrap();
+    let pull = PeerRequest::Pull(Pull {
+        vnode: owners.cluster.vnode(),
+        incarnation: 0,
+        want: dots_of(&written).into_iter().collect(),
+        have: owners.cluster.clock(owners.absent).unwrap(),
+        need: None,
+    });
+    match owners.cluster.ask(owners.absent, owners.other, pull) {
+        Some(PeerReply::Pulled(pulled)) => pulled.bundle,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn absorb(owners: &mut Owners, bundle: Bundle) {
+    let absorb = PeerRequest::Absorb(Box::new(Absorb {
+        vnode: owners.cluster.vnode(),
+        durability: Durability::Synced,
+        bundle,
+    }));
+    let reply = owners.cluster.ask(owners.other, owners.absent, absorb);
+    assert_eq!(reply, Some(PeerReply::Acked));
+}
+
+fn stored_row(owners: &Owners) -> Row {
+    let (key, stored) = owners.cluster.row(owners.absent, "k");
+    decode_row(&key, &stored).unwrap()
+}
+
+#[test]
+fn an_overwritten_value_that_arrives_after_a_short_pull_stays_overwritten() {
+    assert_catches(Mutant::UnsearchedEventsIgnored, || {
+        let mut owners = lagging();
+        let old = owners
+            .cluster
+            .write(owners.third, 1, Action::Put("old".into()));
+        let context = Context::of([old.changes[0].event.dot].into_iter().collect());
+        owners.cluster.advance(10);
+        let bundle = write_and_pull(&mut owners, &context);
+        absorb(&mut owners, bundle);
+        let late = PeerRequest::Replicate(old);
+        owners.cluster.ask(owners.third, owners.absent, late);
+        stored_row(&owners).versions().len() == 1
+    });
+}
+
+#[test]
+fn a_row_that_comes_without_its_event_is_settled_later() {
+    assert_catches(Mutant::PulledContextStays, || {
+        let mut owners = lagging();
+        let mut bundle = write_and_pull(&mut owners, &Context::default());
+        // The sender could have trimmed the event.
+        bundle.events.clear();
+        absorb(&mut owners, bundle);
+        assert!(!stored_row(&owners).context().is_empty());
+        owners.cluster.heal();
+        owners.cluster.advance(60);
+        stored_row(&owners).context().is_empty()
+    });
+}
+
+#[test]
+fn a_deleted_write_of_many_rows_is_not_shown_before_the_owners_have_compared_clocks() {
+    assert_catches(Mutant::LargePullGivenUp, || {
+        (0..3).all(|absent| {
+            let (mut owners, write) = (with_short_pulls(absent), add_elements(1, 9));
+            owners.try_first(&write);
+            owners.cluster.advance(1);
+            owners.retry_and_go_on(&write, &delete(2));
+            owners.cluster.cut(owners.third);
+            shows_nothing(&owners.read(owners.other))
+        })
+    });
+}
