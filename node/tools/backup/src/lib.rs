@@ -35,8 +35,9 @@ pub use repository::{
     BackupId, Credentials, EncryptionKey, Location, Manifest, Repository, list_buckets,
 };
 pub use restore::{
-    Event, KeyProgress, KeyRestore, KeyRules, Mode, Outcome, Overwrites, Part, PartsReport, Reason,
-    RestoreOptions, RestoreStep, RestoreWrite, Selection, UnfinishedRestore, UnfinishedRestores,
-    abandon, has_unfinished_restore, restore, unfinished_restores,
+    Event, KeyProgress, KeyRestore, KeyRules, Lacking, Mode, Outcome, Overwrites, Part,
+    PartsReport, Reason, RestoreOptions, RestoreStep, RestoreWrite, Selection, UnfinishedRestore,
+    UnfinishedRestores, WritesInFlight, abandon, has_unfinished_restore, restore,
+    unfinished_restores,
 };
 pub use verify::{Damage, Verified, verify};

@@ -21,6 +21,47 @@ use starling::{Client, Key};
 /// A vnode's clock: the ranges of counters of each actor.
 type Clock = BTreeMap<String, Vec<RangeInclusive<u64>>>;
 
+/// The wait for the writes that any owner of a partition has. Real restores and the simulator both
+/// drive this machine.
+#[derive(Debug, Default)]
+pub struct WritesInFlight {
+    /// Programs may keep writing, so only the first clock of each owner has to be covered.
+    first_clocks: BTreeMap<u64, Clock>,
+}
+
+/// The owners that a [`WritesInFlight`] still waits for.
+#[derive(Debug, Default)]
+pub struct Lacking<'a> {
+    /// These have not reported their clocks.
+    pub absent: Vec<&'a ReplicaState>,
+    /// These lack events of other owners.
+    pub behind: Vec<&'a ReplicaState>,
+}
+
+impl WritesInFlight {
+    /// Handles an inspection of the owners that were not removed.
+    ///
+    /// # Errors
+    /// If a clock cannot be read.
+    pub fn handle_owners<'a>(&mut self, owners: &'a [ReplicaState]) -> Result<Lacking<'a>, Error> {
+        mutant!(WritesInFlightIgnored => return Ok(Lacking::default()));
+        let (present, absent): (Vec<_>, Vec<_>) =
+            owners.iter().partition(|owner| owner.error.is_empty());
+        let clocks = present.iter().map(|&owner| Ok((owner, clock_of(owner)?)));
+        let clocks: Vec<_> = clocks.collect::<Result<_, Error>>()?;
+        for (owner, clock) in &clocks {
+            let first = self.first_clocks.entry(owner.node);
+            first.or_insert_with(|| clock.clone());
+        }
+        // An owner that is catching up counts for no read until it has what the others have.
+        let behind = clocks.iter().filter(|(owner, clock)| {
+            !owner.catching_up && !self.first_clocks.values().all(|first| covers(clock, first))
+        });
+        let behind = behind.map(|(owner, _)| *owner).collect();
+        Ok(Lacking { absent, behind })
+    }
+}
+
 /// Waits until all owners have the writes that any owner has in these buckets.
 pub(super) async fn await_buckets(
     client: &Client,
@@ -42,30 +83,15 @@ pub(super) async fn await_buckets(
 
 /// Waits until all owners have the writes that any owner has in the partition of `key`.
 pub(super) async fn await_partition(client: &Client, bucket: &str, key: &Key) -> Result<(), Error> {
-    mutant!(WritesInFlightIgnored => return Ok(()));
     let began = clock::now();
-    // Programs may keep writing, so only the first clock of each owner has to be covered.
-    let mut first_clocks = BTreeMap::new();
+    let mut in_flight = WritesInFlight::default();
     loop {
         let inspection = persist(|_| client.inspect(bucket, key).timeout(TIMEOUT)).await?;
         let mut owners = inspection.replicas;
         // A removed node stays an owner for a while, but no node accepts its events any more.
         let map = client.topology();
         owners.retain(|owner| owner.error.is_empty() || map.node(NodeId(owner.node)).is_some());
-        let (present, absent): (Vec<_>, Vec<_>) =
-            owners.iter().partition(|owner| owner.error.is_empty());
-        let clocks = present.iter().map(|&owner| Ok((owner, clock_of(owner)?)));
-        let clocks: Vec<_> = clocks.collect::<Result<_, Error>>()?;
-        for (owner, clock) in &clocks {
-            first_clocks
-                .entry(owner.node)
-                .or_insert_with(|| clock.clone());
-        }
-        // An owner that is catching up counts for no read until it has what the others have.
-        let behind = clocks.iter().filter(|(owner, clock)| {
-            !owner.catching_up && !first_clocks.values().all(|first| covers(clock, first))
-        });
-        let behind: Vec<_> = behind.map(|(owner, _)| *owner).collect();
+        let Lacking { absent, behind } = in_flight.handle_owners(&owners)?;
         if absent.is_empty() && behind.is_empty() {
             return Ok(());
         } else if !absent.is_empty() && began.elapsed() > TIMEOUT {

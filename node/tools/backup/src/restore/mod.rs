@@ -39,6 +39,7 @@ use notes::{Note, Notes};
 use starling::{Client, Key};
 use targets::{Target, TargetIndex};
 
+pub use in_flight::{Lacking, WritesInFlight};
 pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, RestoreWrite};
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
 pub use parts::{Part, PartsReport};
