@@ -1,27 +1,40 @@
-//! As many seeds of the simulator as an unoptimised build can afford. The test binary `simulation`
-//! runs hundreds of others.
+//! Every seed that has failed, and a few small worlds. The test binary `simulation` runs many more.
+//!
+//! A seed soon stops reproducing its failure, so each cause also has a directed test.
 
-use simulator::sim::{self, Plan};
+use simulator::sim::{self, World};
 
 #[test]
-fn a_few_seeds_violate_no_invariant() {
-    for seed in 1_000..1_004 {
-        if let Err(failure) = sim::run(Plan::of(seed), false) {
-            panic!("{failure}");
-        }
-    }
+fn a_few_small_worlds_violate_no_invariant() {
+    run_all((10_000..10_200).map(|seed| (World::small(seed), seed)));
 }
 
 #[test]
-fn a_poll_hears_the_owners_if_its_vnode_catches_up_in_the_same_batch() {
-    if let Err(failure) = sim::run(Plan::of(9_800_832), false) {
-        panic!("{failure}");
-    }
+fn seeds_that_have_failed_pass() {
+    run_all(FAILED.iter().copied());
 }
 
-#[test]
-fn an_event_is_recorded_if_its_vnode_restarts_in_the_same_batch() {
-    if let Err(failure) = sim::run(Plan::of(9_313_344), false) {
-        panic!("{failure}");
-    }
+fn run_all(runs: impl Iterator<Item = (World, u64)>) {
+    let failures = runs.filter_map(|(world, seed)| sim::run(world.plan(seed), false).err());
+    let failures = Vec::from_iter(failures.map(|failure| failure.to_string()));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
+
+const FAILED: &[(World, u64)] = &[
+    // A vnode caught up in the same batch as a poll.
+    (World::Large, 9_800_832),
+    // A vnode restarted in the same batch as an event.
+    (World::Large, 9_313_344),
+    // Five of nine owners remained in three regions, and all got commands at once.
+    (World::Large, 11_660_884),
+    // The first attempt of a write joined an old lifetime, and the retry opened a new one.
+    (World::Large, 247_969_708_180_434),
+    (World::Lifetimes, 277_520_608_208_150),
+    // An old context covered one of two applications of a put.
+    (World::Duplicates, 2_191),
+    // A write told its time to live by a clock that was not confirmed.
+    (World::Lifetimes, 151_227_045_773_892),
+    (World::Lifetimes, 151_227_045_775_391),
+    // A pulled row kept a context that no log entry settled.
+    (World::Duplicates, 151_227_045_775_126),
+];

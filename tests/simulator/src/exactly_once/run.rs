@@ -201,6 +201,7 @@ impl RetryRun {
                 Rejected::CounterOverflow
                 | Rejected::TooManySiblings { .. }
                 | Rejected::CounterChanged
+                | Rejected::OldContext
                 | Rejected::OwnersDiffer,
             ) => return Ok(()),
             Err(rejected) => return Err(format!("{id} was refused: {rejected:?}")),

@@ -3,8 +3,7 @@
 //! A write that was retried at another coordinator is one version under several dots, its aliases.
 //! At rest a row shows all of them or none. An alias that is shown alone has reappeared after its
 //! write was removed or replaced. The one exception is an alias that replaced something that none
-//! of the missing aliases replaced. The information about aliases may be lost with a disk, so such
-//! runs are not checked.
+//! of the missing aliases replaced. A row is not checked if one of its events was lost for good.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +18,6 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let Observation::Converged(nodes) = observation else {
         return Ok(());
     };
-    if ledger.has_loss {
-        return Ok(());
-    }
     let mut aliases: BTreeMap<(usize, &RowKey), Vec<&LedgerEntry>> = BTreeMap::new();
     for entry in ledger.entries().iter().filter(|entry| entry.body.is_some()) {
         let is_permanent = entry.expires_ms.is_none();
@@ -41,8 +37,12 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             let Some(row) = row_of(key, resting.source)? else {
                 continue;
             };
+            let prefix = key.prefix();
+            let mut about_row = ledger.entries_of(&prefix).filter(|it| it.is_about(key));
+            if about_row.any(|entry| !vnode.clock().contains(entry.event.dot)) {
+                continue;
+            }
             let here = entries.iter().map(|entry| &entry.event);
-            let here = here.filter(|event| vnode.clock().contains(event.dot));
             let (shown, missing): (Vec<&Event>, Vec<&Event>) =
                 here.partition(|event| row.versions().contains_key(&event.dot));
             let mut shown = shown.into_iter();

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::{Observation, RestingNode};
+use crate::sim::expiring_clients;
 use crate::sim::ledger::Ledger;
-use crate::sim::{bits, expiring_clients};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
@@ -81,7 +81,7 @@ fn rows(
     let Some(vnode) = resting.manager.vnode(id) else {
         return Ok(rows);
     };
-    for (key, stored) in entries(resting, Table::Data, &data_range(id, bits()))? {
+    for (key, stored) in entries(resting, Table::Data, &data_range(id, resting.bits))? {
         let of = RowKey::decode(&key).map_err(|error| error.to_string())?;
         if ledger.has_loss && of.leaf() == Leaf::Cleared {
             continue;
@@ -125,7 +125,7 @@ fn cleared(vnodes: &[&Vnode], key: &[u8]) -> DotSet {
 
 /// Checks that all versions with an expiry have been removed after that time.
 pub(crate) fn no_expired_versions(resting: &RestingNode<'_>, id: VnodeId) -> Result<(), String> {
-    for (key, stored) in entries(resting, Table::Data, &data_range(id, bits()))? {
+    for (key, stored) in entries(resting, Table::Data, &data_range(id, resting.bits))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         if row
             .versions()
@@ -197,7 +197,7 @@ pub(crate) fn is_settled(
     if ledger.has_loss {
         return Ok(());
     }
-    for (key, stored) in entries(resting, Table::Data, &data_range(id, bits()))? {
+    for (key, stored) in entries(resting, Table::Data, &data_range(id, resting.bits))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         if !row.context().is_empty() {
             let key = key.escape_ascii();

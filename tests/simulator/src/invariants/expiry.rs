@@ -11,7 +11,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         return Ok(());
     };
     let prefix = &ledger.subjects[read.subject].prefix;
-    for value in values.iter().filter(|_| !ledger.plan.has_wrong_clocks()) {
+    for value in values.iter().filter(|_| ledger.plan.has_agreed_time()) {
         let versions = ledger.entries_of(prefix);
         let mut versions = versions.filter(|version| version.body.as_deref() == Some(&value[..]));
         let has_expired = |expiry| expiry + CLOCK_ERROR_MS < wall_ms(read.invoked);

@@ -25,7 +25,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let of_key = Vec::from_iter(of_key);
     let has_loss = ledger.has_loss || ledger.has_unknown_loss || ledger.has_lost_state;
     let quorums_overlap = ledger.plan.regions == 1 && !has_loss;
-    let are_clocks_right = !ledger.plan.has_wrong_clocks();
+    let are_clocks_right = ledger.plan.has_agreed_time();
     for add in &of_key {
         let ExpiringAction::Add(number, _) = add.action else {
             continue;

@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use super::Observation;
-use crate::sim::bits;
 use crate::sim::ledger::Ledger;
 use protocol::bucket_index::{entry_key, unindexed};
 use protocol::keys::RowKey;
 use protocol::marks::{fields, in_maps, samples};
 use protocol::storage::{Source, SourceError, Stage, Table, decode_row};
-use ring::{ReplicaCount, VnodeId};
+use ring::{QBits, ReplicaCount, VnodeId};
 
 pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
     let Observation::Converged(resting) = observation else {
@@ -21,7 +20,10 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
     };
     for resting in *resting {
         let mut differ = differing(resting.source).map_err(|error| error.to_string())?;
-        differ.extend(differing_in_buckets(resting.source).map_err(|error| error.to_string())?);
+        differ.extend(
+            differing_in_buckets(resting.bits, resting.source)
+                .map_err(|error| error.to_string())?,
+        );
         if let Some(entry) = differ.first() {
             let node = resting.node;
             let entry = entry.escape_ascii();
@@ -70,11 +72,11 @@ fn differing(source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
 }
 
 /// Returns the rows that the index of small buckets lacks.
-fn differing_in_buckets(source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
+fn differing_in_buckets(bits: QBits, source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
     let mut missing = Vec::new();
     for (row, _) in Stage::new(source).range(Table::Data, &[0], &[u8::MAX], usize::MAX)? {
         if let Ok(key) = RowKey::decode(&row)
-            && let Some(((n, partition), bucket)) = key.vnode(bits()).zip(key.bucket())
+            && let Some(((n, partition), bucket)) = key.vnode(bits).zip(key.bucket())
             && let Ok(n) = ReplicaCount::new(n)
             && unindexed(source, VnodeId { n, partition })?
                 .is_some_and(|large| !large.contains(&bucket))

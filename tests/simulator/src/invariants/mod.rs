@@ -114,7 +114,7 @@ use protocol::keys::RowKey;
 use protocol::storage::Source;
 use protocol::vnode::Vnode;
 use ring::change::Mark;
-use ring::{BucketId, ReplicaCount, VnodeId};
+use ring::{BucketId, QBits, ReplicaCount, VnodeId};
 use wire::{Content, Failure, Key, Kind, NodeStatus, Quota, State};
 
 /// An event of a run, which the invariants compare with the ledger.
@@ -361,6 +361,7 @@ pub(crate) struct ReadQuorum {
 /// A node after the cluster has converged.
 pub(crate) struct RestingNode<'a> {
     pub(crate) node: usize,
+    pub(crate) bits: QBits,
     pub(crate) manager: &'a VnodeManagers,
     pub(crate) source: &'a dyn Source,
     pub(crate) state: &'a ClusterState,

@@ -1,26 +1,24 @@
 //! A write is acknowledged only when w nodes have it, in every region of its scope. Few reads would
 //! notice less, since the other owners get it a moment later.
 //!
-//! It is checked while no node has lost anything since the write began. With a changing ring a
-//! region may have no owners, and `quorum_reads` checks what matters then.
+//! It is checked while no node has lost anything since the write began. The ledger takes no
+//! promise from a node that has left the key's vnode or was removed, so such a write is left to
+//! `quorum_reads`.
 
 use super::Observation;
-use crate::sim::Feature;
 use crate::sim::ledger::Ledger;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Acknowledged(acked, _) = observation else {
         return Ok(());
     };
-    if acked.revoked != Some(ledger.revoked()) || ledger.plan.has(Feature::RingChanges) {
+    if acked.revoked != Some(ledger.revoked()) {
         return Ok(());
     }
-    let is_in_scope = |region: &usize| acked.region.is_none_or(|own| own == *region);
-    for region in (0..ledger.plan.regions).filter(is_in_scope) {
+    for (&region, &w) in &acked.counted_regions {
         for &dot in &acked.dots {
             let holders = ledger.holders_in(dot, region);
-            let w = acked.w;
-            if holders < usize::from(w) {
+            if holders < w {
                 return Err(format!(
                     "{dot} has {holders} of {w} copies in region {region}"
                 ));

@@ -65,7 +65,7 @@ fn survivor<'a>(
         false => change.context.contains(dot),
     };
     // The manual lets a node whose clock is minutes behind show a version that has expired.
-    let may_be_swept = ledger.plan.has_wrong_clocks();
+    let may_be_swept = !ledger.plan.has_agreed_time();
     let rows = read.done.rows.iter();
     let removed = rows.filter(|(key, _)| change.edits.iter().any(|edit| removes(edit, key)));
     removed

@@ -45,6 +45,15 @@ impl OneCopy {
         Self { kind, possible }
     }
 
+    pub(crate) fn may_be_missing(&self) -> bool {
+        self.possible.iter().any(|it| it.contents.is_empty())
+    }
+
+    /// Returns the times at which the key may expire, in milliseconds.
+    pub(crate) fn ends(&self) -> impl Iterator<Item = &RangeInclusive<u64>> {
+        self.possible.iter().filter_map(|it| it.end.as_ref())
+    }
+
     /// Returns the model after a turn.
     ///
     /// # Errors

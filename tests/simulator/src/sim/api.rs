@@ -1,11 +1,10 @@
 //! The requests for the operations of the ledger's clients, and the tokens in their responses.
 
 use super::buckets::bucket_of;
+use super::clients::CurrentOperation;
 use super::features::Feature;
 use super::generator::kind_at;
 use super::ledger::KeyChange;
-use super::queue::{Instant, MS};
-use super::requests::milliseconds;
 use super::simulation::Simulation;
 use crdt::kinds::rules::Update;
 use protocol::vnode::{Action, FieldEdit};
@@ -24,20 +23,15 @@ pub(crate) struct Tokens {
 }
 
 impl Simulation {
-    /// Returns the request for the next attempt of an operation.
-    pub(crate) fn request_for(
-        &mut self,
-        client: usize,
-        operation: usize,
-        timeout: Instant,
-    ) -> Request {
-        let return_value = self.chance(0.6);
-        let asked = &self.ledger.operations[operation];
+    /// Returns the request for the next call of an operation. The call sets its timeout.
+    pub(crate) fn request_for(&mut self, client: usize, current: CurrentOperation) -> Request {
+        let return_value = self.chance(0.3);
+        let asked = &self.ledger.operations[current.operation];
         let subject = &self.ledger.subjects[asked.subject];
         let bucket = bucket_of(subject.kind);
         let reports = self.plan.has(Feature::FinishedReports);
         let quorum = Some(asked.quorum);
-        let timeout_ms = milliseconds(timeout);
+        let timeout_ms = 0;
         let work = if asked.changes.is_empty() {
             SessionWork::Read(ReadRequest {
                 bucket,
@@ -66,7 +60,7 @@ impl Simulation {
                     client: (0, u64::try_from(asked.id.client).unwrap_or(u64::MAX)),
                     sequence: asked.id.sequence,
                 },
-                age_ms: (self.queue.now() - asked.invoked).div_ceil(MS),
+                age_ms: self.age_ms(asked.invoked, current.may_be_applied),
                 ttl_ms: asked.ttl_ms,
                 w: quorum,
                 durability: Some(asked.durability),

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_bytes::ByteBuf;
 
-use super::bits;
 use super::features::Feature;
 use super::ledger::TestKey;
 use super::queue::{Instant, MS, SECOND};
@@ -112,7 +111,7 @@ impl Simulation {
             let subjects = &self.ledger.subjects;
             let mut counts = self.plan.counts();
             counts.retain(|&n| n == self.plan.n || subjects.iter().any(|key| key.vnode.n == n));
-            let partitions = (0..bits().partition_count()).map(PartitionId);
+            let partitions = (0..self.plan.bits.partition_count()).map(PartitionId);
             let left = partitions
                 .flat_map(|partition| counts.iter().map(move |&n| VnodeId { n, partition }));
             self.backups.run = Some(Run {

@@ -14,13 +14,13 @@ use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
 use super::size_limits::limited_bucket;
 use super::turns::TurnBucket;
-use super::{bits, expiring_clients, finds, leases, probes, strong_clients};
+use super::{expiring_clients, finds, leases, probes, strong_clients};
 use crate::invariants::Observation;
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, RowKey, data_range};
 use protocol::messages::ReadRows;
 use protocol::storage::{Source, Table};
-use ring::{BucketId, ReplicaCount, Token, VnodeId};
+use ring::{BucketId, QBits, ReplicaCount, Token, VnodeId};
 use wire::{AccessRequest, BucketChange, CreateBucket, Key, KeyExpiry, Kind, OperationId, Request};
 
 impl Simulation {
@@ -50,7 +50,7 @@ impl Simulation {
         for (index, key) in keys.into_iter().flatten().enumerate() {
             self.ledger.subjects.push(TestKey {
                 is_reset: kind == Kind::Counter && index % 2 == 1,
-                ..subject_of(record, key)
+                ..subject_of(self.plan.bits, record, key)
             });
         }
     }
@@ -148,7 +148,7 @@ impl Simulation {
             let dropped = state.buckets.dropped();
             let mut rows = 0;
             for vnode in process.manager.vnodes().filter(|_| !dropped.is_empty()) {
-                let (from, to) = data_range(vnode.id(), bits());
+                let (from, to) = data_range(vnode.id(), self.plan.bits);
                 let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {
                     // A clear goes by its own rules, and stays if it waits for lost events.
                     let is_clear = RowKey::decode(key).is_ok_and(|row| row.cleared().is_some());
@@ -166,7 +166,7 @@ impl Simulation {
 }
 
 /// Describes a key of a generation.
-pub(crate) fn subject_of(record: &BucketRecord, key: Key) -> TestKey {
+pub(crate) fn subject_of(bits: QBits, record: &BucketRecord, key: Key) -> TestKey {
     let (n, generation) = (record.n, record.storage_id());
     let token = Token::of(CLUSTER, record.id, &key.partition);
     TestKey {
@@ -174,7 +174,7 @@ pub(crate) fn subject_of(record: &BucketRecord, key: Key) -> TestKey {
         kind: record.kind,
         generation,
         prefix: KeyPrefix::new(n.into(), token, generation, &key.partition, &key.sort),
-        vnode: vnode_of(&record.name, n, &key),
+        vnode: vnode_of(bits, &record.name, n, &key),
         key,
         is_reset: false,
         is_dropped: false,
@@ -191,6 +191,7 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
         probes::BUCKET.to_owned(),
         BucketProperties::new(probes::KIND, plan.n),
     );
+    let has_probes = plan.has(Feature::LastingFaults) || plan.has(Feature::SharedFaults);
     let copies = plan.buckets.iter().filter(|_| plan.has(Feature::Restores));
     let copies = copies.map(|&(kind, n)| (copy_of(kind), BucketProperties::new(kind, n)));
     let mut expiring = BucketProperties::new(Kind::Map, plan.n);
@@ -209,7 +210,7 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
         }))
         .chain(copies)
         .chain(limited_bucket(plan))
-        .chain(plan.has(Feature::LastingFaults).then_some(probes))
+        .chain(has_probes.then_some(probes))
         .chain(strong.filter(|_| plan.has_votes()))
         .collect()
 }
@@ -239,6 +240,7 @@ pub(crate) fn bucket_of(kind: Kind) -> String {
 /// Returns the ledger's keys of a kind.
 pub(crate) fn keys_of(plan: &Plan, kind: Kind) -> Vec<Key> {
     let count = match kind {
+        _ if plan.is_small() => plan.keys,
         Kind::Value | Kind::Set => plan.keys,
         Kind::Counter => plan.keys + 2,
         Kind::Map => 2,
@@ -254,8 +256,8 @@ pub(crate) fn keys_of(plan: &Plan, kind: Kind) -> Vec<Key> {
 }
 
 /// Returns the vnode of a key.
-pub(crate) fn vnode_of(bucket: &str, n: ReplicaCount, key: &Key) -> VnodeId {
+pub(crate) fn vnode_of(bits: QBits, bucket: &str, n: ReplicaCount, key: &Key) -> VnodeId {
     let token = Token::of(CLUSTER, BucketId::of_name(bucket), &key.partition);
-    let partition = bits().partition(token);
+    let partition = bits.partition(token);
     VnodeId { n, partition }
 }

@@ -1,15 +1,16 @@
-//! Clients. Each client runs one operation at a time, retries it if it fails, and learns contexts
-//! from what it reads and writes. Sometimes it uses a stale context or none.
+//! Clients. Each client runs one operation at a time, repeats its call if that fails, and learns
+//! contexts from what it reads and writes. Sometimes it uses a stale context or none.
 
 use std::collections::BTreeMap;
 use std::iter;
 
 use super::api::{Tokens, state_in};
+use super::calls::CallEnd;
 use super::features::Feature;
 use super::ledger::{Acked, ClientOutcome};
 use super::node::SimProcess;
 use super::queue::{Instant, MS};
-use super::requests::{Caller, Reply};
+use super::requests::Caller;
 use super::sessions::ClientSession;
 use super::simulation::Simulation;
 use crate::invariants::Observation;
@@ -28,6 +29,8 @@ pub(crate) struct Client {
     /// The latest context of each key, from reads and writes, and its token.
     pub(crate) contexts: BTreeMap<usize, (Context, Vec<u8>)>,
     pub(crate) current: Option<CurrentOperation>,
+    /// The operation of each attempt that was sent, by its ticket.
+    sent: BTreeMap<u64, usize>,
     pub(crate) session: ClientSession,
 }
 
@@ -35,10 +38,11 @@ pub(crate) struct Client {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CurrentOperation {
     pub(crate) operation: usize,
-    node: usize,
-    tries: u32,
-    /// Whether an earlier attempt may have been applied.
-    may_be_applied: bool,
+    calls: u32,
+    /// The attempts of all those calls.
+    attempts: u32,
+    /// Whether an earlier call may have been applied.
+    pub(crate) may_be_applied: bool,
 }
 
 /// One attempt of an operation, at one coordinator.
@@ -66,6 +70,7 @@ impl Client {
             finished: FinishedTracker::new(1),
             contexts: BTreeMap::new(),
             current: None,
+            sent: BTreeMap::new(),
             session: ClientSession::default(),
         }
     }
@@ -78,7 +83,7 @@ impl Simulation {
             return;
         }
         if self.clients[client].current.is_some() {
-            return self.send_attempt(client);
+            return self.call_for(client);
         }
         let Some(operation) = self.generate_operation(client) else {
             return self.wake_after(Caller::Client(client), self.plan.think);
@@ -86,22 +91,20 @@ impl Simulation {
         let now = self.queue.now();
         self.trace
             .say(now, format_args!("c{client} starts {operation:?}"));
-        let owners = self.owners_of(operation.subject);
-        let node = if operation.min_owners.is_some() {
-            self.choose_sloppy_coordinator(&owners)
-        } else {
-            self.choose_coordinator(&owners, operation.changes.is_empty())
-        };
+        let has_old_context = self.is_after_lull()
+            && (operation.changes.iter()).any(|change| !change.token.is_empty());
+        self.coverage
+            .add("an old context was used", has_old_context.into());
         let index = self.ledger.operations.len();
         self.ledger.operations.push(operation);
         let current = CurrentOperation {
             operation: index,
-            node,
-            tries: 0,
+            calls: 0,
+            attempts: 0,
             may_be_applied: false,
         };
         self.clients[client].current = Some(current);
-        self.send_attempt(client);
+        self.call_for(client);
     }
 
     /// Returns the owners of a key, as a client knows them.
@@ -148,25 +151,38 @@ impl Simulation {
         }
     }
 
-    /// Sends the current operation to its coordinator.
-    fn send_attempt(&mut self, client: usize) {
+    /// Makes a call for the current operation.
+    fn call_for(&mut self, client: usize) {
         let Some(current) = &mut self.clients[client].current else {
             return;
         };
-        current.tries += 1;
-        let node = current.node;
-        let operation = current.operation;
-        // Some deadlines are so short that the delay of a slow disk exceeds them.
-        let timeout = match self.chance(0.125) {
-            true => 2 * self.plan.slow_disk,
-            false => self.plan.call_timeout,
+        current.calls += 1;
+        let current = *current;
+        let operation = &self.ledger.operations[current.operation];
+        let (is_sloppy, is_read) = (operation.min_owners.is_some(), operation.changes.is_empty());
+        let owners = self.owners_of(operation.subject);
+        let first = match is_sloppy {
+            true => self.choose_sloppy_coordinator(&owners),
+            false => self.choose_coordinator(&owners, is_read),
         };
-        let request = self.request_for(client, operation, timeout);
-        let patience = self.plan.call_timeout + self.up_to(self.plan.call_timeout);
-        self.request(Caller::Client(client), node, &request, patience);
+        let mut nodes = self.in_client_order(owners, true);
+        nodes.retain(|&node| node != first);
+        nodes.insert(0, first);
+        // Some deadlines are so short that the delay of a slow disk exceeds them.
+        let timeout = match self.chance(0.1) {
+            true => 2 * self.plan.slow_disk,
+            false => 3 * self.plan.call_timeout,
+        };
+        let request = self.request_for(client, current);
+        self.call_within(Caller::Client(client), request, &nodes, timeout);
     }
 
-    /// Records that a coordinator works on the current operation of a client.
+    pub(super) fn note_operation_of(&mut self, ticket: u64, client: usize) {
+        let Client { current, sent, .. } = &mut self.clients[client];
+        sent.extend(current.map(|current| (ticket, current.operation)));
+    }
+
+    /// Records that a coordinator works on an attempt, which its client may have abandoned.
     pub(crate) fn begin_attempt(
         &mut self,
         client: usize,
@@ -174,8 +190,9 @@ impl Simulation {
         ticket: u64,
         deadline: Time,
     ) {
-        let attempt = self.clients[client].current.map(|current| Attempt {
-            operation: current.operation,
+        let operation = self.clients[client].sent.remove(&ticket);
+        let attempt = operation.map(|operation| Attempt {
+            operation,
             client,
             node,
             began: self.queue.now(),
@@ -230,6 +247,7 @@ impl Simulation {
             dots: attempt.dots.clone(),
             w,
             region: self.region_of_attempt(attempt),
+            counted_regions: self.counted_regions(attempt, w),
             revoked: (!done.repeated).then_some(attempt.revoked),
             at: self.queue.now(),
         };
@@ -237,20 +255,22 @@ impl Simulation {
         self.ledger.check(&Observation::Acknowledged(&acked, done));
     }
 
-    /// Handles the reply to an attempt, or the end of the wait for it.
-    pub(crate) fn end_attempt(&mut self, client: usize, reply: Option<Reply>) {
+    pub(crate) fn end_call_of_client(&mut self, client: usize, end: CallEnd) {
         let Some(mut current) = self.clients[client].current else {
             return;
         };
+        current.attempts += end.attempts;
+        current.may_be_applied |= end.has_unknown_attempt;
+        self.clients[client].current = Some(current);
+        let reply = end.reply;
         if let Some(state) = reply.as_ref().and_then(|reply| state_in(&reply.response)) {
             let operation = &self.ledger.operations[current.operation];
             self.ledger.check(&Observation::Heard(operation, state));
         }
         match reply.map(|reply| (reply.result, Tokens::of(reply.response))) {
-            None => current.may_be_applied = true,
+            None => {}
             Some((_, Err(failure))) => {
                 self.ledger.check(&Observation::Refused(&failure));
-                current.may_be_applied |= failure.outcome != Outcome::NotApplied;
                 let subject = self.ledger.operations[current.operation].subject;
                 self.learn_refused(client, subject, failure.kind);
             }
@@ -265,11 +285,11 @@ impl Simulation {
         self.retry_or_give_up(client, current);
     }
 
-    /// Schedules a retry at the same coordinator or another one, or gives the operation up.
-    fn retry_or_give_up(&mut self, client: usize, mut current: CurrentOperation) {
+    /// Schedules another call with the same operation id, or gives the operation up.
+    fn retry_or_give_up(&mut self, client: usize, current: CurrentOperation) {
         let age = self.queue.now() - self.ledger.operations[current.operation].invoked;
         let is_late = self.retry_window().has_passed(age / MS);
-        if is_late || current.tries >= 6 || self.chance(0.15) {
+        if is_late || current.calls >= 3 || self.chance(0.3) {
             let ending = if current.may_be_applied {
                 ClientOutcome::Unknown
             } else {
@@ -277,25 +297,13 @@ impl Simulation {
             };
             return self.end_operation(client, current.operation, ending);
         }
-        if self.chance(0.6) {
-            let subject = self.ledger.operations[current.operation].subject;
-            let owners = self.owners_of(subject);
-            let is_sloppy = self.ledger.operations[current.operation]
-                .min_owners
-                .is_some();
-            current.node = if is_sloppy {
-                self.choose_sloppy_coordinator(&owners)
-            } else {
-                owners[self.random.usize(..owners.len())]
-            };
-        }
-        self.clients[client].current = Some(current);
         let pause = if self.chance(0.8) {
             300 * MS
         } else {
             4_000 * MS
         };
-        let pause = self.up_to(pause);
+        // A node may still carry out an attempt of the last call.
+        let pause = 50 * MS + self.fault_time(pause);
         self.wake_after(Caller::Client(client), pause);
     }
 
@@ -346,7 +354,7 @@ impl Simulation {
         let tries = self.clients[client]
             .current
             .take()
-            .map_or(0, |current| current.tries);
+            .map_or(0, |current| current.attempts);
         let ending = match ending {
             ClientOutcome::Succeeded => OperationEnding::Succeeded(tries),
             ClientOutcome::NotApplied => OperationEnding::Failed(Outcome::NotApplied),
@@ -363,7 +371,7 @@ impl Simulation {
     pub(crate) fn end_all_operations(&mut self) {
         for client in 0..self.clients.len() {
             if let Some(current) = self.clients[client].current {
-                // The current attempt may still arrive.
+                self.drop_call(Caller::Client(client));
                 self.end_operation(client, current.operation, ClientOutcome::Unknown);
             }
         }

@@ -8,7 +8,7 @@ use super::node::InFlight;
 use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation, Step};
 use protocol::messages::Refusal;
-use protocol::server::RowsWithClock;
+use protocol::server::{Queued, RowsWithClock};
 use protocol::storage::Stage;
 use protocol::vnode::{Limits, Vnode};
 use protocol::vnode_manager::{Commit, Input, Output};
@@ -30,11 +30,11 @@ impl Simulation {
     }
 
     /// Passes an input to the committer.
-    pub(crate) fn submit_input(&mut self, node: usize, input: Input) {
+    pub(crate) fn submit_input(&mut self, node: usize, queued: Queued) {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
-        process.inbox.push(input);
+        process.inbox.extend([queued]);
         if !process.is_busy {
             process.is_busy = true;
             let delay = self.up_to(MS / 2);
@@ -42,7 +42,7 @@ impl Simulation {
         }
     }
 
-    /// Handles all waiting inputs as one batch.
+    /// Handles the inputs that the queue releases as one batch.
     pub(crate) fn take_batch(&mut self, node: usize) {
         let process = self.nodes[node].process.as_mut();
         if let Some(synced) = process.and_then(|process| process.synced.take()) {
@@ -53,17 +53,23 @@ impl Simulation {
             }
         }
         let now = self.queue.now();
-        let known = self.known_operations(node);
+        let moment = self.nodes[node].moment(now);
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
+        let (inputs, _memory) = process.inbox.take(moment.time);
+        let is_overtaking = !process.inbox.is_empty();
+        self.coverage
+            .add("the committer left an input waiting", is_overtaking.into());
+        let known = self.known_operations(node, &inputs);
         self.measure_disk(node);
-        let behind = self.writes_that_lack_events(node);
+        let behind = self.writes_that_lack_events(node, &inputs);
         let here = &mut self.nodes[node];
-        let moment = here.moment(now);
         here.batch_wall_ahead = here.wall_ahead;
         let Some(process) = &mut here.process else {
             return;
         };
-        process.has_tick = false;
-        let inputs = std::mem::take(&mut process.inbox);
+        process.has_tick &= !inputs.iter().any(|input| matches!(input, Input::Tick));
         process.has_topology |= inputs
             .iter()
             .any(|input| matches!(input, Input::Topology { .. }));
@@ -94,6 +100,7 @@ impl Simulation {
         self.observe_writes(node, &outputs, &known);
         self.observe_deadlines(node, &outputs);
         self.observe_space(node, &outputs, &behind);
+        self.trigger_by_batch(node, &outputs, &events);
         let batch = changes;
         let in_flight = InFlight {
             batch,
@@ -110,14 +117,10 @@ impl Simulation {
         self.schedule_disk_step(node, Step::WriteBatch);
     }
 
-    /// Returns the tickets of waiting writes of whose operation this node already holds events.
-    fn known_operations(&self, node: usize) -> BTreeSet<u64> {
-        let process = self.nodes[node].process.iter();
-        let inbox = process.flat_map(|process| {
-            let inbox = process.inbox.iter();
-            inbox.map(move |input| (&process.manager, input))
-        });
-        let known = inbox.filter_map(|(manager, input)| {
+    /// Returns the tickets of the writes of whose operation this node already holds events.
+    fn known_operations(&self, node: usize, inputs: &[Input]) -> BTreeSet<u64> {
+        let known = inputs.iter().filter_map(|input| {
+            let manager = &self.nodes[node].process.as_ref()?.manager;
             let Input::Write { ticket, vnode, .. } = input else {
                 return None;
             };
@@ -173,6 +176,7 @@ impl Simulation {
             return;
         };
         process.manager.handle_committed(moment.time, batch.barrier);
+        process.inbox.handle_committed(moment.time);
         let rows = batch.rows.len();
         let events = batch.events.len();
         self.trace.note(
@@ -361,7 +365,7 @@ impl Simulation {
         }
         if ticks {
             process.has_tick = true;
-            self.submit_input(node, Input::Tick);
+            self.submit_input(node, Queued::small(Input::Tick));
         }
         self.carry_out_effects(node);
     }

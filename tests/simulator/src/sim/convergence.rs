@@ -1,10 +1,9 @@
 //! Heals all faults, and waits until the cluster has converged.
 
 use super::features::Feature;
-use super::node::wall_ms;
+use super::node::{SimNode, wall_ms};
 use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
-use super::trace::Trace;
 use crate::invariants::convergence::{
     is_converged, is_settled, no_expired_versions, no_lifetimes, no_tombstones,
 };
@@ -41,7 +40,7 @@ impl Simulation {
             .entries()
             .iter()
             .filter_map(|entry| entry.expires_ms);
-        let last = expiries.max().filter(|_| self.plan.has_wrong_clocks());
+        let last = expiries.max().filter(|_| !self.plan.has_agreed_time());
         let soon = wall_ms(self.queue.now() + LAST_EXPIRY / 2);
         last.map_or(0, |at_ms| at_ms.saturating_sub(soon).cast_signed())
     }
@@ -50,7 +49,7 @@ impl Simulation {
     pub(crate) fn wait_for_convergence(&mut self) -> Result<(), Violation> {
         let healed_at = self.queue.now();
         let mut last = String::new();
-        let mut state = 0;
+        let mut state = Vec::new();
         let mut unchanged = 0;
         let has = |feature| self.plan.has(feature);
         let mut timeout = if has(Feature::Expiry) || has(Feature::ShortRetryWindow) {
@@ -118,21 +117,15 @@ impl Simulation {
         Ok(())
     }
 
-    /// Returns a hash of the clocks and the number of rows of all nodes.
-    fn state(&self) -> u64 {
-        let mut trace = Trace::new(false);
-        for node in &self.nodes {
-            let vnodes = node
-                .process
-                .iter()
-                .flat_map(|process| process.manager.vnodes());
-            for vnode in vnodes {
-                let catching_up = vnode.is_catching_up();
-                trace.note(0, format_args!("{:?} {catching_up}", vnode.clock()));
-            }
-            trace.note(0, format_args!("{:?}", node.engine.statistics().rows));
-        }
-        trace.hash()
+    /// Returns the clocks and the number of rows of all nodes.
+    fn state(&self) -> Vec<impl PartialEq + use<>> {
+        let of_node = |node: &SimNode| {
+            let processes = node.process.iter();
+            let vnodes = processes.flat_map(|process| process.manager.vnodes());
+            let clocks = vnodes.map(|vnode| (vnode.clock().clone(), vnode.is_catching_up()));
+            (Vec::from_iter(clocks), node.engine.statistics().rows)
+        };
+        self.nodes.iter().map(of_node).collect()
     }
 
     fn is_any_node_paused(&self) -> bool {
@@ -169,14 +162,14 @@ impl Simulation {
         }
         is_converged(&resting, &self.ledger)?;
         self.are_dropped_rows_gone()?;
-        if self.plan.has(Feature::Expiry) && !self.plan.has_wrong_clocks() {
+        if self.plan.has(Feature::Expiry) && self.plan.has_agreed_time() {
             for resting in &resting {
                 for vnode in resting.manager.vnodes() {
                     no_expired_versions(resting, vnode.id())?;
                 }
             }
         }
-        if self.plan.has(Feature::KeyExpiry) && !self.plan.has_wrong_clocks() {
+        if self.plan.has(Feature::KeyExpiry) && self.plan.has_agreed_time() {
             resting.iter().try_for_each(no_lifetimes)?;
         }
         if self.plan.has(Feature::ShortRetryWindow) {
@@ -201,6 +194,7 @@ impl Simulation {
                 .filter(|process| process.batch.is_none())?;
             Some(RestingNode {
                 node,
+                bits: self.plan.bits,
                 manager: &process.manager,
                 source: &here.engine,
                 state: process.stack.control().state()?,

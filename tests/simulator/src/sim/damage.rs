@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use super::bits;
 use super::simulation::Simulation;
 use crdt::kinds::Leaf;
 use crdt::{Clock, Dot};
@@ -204,7 +203,7 @@ impl Simulation {
     }
 
     fn rows_of(&self, node: usize, id: VnodeId) -> Vec<StoredRow> {
-        let (from, to) = data_range(id, bits());
+        let (from, to) = data_range(id, self.plan.bits);
         let mut rows = Vec::new();
         let disk = &self.nodes[node].engine;
         let scanned = disk.scan(Table::Data, &from, &to, &mut |key, stored| {

@@ -22,7 +22,7 @@ impl Simulation {
         } else {
             8 * SECOND
         };
-        let duration = self.up_to(longest);
+        let duration = self.fault_time(longest);
         self.fill_disk_for(node, duration);
     }
 
@@ -65,8 +65,8 @@ impl Simulation {
         }
     }
 
-    /// Returns the tickets of the waiting writes that have heard of events which the node lacks.
-    pub(crate) fn writes_that_lack_events(&self, node: usize) -> Vec<u64> {
+    /// Returns the tickets of the writes that have heard of events which the node lacks.
+    pub(crate) fn writes_that_lack_events(&self, node: usize, inputs: &[Input]) -> Vec<u64> {
         let Some(process) = &self.nodes[node].process else {
             return Vec::new();
         };
@@ -84,7 +84,7 @@ impl Simulation {
             let clock = process.manager.vnode(*vnode)?.clock();
             (!clock.dots().covers(heard)).then_some(*ticket)
         };
-        process.inbox.iter().filter_map(lacks_events).collect()
+        inputs.iter().filter_map(lacks_events).collect()
     }
 
     /// Checks the writes of clients that a batch has accepted against the free space.

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 
+use super::calls::CallEnd;
 use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
 use crate::invariants::Observation;
 use wire::{
-    Durability, Edit, Expiry, Field, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest,
-    Request, Response, Scope, State, WriteItem, WriteRequest,
+    Edit, Expiry, Field, Key, Kind, Mutation, OperationId, Part, ReadRequest, Request, Response,
+    Scope, State, WriteItem, WriteRequest,
 };
 
 /// The name of the bucket.
@@ -31,7 +32,7 @@ pub(crate) struct ExpiringOperation {
     pub(crate) key: u64,
     pub(crate) action: ExpiringAction,
     pub(crate) began: Instant,
-    /// How many of its attempts may have been applied.
+    /// How many of its calls may have been applied.
     pub(crate) attempts: u32,
     /// When it succeeded, unless an earlier attempt may still be on its way.
     pub(crate) ended: Option<Instant>,
@@ -56,22 +57,17 @@ impl Simulation {
         }
     }
 
-    /// Sends the next attempt of a client to any node.
+    /// Makes the next call of a client, to any nodes.
     pub(crate) fn wake_expiring_client(&mut self, client: usize) {
         if !self.has_faults() {
             return;
         }
         let index = self.expiring[client].unwrap_or_else(|| self.next_expiring_operation());
         self.expiring[client] = Some(index);
-        let node = self.random.usize(..self.nodes.len());
+        let nodes = self.in_client_order((0..self.nodes.len()).collect(), true);
         let request = self.expiring_request(index);
         self.ledger.expiring[index].attempts += 1;
-        self.request(
-            Caller::Expiring(client),
-            node,
-            &request,
-            2 * self.plan.call_timeout,
-        );
+        self.call(Caller::Expiring(client), request, &nodes);
     }
 
     fn next_expiring_operation(&mut self) -> usize {
@@ -83,7 +79,7 @@ impl Simulation {
             .filter(|operation| operation.key == key);
         let added = of_key.filter(|operation| matches!(operation.action, ExpiringAction::Add(..)));
         let number = u32::try_from(added.count()).unwrap_or(u32::MAX);
-        let ttl_ms = self.random.u64(100..=2_500);
+        let ttl_ms = 100 + self.plan.scaled(self.random.u64(..=2_400));
         let action = match self.random.u32(..20) {
             0..5 if number < MOST_ADDITIONS => ExpiringAction::Add(number, Expiry::IfNone(ttl_ms)),
             5..7 if number < MOST_ADDITIONS => ExpiringAction::Add(number, Expiry::AtLeast(ttl_ms)),
@@ -156,10 +152,10 @@ impl Simulation {
                 client: (4, 4),
                 sequence: index as u64,
             },
-            age_ms: (self.queue.now() - operation.began).div_ceil(MS),
+            age_ms: self.age_ms(operation.began, operation.attempts > 0),
             ttl_ms: None,
             w: None,
-            durability: Some(Durability::Synced),
+            durability: Some(self.plan.lasting_durability()),
             return_value: false,
             timeout_ms,
             sloppy: None,
@@ -169,28 +165,24 @@ impl Simulation {
         })
     }
 
-    /// Handles the response to an attempt, or the end of the wait for it.
-    pub(crate) fn end_expiring_attempt(&mut self, client: usize, response: Option<Response>) {
+    pub(crate) fn end_expiring_call(&mut self, client: usize, end: CallEnd) {
         let Some(index) = self.expiring[client].take() else {
             return;
         };
         let now = self.queue.now();
         let operation = &mut self.ledger.expiring[index];
-        match response {
+        let has_unknown_attempt = end.has_unknown_attempt;
+        match end.into_response() {
             Some(Response::Written(written)) => {
-                operation.ended = (operation.attempts == 1).then_some(now);
+                operation.ended = (!has_unknown_attempt).then_some(now);
                 operation.told_ttl_ms = written.ttl_ms;
             }
             Some(Response::Read(read)) => {
                 operation.ended = Some(now);
                 self.check_expiring_read(index, &read.state);
             }
-            failed => {
-                let is_refused = matches!(
-                    failed,
-                    Some(Response::Failed(failure)) if failure.outcome == Outcome::NotApplied
-                );
-                operation.attempts -= u32::from(is_refused);
+            _ => {
+                operation.attempts -= u32::from(!has_unknown_attempt);
                 let is_retried = operation.attempts < 3 && now < operation.began + 5 * SECOND;
                 self.expiring[client] = is_retried.then_some(index);
             }
@@ -198,7 +190,7 @@ impl Simulation {
         let longest = if self.expiring[client].is_some() {
             50 * MS
         } else {
-            600 * MS
+            self.plan.scaled(600 * MS)
         };
         let pause = self.up_to(longest);
         self.wake_after(Caller::Expiring(client), pause);

@@ -67,6 +67,8 @@ features! {
     Backups 25 "a backup was checked",
     /// Backups are taken, and restored into other buckets.
     Restores 15 "a restored key was checked",
+    /// Restores of keys are interrupted, and continued.
+    ContinuedJobs 50 "a restore was continued",
     /// Operators give nodes other roles, and remove them.
     RingChanges 35 "a role was changed",
     /// Operators create and change buckets, also at the same moment, and drain nodes.
@@ -85,6 +87,10 @@ features! {
     Archives 30 "an archive was used",
     /// The retry window is so short that records expire and tombstones are purged.
     ShortRetryWindow 10,
+    /// Callers rest until all records have expired, and then use the contexts that they have.
+    OldContexts 5 "an old context was used",
+    /// Some limits of batches, pages and memory are between 0 and 4.
+    TinyLimits 10,
     /// Watchers have changes kept for seconds only.
     ShortJournals 35,
     /// Messages hold only a few rows, so that pulls, syncs and snapshots take several.
@@ -133,7 +139,7 @@ features! {
     ForeignNodes 15 "a node of another forming was met",
     /// A process is frozen for some time.
     Pauses 35,
-    /// Wall clocks jump by minutes, and one at a time by up to a day.
+    /// One wall clock jumps by minutes, or by up to a day.
     ClockJumps 30,
     /// Any wall clock can be wrong by hours, in either direction.
     WrongClocks 15,
@@ -141,6 +147,8 @@ features! {
     StoreFaults 35 "a store failed",
     /// A disk has less than its reserve free for up to a minute, or nearly nothing.
     FullDisks 25 "a write was refused for a full disk",
+    /// Faults strike a node just after a sweep, a truncation, a page or a claim.
+    Triggers 40 "a fault followed a trigger",
     /// The last faults stay for a while, and requests must succeed in spite of them.
     LastingFaults 35 "a request succeeded beside a lasting fault",
     /// In the end, one node stays sick for longer than every timeout, and clients must not suffer.
@@ -197,8 +205,18 @@ impl Features {
     /// Draws the features of a seed. Of a pair that cannot run together, one is left out.
     #[must_use]
     pub fn of(seed: u64) -> Self {
+        Self::draw(
+            seed,
+            TABLE
+                .iter()
+                .map(|&(feature, percent, _)| (feature, percent)),
+        )
+    }
+
+    /// Draws features, each in so many runs of a hundred.
+    pub(crate) fn draw(seed: u64, shares: impl Iterator<Item = (Feature, u32)>) -> Self {
         let mut features = Self::default();
-        for &(feature, percent, _) in TABLE {
+        for (feature, percent) in shares {
             // Its name decides, so that a new feature leaves the others of each seed as they are.
             let is_drawn = random_for(seed, &format!("{feature:?}")).u32(..100) < percent;
             features.set(feature, is_drawn);
@@ -208,6 +226,9 @@ impl Features {
                 let is_first = random_for(seed, reason).bool();
                 features.set(if is_first { one } else { other }, false);
             }
+        }
+        if features.has(Feature::OldContexts) {
+            features.set(Feature::ShortRetryWindow, true);
         }
         features
     }

@@ -322,17 +322,16 @@ impl Simulation {
         let Some(find) = self.finds.current.take() else {
             return;
         };
-        // A majority write survives one lost disk, but not two.
+        // A majority write survives one lost disk, but not two. A node that is being removed may
+        // still acknowledge writes, so its disk counts as lost just now.
         let mut losses = Vec::from_iter(self.nodes.iter().map(|node| node.disk_since));
+        if let Some(node) = self.removing {
+            losses[node] = self.queue.now();
+        }
         losses.sort_unstable();
         let survives_loss = u8::from(self.plan.n) > 1 && !self.ledger.has_unknown_loss;
-        let durable_since = match self.removing {
-            Some(_) => Instant::MAX,
-            None => losses
-                .into_iter()
-                .nth_back(survives_loss.into())
-                .unwrap_or(0),
-        };
+        let mut latest_first = losses.into_iter().rev();
+        let durable_since = latest_first.nth(survives_loss.into()).unwrap_or(0);
         self.coverage
             .add("the hit of a find was checked", find.hits.len() as u64);
         self.ledger.check(&Observation::Found {
@@ -387,7 +386,7 @@ impl Simulation {
 
     fn owner_of_document(&mut self, key: &Key) -> usize {
         let used = self.nodes_for_documents();
-        let mut owners = self.readable_owners(vnode_of(BUCKET, self.plan.n, key));
+        let mut owners = self.readable_owners(vnode_of(self.plan.bits, BUCKET, self.plan.n, key));
         owners.retain(|owner| used.contains(owner));
         self.random.choice(owners).unwrap_or(used[0])
     }

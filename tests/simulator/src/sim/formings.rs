@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::rules_of_programs;
-use super::bits;
 use super::buckets::program_buckets;
 use super::control::member;
 use super::features::Feature;
@@ -63,7 +62,7 @@ impl Simulation {
             shape: Shape {
                 nodes: u8::try_from(seeds.len()).unwrap_or(u8::MAX),
                 n: self.plan.n.into(),
-                partition_bits: bits().into(),
+                partition_bits: self.plan.bits.into(),
                 enforces_access: self.plan.has(Feature::AccessRules),
             },
             found: self.seeds_found_by(node),
@@ -136,7 +135,7 @@ fn init_plan(run: &Plan, members: Vec<InitMember>, secret: [u8; 16]) -> InitPlan
         cluster: CLUSTER,
         secret: Secret::new(secret),
         members,
-        q_bits: bits(),
+        q_bits: run.bits,
         n: run.n,
         gate: Some(InitGate {
             format: Gate::SUPPORTED - u8::from(run.has(Feature::Upgrade)),

@@ -16,7 +16,7 @@ use wire::{Durability, Kind, Mutation};
 impl Simulation {
     /// Returns a random operation for a client, if a node knows a bucket.
     pub(crate) fn generate_operation(&mut self, client: usize) -> Option<SimOperation> {
-        let (subject, reads) = self.choose_subject()?;
+        let (subject, reads) = self.choose_subject(client)?;
         self.clients[client].sequence += 1;
         let id = OpId {
             client: self.clients[client].id,
@@ -67,8 +67,16 @@ impl Simulation {
     }
 
     /// Chooses a key, and the probability of reading it.
-    fn choose_subject(&mut self) -> Option<(usize, f64)> {
+    fn choose_subject(&mut self, client: usize) -> Option<(usize, f64)> {
         let any = self.random_subject()?;
+        if self.is_after_lull() {
+            let known = self.clients[client].contexts.keys().copied();
+            let known = known.filter(|&subject| !self.ledger.subjects[subject].is_dropped);
+            return Some((
+                self.random.choice(Vec::from_iter(known)).unwrap_or(any),
+                0.0,
+            ));
+        }
         let last = self.ledger.operations.last().map(|last| last.subject);
         let last = last.filter(|&subject| !self.ledger.subjects[subject].is_dropped);
         let same = last.filter(|_| self.plan.has(Feature::HotKeys) && self.chance(0.9));
@@ -105,7 +113,7 @@ impl Simulation {
     fn change(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
         let known = self.clients[client].contexts.get(&subject).cloned();
         let is_blind = self.plan.has(Feature::BlindWrites);
-        let passes_it = self.chance(if is_blind { 0.2 } else { 0.8 });
+        let passes_it = self.chance(if is_blind { 0.2 } else { 0.8 }) || self.is_after_lull();
         let mut known = known.filter(|_| passes_it).unwrap_or_default();
         let kind = self.ledger.subjects[subject].kind;
         let edits = if kind == Kind::Map {

@@ -18,24 +18,25 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `features`, `plan` | everything that a seed decides before the first event |
+//! | `worlds`, `features`, `plan`, `limits` | what a seed decides before the first event |
 //! | `queue`, `simulation` | virtual time, and the event loop |
 //! | `node`, `disk` | a node: clocks, process, disk |
 //! | `vnode_managers`, `committer` | a replica for each shard, and its way from inputs to outputs |
 //! | `server` | the effects of a node's server |
 //! | `control`, `state_file`, `formings` | messages of control machines, their file, new clusters |
 //! | `network`, `wire` | messages, with loss, delay and cuts; the same over real connections |
-//! | `requests` | the way of every request through the API |
+//! | `calls`, `requests` | the client's retries and hedges; each attempt's way through the API |
 //! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
 //! | `expiring_clients`, `size_limits` | keys that expire as a whole; a bucket with a limit |
 //! | `finds` | documents, their indexes, and finds |
-//! | `turns` | keys that are used in turns, and faults that are aimed at their attempts |
+//! | `turns` | keys that are used in turns |
 //! | `rivals` | keys that several callers write at once |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
 //! | `nemesis`, `damage`, `disk_space` | fault injection; damaged and lost rows; full disks |
+//! | `triggers` | faults that are aimed at an attempt, a sweep, a truncation, a page or a claim |
 //! | `restarts` | orderly restarts, and when a node is ready |
 //! | `regions` | long links, cuts and scopes; regions that join and leave |
 //! | `owners` | who is bound by which promises while the ring changes |
@@ -53,6 +54,7 @@ mod access;
 mod api;
 pub(crate) mod backups;
 pub(crate) mod buckets;
+mod calls;
 mod clients;
 mod committer;
 mod control;
@@ -69,6 +71,7 @@ mod formings;
 mod generator;
 mod leases;
 pub(crate) mod ledger;
+mod limits;
 pub(crate) mod monotonic;
 mod nemesis;
 mod network;
@@ -98,12 +101,14 @@ mod state_file;
 pub(crate) mod strong_clients;
 mod summaries;
 mod trace;
+mod triggers;
 mod trims;
 mod turns;
 pub(crate) mod vnode_managers;
 mod voters;
 mod watchers;
 mod wire;
+mod worlds;
 
 use std::fmt;
 
@@ -111,15 +116,10 @@ pub use coverage::{Coverage, SOMETIMES};
 pub use features::{Feature, Features};
 pub(crate) use node::wall_ms;
 pub use plan::Plan;
-use ring::QBits;
-pub use seed_runner::SeedRunner;
+pub use seed_runner::{SeedRunner, first_new_seed};
 use simulation::Simulation;
 pub use wire::{LinkFaults, Wire, WireEvent, WireEventKind};
-
-/// Two partitions, so that some nodes have several vnodes and others only one.
-pub(crate) fn bits() -> QBits {
-    QBits::new(1).expect("a ring may have two partitions")
-}
+pub use worlds::World;
 
 /// The result of a run without violations.
 #[derive(Debug)]
@@ -163,9 +163,10 @@ impl fmt::Display for RunFailure {
             at % 1_000_000
         )?;
         writeln!(f, "  plan: {plan}")?;
-        let variable = match plan.over_wire {
-            true => "STARLING_WIRE_SEED",
-            false => "STARLING_SEED",
+        let variable = match plan.world {
+            _ if plan.over_wire => "STARLING_WIRE_SEED".to_owned(),
+            World::Large => "STARLING_SEED".to_owned(),
+            small => format!("WORLD={small} STARLING_SEED"),
         };
         write!(f, "  to repeat it: make replay {variable}={}", plan.seed)
     }

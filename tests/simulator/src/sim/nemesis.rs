@@ -1,7 +1,7 @@
 //! The nemesis: injects faults into links, processes, machines, disks and clocks.
 
 use super::disk::Image;
-use super::features::Feature;
+use super::features::{Feature, random_for};
 use super::ledger::Crash;
 use super::node::DiskCopy;
 use super::queue::{Instant, MS, SECOND};
@@ -66,9 +66,14 @@ impl Simulation {
         self.has_faults() && self.plan.has(fault)
     }
 
+    /// Returns the random duration of a fault that lasts up to `longest` in a large world.
+    pub(super) fn fault_time(&mut self, longest: Instant) -> Instant {
+        self.up_to(self.plan.scaled(longest))
+    }
+
     fn pause(&mut self, node: usize) {
         let longest = if self.chance(0.7) { SECOND } else { 8 * SECOND };
-        let until = self.queue.now() + self.up_to(longest);
+        let until = self.queue.now() + self.fault_time(longest);
         self.pause_until(node, until);
     }
 
@@ -80,13 +85,18 @@ impl Simulation {
         self.coverage.count("a node was paused");
     }
 
-    /// Sets a wall clock wrong by minutes, or by up to a day while all others are about right.
-    fn jump_clock(&mut self, node: usize) {
-        let mut others = (0..self.nodes.len()).filter(|&other| other != node);
-        let are_right = others.all(|o| self.nodes[o].wall_ahead.abs() <= MINUTES_MS);
-        let is_far = are_right && self.chance(0.5);
-        let farthest = if is_far { DAY_MS } else { MINUTES_MS };
-        self.nodes[node].wall_ahead = self.random.i64(-MINUTES_MS..=farthest);
+    /// Sets a wall clock wrong by minutes, or by up to a day. Unless any clock may be wrong, it is
+    /// always the same node's.
+    fn jump_clock(&mut self, mut node: usize) {
+        if !self.plan.has(Feature::WrongClocks) {
+            node = random_for(self.plan.seed, "wrong clock").usize(..self.nodes.len());
+        }
+        let offset = match self.random.u32(..3) {
+            0 => -self.random.i64(LEAST_JUMP_MS..=MINUTES_MS),
+            1 => self.random.i64(LEAST_JUMP_MS..=MINUTES_MS),
+            _ => self.random.i64(LEAST_JUMP_MS..=DAY_MS),
+        };
+        self.nodes[node].wall_ahead = offset;
         self.coverage.count("a wall clock jumped");
     }
 
@@ -108,7 +118,7 @@ impl Simulation {
 
     fn cut_one_way(&mut self, from: usize) {
         let to = self.another_node(from);
-        let duration = self.up_to(6 * SECOND);
+        let duration = self.fault_time(6 * SECOND);
         self.cut(from, to, duration);
     }
 
@@ -132,7 +142,7 @@ impl Simulation {
             }
             _ => vec![node],
         };
-        let duration = SECOND / 2 + self.up_to(10 * SECOND);
+        let duration = SECOND / 2 + self.fault_time(10 * SECOND);
         self.isolate(&side, duration);
         if self.is_exposed_to(Feature::Commands) && self.chance(0.7) {
             self.operate(node);
@@ -315,9 +325,9 @@ impl Simulation {
     fn schedule_start(&mut self, node: usize, has_lost_data: bool) {
         let down = 50 * MS
             + if self.chance(0.7) {
-                self.up_to(SECOND)
+                self.fault_time(SECOND)
             } else {
-                self.up_to(6 * SECOND)
+                self.fault_time(6 * SECOND)
             };
         let incarnation = self.nodes[node].incarnation;
         self.queue.after(
@@ -358,7 +368,8 @@ impl Simulation {
         let shards = self.next_shards(node);
         self.nodes[node].started_at = now;
         let stack = self.new_stack(node);
-        self.nodes[node].start(now, (&manager, shards), stack, has_lost_data, seed);
+        let machines = (stack, self.commit_queue());
+        self.nodes[node].start(now, (&manager, shards), machines, has_lost_data, seed);
         if let Some(wire) = &mut self.wire {
             wire.start(node);
         }
@@ -428,3 +439,5 @@ const DAY_MS: i64 = 86_400_000;
 const HOURS_MS: i64 = 21_600_000;
 /// Five minutes, in milliseconds. It is shorter than the retry window.
 const MINUTES_MS: i64 = 300_000;
+/// More than the drift that nodes tolerate without correcting their clocks.
+const LEAST_JUMP_MS: i64 = 10_000;

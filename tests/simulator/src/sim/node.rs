@@ -14,9 +14,10 @@ use protocol::control::StoredState;
 use protocol::disk_space::RoomGauge;
 use protocol::event::Event;
 use protocol::keys::RowKey;
+use protocol::server::CommitQueue;
 use protocol::storage::WriteBatch;
 use protocol::time::{Moment, Time};
-use protocol::vnode_manager::{Certainty, Input, Output, Past, VnodeManagerConfig};
+use protocol::vnode_manager::{Certainty, Output, Past, VnodeManagerConfig};
 use ring::{NodeId, VnodeId};
 use store::{MemoryEngine, StoreError};
 use wire::Durability;
@@ -73,7 +74,7 @@ pub(crate) struct SimProcess {
     pub(crate) stack: Stack,
     pub(crate) gauge: RoomGauge,
     /// Inputs that wait for the committer.
-    pub(crate) inbox: Vec<Input>,
+    pub(crate) inbox: CommitQueue,
     /// Whether a tick is among them.
     pub(crate) has_tick: bool,
     /// Whether the committer is working or scheduled.
@@ -145,7 +146,7 @@ impl SimNode {
         &mut self,
         now: Instant,
         (manager, shards): (&VnodeManagerConfig, usize),
-        stack: Stack,
+        (stack, inbox): (Stack, CommitQueue),
         has_lost_data: bool,
         seed: u64,
     ) {
@@ -155,7 +156,7 @@ impl SimNode {
             manager: VnodeManagers::new(self.id, shards, manager, has_lost_data, seed, self.past),
             stack,
             gauge: RoomGauge::new(RESERVE),
-            inbox: Vec::new(),
+            inbox,
             has_tick: false,
             is_busy: false,
             batch: None,

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::clients::Attempt;
 use super::queue::SECOND;
+use super::regions::region_of;
 use super::simulation::Simulation;
 use crdt::Dot;
 use ring::{Ring, VnodeId};
@@ -106,6 +108,7 @@ impl Simulation {
     fn hand_over(&mut self, node: usize, vnode: VnodeId, ring: &Ring) {
         let now = self.queue.now();
         self.ledger.leave_vnode(node, vnode);
+        self.ledger.last_left.insert(vnode, now);
         // An answer that is still due speaks of this copy, even if the node has a new one by then.
         if let Some(process) = &mut self.nodes[node].process {
             for (dots, _) in process.peer_writes.values_mut() {
@@ -124,6 +127,40 @@ impl Simulation {
                 self.ledger.promise_all(&held, owner, now);
             }
         }
+    }
+
+    /// Returns the regions in the scope of an acknowledged write that have owners of its key, each
+    /// with the copies that it must have. None count if an owner may have acknowledged the write
+    /// without being bound by that.
+    pub(crate) fn counted_regions(&self, attempt: &Attempt, w: u8) -> BTreeMap<usize, usize> {
+        let operation = &self.ledger.operations[attempt.operation];
+        let vnode = self.ledger.subjects[operation.subject].vnode;
+        let ring = &self.rings[attempt.node].ring;
+        let mut all = ring.all_owners(vnode.n, vnode.partition).into_iter();
+        let last_left = self.ledger.last_left.get(&vnode);
+        if last_left.is_some_and(|&at| at + STALE_REPORTS > operation.invoked)
+            || all.any(|owner| self.is_removed(self.index_of(owner)))
+        {
+            return BTreeMap::new();
+        }
+        let scope = self.region_of_attempt(attempt);
+        let mut needed = BTreeMap::new();
+        for list in ring.owners(vnode.n, vnode.partition).iter() {
+            let regions = list
+                .iter()
+                .map(|owner| region_of(&self.plan, self.index_of(owner)));
+            let regions = Vec::from_iter(regions);
+            for &region in regions
+                .iter()
+                .filter(|&&it| scope.is_none_or(|own| own == it))
+            {
+                // An `each` write needs all owners of a region that has fewer than w.
+                let owners = regions.iter().filter(|&&other| other == region).count();
+                let copies = needed.entry(region).or_insert(usize::from(w));
+                *copies = owners.min(*copies);
+            }
+        }
+        needed
     }
 
     /// Returns the nodes that reads of a key ask, as some node sees it.

@@ -2,19 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use super::features::{Feature, Features, random_for};
 use super::queue::{Instant, MS, SECOND};
 use super::wire::LinkFaults;
-use ring::ReplicaCount;
-use wire::Kind;
+use super::worlds::World;
+use ring::{QBits, ReplicaCount};
+use wire::{Durability, Kind};
 
 /// The parameters of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The seed that determines everything else.
     pub seed: u64,
+    /// The family that it is drawn from.
+    pub world: World,
+    pub(crate) workloads: Workloads,
+    pub(crate) bits: QBits,
     /// What the run has.
     pub features: Features,
     /// The only invariant whose violation ends the run. `None` for all.
@@ -37,6 +42,10 @@ pub struct Plan {
     pub(crate) think: Instant,
     /// The duration of faults and client load.
     pub(crate) fault_phase: Instant,
+    /// The part of that time in which callers and the nemesis rest.
+    pub(crate) lull: Range<Instant>,
+    /// The retry window, if the run has a short one.
+    pub(crate) short_retry_window: Instant,
     /// Whether messages between replicas are sent over real connections.
     pub(crate) over_wire: bool,
     /// The longest time that each disk operation of a batch takes.
@@ -53,14 +62,39 @@ pub struct Plan {
     pub(crate) duplicates: u64,
 }
 
+/// The callers that no feature stands for, because every large run has them.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Workloads {
+    pub(crate) has_clients: bool,
+    pub(crate) has_turns: bool,
+    pub(crate) has_rivals: bool,
+}
+
+impl Workloads {
+    const ALL: Self = Self::of(true, true, true);
+    pub(super) const CLIENTS: Self = Self::of(true, false, false);
+    pub(super) const TURNS: Self = Self::of(false, true, false);
+    pub(super) const RIVALS: Self = Self::of(false, false, true);
+
+    const fn of(has_clients: bool, has_turns: bool, has_rivals: bool) -> Self {
+        Self {
+            has_clients,
+            has_turns,
+            has_rivals,
+        }
+    }
+}
+
 /// The kind and the n of each bucket.
 type Buckets = Vec<(Kind, ReplicaCount)>;
 
 impl Plan {
-    /// Returns the plan of a seed.
+    /// Returns the plan of a seed in the large world.
     #[must_use]
     pub fn of(seed: u64) -> Self {
-        Self::with(seed, Features::of(seed))
+        let mut plan = Self::with(seed, Features::of(seed));
+        plan.insert_lull();
+        plan
     }
 
     /// Returns the plan of a seed for a run over real connections. It has one region, and always
@@ -92,6 +126,10 @@ impl Plan {
         let seconds = number("duration", 15..=35) + longer;
         Self {
             seed,
+            world: World::Large,
+            workloads: Workloads::ALL,
+            // Some nodes then have several vnodes, and others only one.
+            bits: QBits::new(1).expect("a ring may have two partitions"),
             features,
             focus: None,
             nodes: regions * size,
@@ -103,6 +141,8 @@ impl Plan {
             clients: count("clients", 2..=4),
             think: number("think", 60..=250) * MS,
             fault_phase: (seconds + either(Feature::ShortRetryWindow, 30, 0)) * SECOND,
+            lull: 0..0,
+            short_retry_window: 15 * SECOND,
             over_wire: false,
             slow_disk: either(Feature::SlowDisks, number("disk", 2..=40), 1) * MS,
             delay: either(Feature::SlowLinks, number("delay", 3..=300), 2) * MS,
@@ -110,6 +150,31 @@ impl Plan {
             call_timeout: number("timeout", 500..=3_000) * MS,
             loss: either(Feature::Loss, number("loss", 10..=250), 0),
             duplicates: either(Feature::Duplicates, number("duplicates", 5..=150), 0),
+        }
+    }
+
+    /// In a run with old contexts, adds a pause in which all records expire, and a few more writes.
+    pub(super) fn insert_lull(&mut self) {
+        if self.has(Feature::OldContexts) {
+            // A record lives for two windows, once the faults have ended and its events are
+            // trimmed.
+            let length = 3 * self.short_retry_window + 3 * SECOND;
+            self.lull = self.fault_phase..self.fault_phase + length;
+            // Later writes would soon overwrite whatever an old context has spared.
+            self.fault_phase = self.lull.end + 100 * MS + 4 * self.delay;
+        }
+    }
+
+    pub(crate) fn is_small(&self) -> bool {
+        self.world != World::Large
+    }
+
+    /// Converts the duration of a fault in a large world, or the time between two, for this run.
+    pub(crate) fn scaled(&self, duration: Instant) -> Instant {
+        if self.is_small() {
+            duration / 4
+        } else {
+            duration
         }
     }
 
@@ -143,9 +208,35 @@ impl Plan {
         self.has(Feature::StrongKeys) || self.has(Feature::Leases)
     }
 
+    /// Returns the lowest durability with which a write survives the crashes of this run.
+    pub(crate) fn lasting_durability(&self) -> Durability {
+        match self.has(Feature::MachineCrashes) {
+            true => Durability::Synced,
+            false => Durability::Wal,
+        }
+    }
+
     /// Returns whether some wall clocks are wrong.
     pub(crate) fn has_wrong_clocks(&self) -> bool {
         self.has(Feature::ClockJumps) || self.has(Feature::WrongClocks)
+    }
+
+    /// Returns whether the nodes can always agree on the right time: one wrong clock is outvoted.
+    pub(crate) fn has_agreed_time(&self) -> bool {
+        let is_outvoted = self.initial_nodes >= 3 && self.n > ReplicaCount::new(2).expect("an n");
+        !self.has(Feature::WrongClocks) && (!self.has(Feature::ClockJumps) || is_outvoted)
+    }
+
+    /// Returns how far the corrected clock of a node can be from the right time. It was compared
+    /// with other clocks over links and through batches.
+    pub(crate) fn clock_error(&self) -> Instant {
+        let crossing = if self.regions > 1 { self.crossing } else { 0 };
+        let round_trip = 2 * (self.delay + crossing + 4 * self.slow_disk);
+        if self.has_wrong_clocks() {
+            round_trip + 100 * MS
+        } else {
+            0
+        }
     }
 
     /// Returns what happens again and again, with the mean time between two of each.
@@ -153,7 +244,8 @@ impl Plan {
         let drawn = RECURRING.iter().filter(|(feature, _)| self.has(*feature));
         drawn.map(|(feature, tenths)| {
             let mut random = random_for(self.seed, &format!("rate of {feature:?}"));
-            (*feature, random.u64(tenths.clone()) * SECOND / 10)
+            let mean = random.u64(tenths.clone()) * SECOND / 10;
+            (*feature, self.scaled(mean))
         })
     }
 
@@ -234,7 +326,8 @@ impl fmt::Display for Plan {
         let regions = self.regions;
         write!(
             f,
-            "seed {seed}: {nodes} nodes ({initial_nodes} at first) in {regions} regions,"
+            "seed {seed}, {}: {nodes} nodes ({initial_nodes} at first) in {regions} regions,",
+            self.world
         )?;
         write!(f, " n = {},", self.n)?;
         for (kind, n) in &self.buckets {

@@ -10,7 +10,7 @@ use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
 use crate::invariants::Violation;
 use protocol::cluster::BucketProperties;
-use ring::{PartitionId, ReplicaCount, VnodeId};
+use ring::{PartitionId, QBits, ReplicaCount, VnodeId};
 use wire::{
     Edit, Key, Kind, LeaseAction, Mutation, OperationId, Part, Precondition, ReadRequest, Request,
     Response, Scope, StrongAction, StrongRequest, WriteItem, WriteRequest,
@@ -53,14 +53,14 @@ impl Probe {
         node: usize,
         wish: Wish,
         bucket: &'static str,
-        n: ReplicaCount,
+        (bits, n): (QBits, ReplicaCount),
         key: Key,
     ) -> Self {
         Self {
             node,
             wish,
             bucket,
-            vnode: vnode_of(bucket, n, &key),
+            vnode: vnode_of(bits, bucket, n, &key),
             key,
             tries_left: match wish {
                 _ if bucket == NEW_BUCKET && wish != Wish::Create => 1,
@@ -71,8 +71,8 @@ impl Probe {
         }
     }
 
-    pub(super) fn creation(node: usize, bucket: &'static str, n: ReplicaCount) -> Self {
-        Self::new(node, Wish::Create, bucket, n, Key::new("", ""))
+    pub(super) fn creation(node: usize, bucket: &'static str, ring: (QBits, ReplicaCount)) -> Self {
+        Self::new(node, Wish::Create, bucket, ring, Key::new("", ""))
     }
 
     pub(super) fn request(&self, sequence: u64, timeout: Instant) -> Request {
@@ -137,8 +137,14 @@ impl Simulation {
             probes.extend(self.probes_of(leases::BUCKET, n, &[Wish::Strong]));
         }
         for node in (0..self.nodes.len()).filter(|&node| self.state_of(node).is_some()) {
-            probes.push(Probe::creation(node, BUCKET, n));
-            let lease = Probe::new(node, Wish::Lease, leases::BUCKET, n, leases::key());
+            probes.push(Probe::creation(node, BUCKET, (self.plan.bits, n)));
+            let lease = Probe::new(
+                node,
+                Wish::Lease,
+                leases::BUCKET,
+                (self.plan.bits, n),
+                leases::key(),
+            );
             probes.extend(self.plan.has(Feature::Leases).then_some(lease));
         }
         probes
@@ -153,11 +159,13 @@ impl Simulation {
     ) -> Vec<Probe> {
         let mut probes = Vec::new();
         for node in (0..self.nodes.len()).filter(|&node| self.state_of(node).is_some()) {
-            for partition in (0..super::bits().partition_count()).map(PartitionId) {
+            for partition in (0..self.plan.bits.partition_count()).map(PartitionId) {
                 let mut keys = (0..).map(|number| Key::new(format!("{node}.{number}"), ""));
-                let key = keys.find(|key| vnode_of(bucket, n, key).partition == partition);
+                let key = keys
+                    .find(|key| vnode_of(self.plan.bits, bucket, n, key).partition == partition);
                 let key = key.expect("each partition has keys");
-                let probe = |&wish| Probe::new(node, wish, bucket, n, key.clone());
+                let probe =
+                    |&wish| Probe::new(node, wish, bucket, (self.plan.bits, n), key.clone());
                 probes.extend(wishes.iter().map(probe));
             }
         }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::bits;
 use super::ledger::{KeyChange, LedgerEntry};
 use super::monotonic::DurableRead;
 use super::queue::{Instant, SECOND};
@@ -20,7 +19,7 @@ use protocol::repair::hints::kept_dot;
 use protocol::storage::{Table, WriteBatch, decode_row};
 use protocol::vnode::{FieldEdit, Sending, Vnode, Written};
 use protocol::vnode_manager::Output;
-use ring::{ReplicaCount, VnodeId};
+use ring::{QBits, ReplicaCount, VnodeId};
 use wire::Durability;
 
 type LoggedEvents = BTreeMap<VnodeId, Vec<Event>>;
@@ -67,7 +66,7 @@ impl Simulation {
             match (table, value) {
                 (Table::Dotlog, Some(value)) => {
                     let event = decode(key, value);
-                    if let Some(vnode) = vnode_of(&event.row) {
+                    if let Some(vnode) = vnode_of(self.plan.bits, &event.row) {
                         self.record_lone_event(node, actors, vnode, &event, changes);
                         events.entry(vnode).or_default().push(event);
                     }
@@ -78,7 +77,7 @@ impl Simulation {
                 }
                 (Table::Data, _) => {
                     let row = RowKey::decode(key).expect(VALID);
-                    if let Some(vnode) = vnode_of(&row) {
+                    if let Some(vnode) = vnode_of(self.plan.bits, &row) {
                         rows.entry(vnode).or_default().push(row);
                     }
                 }
@@ -312,6 +311,7 @@ impl Simulation {
                 self.queue.now(),
                 format_args!("created {}", EventSummary(&change.event)),
             );
+            self.record_lifetime(change);
             let version = change.delta.versions().get(&change.event.dot);
             self.ledger.enter(LedgerEntry {
                 event: change.event.clone(),
@@ -329,6 +329,22 @@ impl Simulation {
                 },
                 covered_by: Vec::new(),
             });
+        }
+    }
+
+    /// Notes into which lifetime an attempt has written.
+    fn record_lifetime(&mut self, Change { event, delta }: &Change) {
+        if let Some((operation, (_, lifetime))) =
+            event.operation.zip(delta.versions().windows().next())
+        {
+            let first = *self
+                .ledger
+                .lifetimes
+                .entry(operation.id)
+                .or_insert(lifetime.id);
+            let differs = first != lifetime.id;
+            self.coverage
+                .add("two attempts chose different lifetimes", differs.into());
         }
     }
 
@@ -489,8 +505,8 @@ impl Simulation {
     }
 }
 
-pub(crate) fn vnode_of(row: &RowKey) -> Option<VnodeId> {
-    let (n, partition) = row.vnode(bits())?;
+pub(crate) fn vnode_of(bits: QBits, row: &RowKey) -> Option<VnodeId> {
+    let (n, partition) = row.vnode(bits)?;
     let n = ReplicaCount::new(n).ok()?;
     Some(VnodeId { n, partition })
 }

@@ -17,7 +17,7 @@ use ring::BucketId;
 use wire::{FailureCode, Request, Response};
 
 /// Who sends a request. Most have a number among their kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Caller {
     Client(usize),
     Strong(usize),
@@ -38,8 +38,6 @@ pub(crate) enum Caller {
     Probe(usize),
     /// The simulator itself, which handles events until the response has arrived.
     Blocking,
-    /// The same, at a node that has sent it to other owners before.
-    Insisting,
     Filler {
         puts: bool,
     },
@@ -51,6 +49,7 @@ pub(crate) struct Sent {
     caller: Caller,
     node: usize,
     ticket: u64,
+    at: Instant,
     bytes: Bytes,
     bucket: String,
     /// The generation of that bucket, if the checks must know which one the request reaches.
@@ -88,27 +87,50 @@ impl Simulation {
         request: &Request,
         patience: Instant,
     ) {
+        self.send_request(caller, node, request, patience, false);
+    }
+
+    /// Like [`Self::request`]. A request that `insists` is served by a node that lags.
+    pub(super) fn send_request(
+        &mut self,
+        caller: Caller,
+        node: usize,
+        request: &Request,
+        patience: Instant,
+        insists: bool,
+    ) {
         let now = self.queue.now();
-        let ticket = self.next_number();
+        let ticket = self.await_reply(caller, patience);
         self.trace
             .note(now, format_args!("{caller:?} sends {ticket} to n{node}"));
         self.trace.say(now, format_args!("    {request:?}"));
+        let markers = wire::Markers {
+            insists,
+            is_background: self.has_bulk_jobs() && ticket.is_multiple_of(3),
+        };
+        let delay = self.delay_of_request(ticket);
+        self.transmit(
+            delay,
+            SimEvent::RequestArrives(Sent {
+                caller,
+                node,
+                ticket,
+                at: now,
+                bytes: markers.bytes().chain(encode(request)).collect(),
+                bucket: request.bucket().unwrap_or_default().to_owned(),
+                generation: self.generation_for(caller),
+            }),
+        );
+    }
+
+    /// Returns the ticket of a new request, whose caller waits for at most `patience`.
+    pub(super) fn await_reply(&mut self, caller: Caller, patience: Instant) -> u64 {
+        let ticket = self.next_number();
         self.waiting.insert(ticket, caller);
         let reply = None;
         self.queue
             .after(patience, SimEvent::RequestEnds { ticket, reply });
-        let markers = wire::Markers {
-            insists: matches!(caller, Caller::Insisting),
-            is_background: self.has_bulk_jobs() && ticket.is_multiple_of(3),
-        };
-        self.transmit(SimEvent::RequestArrives(Sent {
-            caller,
-            node,
-            ticket,
-            bytes: markers.bytes().chain(encode(request)).collect(),
-            bucket: request.bucket().unwrap_or_default().to_owned(),
-            generation: self.generation_for(caller),
-        }));
+        ticket
     }
 
     /// Sends a request, and runs the cluster until the response arrives or `patience` has passed.
@@ -118,18 +140,18 @@ impl Simulation {
         request: &Request,
         patience: Instant,
     ) -> Result<Option<Response>, Violation> {
-        self.ask_as(Caller::Blocking, node, request, patience)
+        self.ask_as(false, node, request, patience)
     }
 
     pub(crate) fn ask_as(
         &mut self,
-        caller: Caller,
+        insists: bool,
         node: usize,
         request: &Request,
         patience: Instant,
     ) -> Result<Option<Response>, Violation> {
         let ticket = self.next;
-        self.request(caller, node, request, patience);
+        self.send_request(Caller::Blocking, node, request, patience, insists);
         while self.waiting.contains_key(&ticket) {
             self.run_until(self.queue.now() + 10 * MS)?;
         }
@@ -143,6 +165,10 @@ impl Simulation {
 
     pub(crate) fn wake(&mut self, caller: Caller) {
         match caller {
+            Caller::Client(_) | Caller::Turn(_) | Caller::Rival(_) if self.is_lull() => {
+                let pause = self.plan.lull.end - self.queue.now() + self.up_to(50 * MS);
+                self.wake_after(caller, pause);
+            }
             Caller::Client(client) => self.wake_client(client),
             Caller::Strong(client) => self.wake_strong_client(client),
             Caller::Expiring(client) => self.wake_expiring_client(client),
@@ -155,7 +181,7 @@ impl Simulation {
             Caller::DocumentWriter(_) => self.write_document(),
             Caller::Finder { .. } => self.wake_finder(),
             Caller::Filler { .. } => self.wake_filler(),
-            Caller::Probe(_) | Caller::Blocking | Caller::Insisting => {}
+            Caller::Probe(_) | Caller::Blocking => {}
         }
     }
 
@@ -257,9 +283,11 @@ impl Simulation {
     fn is_served(&self, sent: &Sent) -> bool {
         let known = self.generation_at(sent.node, &sent.bucket);
         let is_elsewhere = known.zip(sent.generation).is_some_and(|(a, b)| a != b);
-        // A client of the ledger closes the stream of an earlier attempt.
-        let is_awaited = self.has_faults() && self.waiting.contains_key(&sent.ticket);
-        let is_closed = matches!(sent.caller, Caller::Client(_)) && !is_awaited;
+        // The ledger's operations end with the faults. A connection times out long before the
+        // shipped retry window has passed.
+        let age_ms = (self.queue.now() - sent.at) / MS;
+        let is_closed = (matches!(sent.caller, Caller::Client(_)) && !self.has_faults())
+            || self.retry_window().has_passed(age_ms);
         // A client asks for the forming on each new connection.
         !is_elsewhere && !is_closed && !self.nodes[sent.node].is_foreign
     }
@@ -297,7 +325,7 @@ impl Simulation {
             result,
             shown,
         }));
-        self.transmit(SimEvent::RequestEnds { ticket, reply });
+        self.transmit(0, SimEvent::RequestEnds { ticket, reply });
     }
 
     /// Checks the result that a coordinator returns. Returns what a page of changes stands for.
@@ -346,14 +374,11 @@ impl Simulation {
             .note(now, format_args!("{caller:?} ends {ticket}"));
         self.trace.say(now, format_args!("    {response:?}"));
         match caller {
-            Caller::Client(client) => self.end_attempt(client, reply),
-            Caller::Strong(client) => {
-                self.end_strong_attempt(client, reply.map(|reply| reply.response))
-            }
-            Caller::Expiring(client) => {
-                self.end_expiring_attempt(client, reply.map(|reply| reply.response))
-            }
-            Caller::Turn(key) => self.end_turn_attempt(key, reply.map(|reply| reply.response)),
+            Caller::Client(_)
+            | Caller::Strong(_)
+            | Caller::Expiring(_)
+            | Caller::Turn(_)
+            | Caller::Rival(_) => self.end_call_attempt(caller, ticket, reply),
             Caller::Lease(client) => {
                 self.end_lease_request(client, reply.map(|reply| reply.response))
             }
@@ -365,23 +390,18 @@ impl Simulation {
             Caller::Finder { step, node } => {
                 self.end_find_request(step, node, reply.map(|reply| reply.response))
             }
-            Caller::Rival(rival) => {
-                self.end_rival_attempt(rival, reply.map(|reply| reply.response))
-            }
-            Caller::Blocking | Caller::Insisting => {
-                self.response = reply.map(|reply| reply.response)
-            }
+            Caller::Blocking => self.response = reply.map(|reply| reply.response),
             Caller::Restore => self.end_restore_request(reply.map(|reply| reply.response)),
         }
     }
 
     /// Sends a message between a client and a node. Fewer of them are lost than between nodes, or
     /// clients would do little but wait.
-    fn transmit(&mut self, event: SimEvent) {
+    fn transmit(&mut self, held_back: Instant, event: SimEvent) {
         if self.loses_message() && self.chance(0.3) {
             return self.coverage.count("a message was lost");
         }
-        let delay = self.delay();
+        let delay = held_back + self.delay();
         self.queue.after(delay, event);
     }
 }

@@ -1,6 +1,9 @@
 //! Restores backups into other buckets, as `restore --replace --into` does. The [`KeyRestore`] of
 //! the real restore decides what is read and written. In the converged cluster, each key is read
 //! once more afterwards.
+//!
+//! Other restores fill new keys, are interrupted during a write, and continue as the command does.
+//! Their keys must hold the backup in the end.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,24 +12,32 @@ use serde_bytes::ByteBuf;
 
 use super::backups::Backup;
 use super::buckets::{bucket_of, vnode_of};
+use super::features::Feature;
 use super::ledger::TestKey;
-use super::queue::{Instant, MS};
+use super::queue::{Instant, MS, SECOND};
 use super::regions::region_of;
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
 use super::snapshots::{contents_read, whole_read};
 use super::wall_ms;
-use crate::invariants::Observation;
-use backup::{KeyRestore, KeyRules, Outcome, Overwrites, RestoreStep, RestoreWrite};
+use crate::invariants::{Observation, Violation};
+use backup::{
+    KeyProgress, KeyRestore, KeyRules, Outcome, Overwrites, RestoreStep, RestoreWrite,
+    WritesInFlight,
+};
 use wire::{
-    BackupBucket, Content, FailureKind, KeySurvey, Kind, LoadRequest, Mutation, NO_TTL,
-    NotesChange, OperationId, Request, Response, RestoreAction, RestoreRequest, RestoreResponse,
-    Scope, State, WriteItem, WriteRequest,
+    BackupBucket, Content, FailureKind, InspectRequest, Key, KeySurvey, Kind, LoadRequest,
+    Mutation, NO_TTL, NotesChange, OperationId, Request, Response, RestoreAction, RestoreRequest,
+    RestoreResponse, Scope, State, WriteItem, WriteRequest,
 };
 
 /// The keys that are still to be restored, one after the other.
 #[derive(Debug, Default)]
-pub(crate) struct Restores(VecDeque<Job>);
+pub(crate) struct Restores {
+    waiting: VecDeque<Job>,
+    /// The restores of new keys that have ended, whose keys are read in the end.
+    filled: Vec<Job>,
+}
 
 /// The restore of one key.
 #[derive(Debug)]
@@ -42,15 +53,20 @@ pub(crate) struct Job {
     read: (Vec<Content>, Option<ByteBuf>),
     /// It also keeps the context of a whole read.
     survey: KeySurvey,
+    /// It fills a new key, and may be interrupted.
+    is_of_new_key: bool,
+    progress: KeyProgress,
+    /// After an interruption, it first waits for this.
+    in_flight: Option<WritesInFlight>,
 }
 
 impl Restores {
     pub(crate) fn is_idle(&self) -> bool {
-        self.0.is_empty()
+        self.waiting.is_empty()
     }
 
     pub(crate) fn current(&self) -> Option<&Job> {
-        self.0.front()
+        self.waiting.front()
     }
 }
 
@@ -67,6 +83,11 @@ impl Job {
             })
         };
         match &self.step {
+            _ if self.in_flight.is_some() => Request::Inspect(InspectRequest {
+                bucket: bucket.clone(),
+                key,
+                timeout_ms: milliseconds(timeout),
+            }),
             RestoreStep::ReadContext => Request::Read(whole_read(&bucket, &self.subject)),
             RestoreStep::Survey => ask(RestoreAction::Survey(key, self.survey.clone())),
             RestoreStep::Begin => ask(RestoreAction::WriteNotes(NotesChange {
@@ -133,9 +154,39 @@ impl Job {
         }
     }
 
+    /// Forgets all that the process of a restore knows, as a new one that continues it does.
+    fn interrupt(&mut self, now: Instant) {
+        let rules = KeyRules {
+            overwrites: Overwrites::Unwritten,
+            progress: self.progress,
+            allows_oversell: true,
+            ..KeyRules::default()
+        };
+        let (bucket, saved) = (described(&self.subject), self.saved.clone());
+        self.machine = KeyRestore::new(&bucket, saved, Vec::new(), rules, wall_ms(now));
+        self.survey = KeySurvey::default();
+        self.in_flight = Some(WritesInFlight::default());
+    }
+
     /// Handles a successful response. Returns whether the step is done.
     fn handle_response(&mut self, response: Response, now: Instant) -> bool {
         match (response, &mut self.step) {
+            (Response::Inspection(inspection), _) => {
+                let in_flight = self
+                    .in_flight
+                    .as_mut()
+                    .expect("it has asked for the clocks");
+                let lacking = in_flight.handle_owners(&inspection.replicas);
+                let lacking = lacking.expect("nodes send valid clocks");
+                if lacking.absent.is_empty() && lacking.behind.is_empty() {
+                    self.in_flight = None;
+                }
+                self.in_flight.is_none()
+            }
+            (_, RestoreStep::Begin) => {
+                self.progress = KeyProgress::Begun;
+                true
+            }
             (Response::Contents(page), step) => {
                 self.read.0.extend(page.contents);
                 self.read.1 = page.next;
@@ -175,15 +226,21 @@ impl Simulation {
     pub(crate) fn restore(&mut self, backup: &Backup, is_checked: bool) {
         let was_idle = self.restores.is_idle();
         let now = self.queue.now();
-        for subject in self.ledger.subjects.clone() {
+        for mut subject in self.ledger.subjects.clone() {
             let is_wanted = !subject.is_dropped && self.has_bucket(&copy_of(subject.kind));
             let Some(saved) = backup.contents_of(&subject).filter(|_| is_wanted) else {
                 continue;
             };
+            let is_of_new_key =
+                !is_checked && self.plan.has(Feature::ContinuedJobs) && self.chance(0.8);
+            if is_of_new_key {
+                subject.key = Key::new(format!("new{}", self.next_number()), "");
+            }
             let rules = KeyRules {
                 allows_oversell: true,
+                is_new: is_of_new_key,
                 // Before the end, some restores continue an interrupted one, and leave notes.
-                overwrites: match is_checked || self.chance(0.7) {
+                overwrites: match is_checked || (!is_of_new_key && self.chance(0.7)) {
                     true => Overwrites::Any,
                     false => Overwrites::Unwritten,
                 },
@@ -197,7 +254,7 @@ impl Simulation {
                 wall_ms(now),
             );
             let began = (self.next_number(), now);
-            self.restores.0.push_back(Job {
+            self.restores.waiting.push_back(Job {
                 step: machine.next_step(),
                 subject,
                 saved,
@@ -206,6 +263,9 @@ impl Simulation {
                 began,
                 read: (Vec::new(), None),
                 survey: KeySurvey::default(),
+                is_of_new_key,
+                progress: KeyProgress::Unknown,
+                in_flight: None,
             });
         }
         if was_idle {
@@ -216,27 +276,38 @@ impl Simulation {
     /// Sends the request of the current step to an owner in the region of the backups.
     pub(crate) fn wake_restore(&mut self) {
         if !self.is_reading_changes() {
-            self.restores.0.clear();
+            self.restores.waiting.clear();
         }
-        let Some(job) = self.restores.0.front() else {
+        let Some(job) = self.restores.waiting.front() else {
             return;
         };
         let timeout = self.plan.call_timeout;
         let request = job.request(self.queue.now(), timeout);
+        let is_interruptible = job.is_of_new_key && self.has_faults();
         let vnode = vnode_of(
+            self.plan.bits,
             &copy_of(job.subject.kind),
             job.subject.vnode.n,
             &job.subject.key,
         );
         let owners = self.nearest_owners(vnode, region_of(&self.plan, self.backups.seed));
-        self.request(Caller::Restore, owners[0], &request, timeout + 100 * MS);
+        let mut patience = timeout + 100 * MS;
+        let mut node = owners[0];
+        if is_interruptible {
+            node = self.random.choice(owners).unwrap_or(node);
+        }
+        if is_interruptible && matches!(request, Request::Load(_)) {
+            self.aim_at_received_request(self.next);
+            patience = 50 * MS + self.up_to(timeout);
+        }
+        self.request(Caller::Restore, node, &request, patience);
     }
 
     /// Handles the response to the current step, or the end of the wait for it.
     pub(crate) fn end_restore_request(&mut self, response: Option<Response>) {
         let now = self.queue.now();
         let sequence = self.next_number();
-        let Some(mut job) = self.restores.0.pop_front() else {
+        let Some(mut job) = self.restores.waiting.pop_front() else {
             return;
         };
         let mut pause = 0;
@@ -255,6 +326,15 @@ impl Simulation {
             Some(Response::Failed(failure)) if !may_pass(failure.kind, job.is_checked) => {
                 return self.give_up_restore(&job, &failure.message);
             }
+            None | Some(Response::Failed(_))
+                if job.is_of_new_key && matches!(job.step, RestoreStep::Write(_)) =>
+            {
+                self.coverage.count("a restore was continued");
+                job.interrupt(now);
+                // A new process needs a moment to start and to connect.
+                pause = 50 * MS;
+                false
+            }
             None | Some(Response::Failed(_)) => {
                 job.read = (Vec::new(), None);
                 pause = 100 * MS;
@@ -262,14 +342,17 @@ impl Simulation {
             }
             Some(response) => job.handle_response(response, now),
         };
+        if job.in_flight.is_some() {
+            pause = pause.max(50 * MS);
+        }
         if is_step_done && matches!(job.step, RestoreStep::Done(_)) {
-            self.check_restored(&job);
+            self.check_restored(job);
         } else {
             if is_step_done {
                 job.step = job.machine.next_step();
                 job.began = (sequence, now);
             }
-            self.restores.0.push_front(job);
+            self.restores.waiting.push_front(job);
         }
         self.wake_after(Caller::Restore, pause);
     }
@@ -282,7 +365,30 @@ impl Simulation {
         self.wake_after(Caller::Restore, 0);
     }
 
-    fn check_restored(&mut self, job: &Job) {
+    /// Reads the new keys that restores have filled, in the converged cluster.
+    pub(crate) fn check_continued_restores(&mut self) -> Result<(), Violation> {
+        let filled = std::mem::take(&mut self.restores.filled);
+        // A restore writes with the default durability, and its buckets must stay.
+        let ledger = &self.ledger;
+        if filled.is_empty() || ledger.has_lost_state || ledger.has_power_failure {
+            return Ok(());
+        }
+        self.restores.waiting.extend(filled);
+        self.wake_restore();
+        self.run_until_done(60 * SECOND, |simulation| simulation.restores.is_idle())
+            .map(drop)
+    }
+
+    fn check_restored(&mut self, mut job: Job) {
+        if job.is_of_new_key && !job.is_checked {
+            job.is_checked = true;
+            job.read = (Vec::new(), None);
+            // Values that expire may be gone by then.
+            if !self.plan.has(Feature::Expiry) {
+                self.restores.filled.push(job);
+            }
+            return;
+        }
         // A grow-only set cannot lose elements, and the restore says so.
         if job.is_checked && !matches!(job.step, RestoreStep::Done(Outcome::Failed(_))) {
             self.coverage.count("a restored key was checked");

@@ -6,6 +6,7 @@
 //! few states. The keys lie in the buckets of `turns`, and some have a time to live of hours.
 
 use super::buckets::vnode_of;
+use super::calls::CallEnd;
 use super::features::Feature;
 use super::probes;
 use super::queue::{Instant, MS, SECOND};
@@ -16,8 +17,8 @@ use super::turns::{TurnBucket, kinds};
 use crate::concurrent::{Call, History, NEVER, Shape, View};
 use crate::invariants::{Observation, Violation};
 use wire::{
-    Durability, Edit, Expiry, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest,
-    Request, Response, Scope, State,
+    Edit, Expiry, Key, Kind, Mutation, OperationId, Part, ReadRequest, Request, Response, Scope,
+    State,
 };
 
 #[derive(Debug, Default)]
@@ -53,7 +54,7 @@ struct Current {
     /// The request needs a majority of the first region. Otherwise any one owner is enough.
     has_majority: bool,
     reuses_id: bool,
-    /// The attempts that may have been applied, without the present one.
+    /// The earlier calls that may have been applied.
     unanswered: u32,
 }
 
@@ -78,7 +79,9 @@ impl SharedKey {
 
 impl Simulation {
     pub(crate) fn start_rivals(&mut self) {
-        (0..RIVALS).for_each(|rival| self.wake_after(Caller::Rival(rival), SECOND));
+        if self.plan.workloads.has_rivals {
+            (0..RIVALS).for_each(|rival| self.wake_after(Caller::Rival(rival), SECOND));
+        }
     }
 
     pub(crate) fn wake_rival(&mut self, rival: usize) {
@@ -93,20 +96,27 @@ impl Simulation {
             write.age_ms = (self.queue.now() - current.began).div_ceil(MS);
         }
         let shared = &self.rivals.keys[current.key];
-        let mut owners = self.readable_owners(vnode_of(&shared.bucket, self.plan.n, &shared.key));
+        let mut owners = self.readable_owners(vnode_of(
+            self.plan.bits,
+            &shared.bucket,
+            self.plan.n,
+            &shared.key,
+        ));
         owners.retain(|&owner| !current.has_majority || region_of(&self.plan, owner) == 0);
-        let node = self.random.choice(owners).unwrap_or(0);
-        self.request(Caller::Rival(rival), node, &current.request, PATIENCE);
+        let mut owners = self.in_client_order(owners, true);
+        // With one copy, a second attempt might count twice for good.
+        if !current.has_majority {
+            owners.truncate(1);
+        }
+        self.call(Caller::Rival(rival), current.request.clone(), &owners);
         self.rivals.current[rival] = Some(current);
     }
 
     fn draw_rival_request(&mut self, rival: usize) -> Current {
-        if self
-            .rivals
-            .keys
-            .last()
-            .is_none_or(|last| last.history.calls.len() >= WRITES_PER_KEY)
-        {
+        let is_late = self.is_after_lull();
+        let most = WRITES_PER_KEY + usize::from(is_late) * RIVALS;
+        let last = self.rivals.keys.last();
+        if last.is_none_or(|last| last.history.calls.len() >= most) {
             self.add_shared_key();
         }
         let began = self.queue.now();
@@ -119,7 +129,7 @@ impl Simulation {
         let mut has_majority = self.chance(0.7) || self.rivals.keys[key].is_careful;
         let (shared, random) = (&mut self.rivals.keys[key], &mut self.random);
         let call = shared.history.calls.len();
-        let request = if random.u32(..3) == 0 {
+        let request = if random.u32(..3) == 0 && !is_late {
             shared.read((!has_majority).then_some(1))
         } else {
             let edits = shared.shape.draw(random);
@@ -132,9 +142,14 @@ impl Simulation {
                 reuses_id = true;
                 has_majority = false;
             }
+            let oldest = if is_late {
+                shared.contexts.len().saturating_sub(2)
+            } else {
+                0
+            };
             let context = random
-                .choice(&shared.contexts)
-                .filter(|_| random.u32(..4) > 0);
+                .choice(&shared.contexts[oldest..])
+                .filter(|_| is_late || random.u32(..4) > 0);
             let mut write = probes::write(
                 shared.bucket.clone(),
                 &shared.key,
@@ -152,7 +167,7 @@ impl Simulation {
                 .unwrap_or_default()
                 .into();
             write.w = (!has_majority).then_some(1);
-            write.durability = Some(Durability::Synced);
+            write.durability = Some(self.plan.lasting_durability());
             shared.history.calls.push(Call {
                 edits,
                 context: context.map(|(_, view)| *view),
@@ -196,13 +211,14 @@ impl Simulation {
         });
     }
 
-    pub(crate) fn end_rival_attempt(&mut self, rival: usize, response: Option<Response>) {
+    pub(crate) fn end_rival_call(&mut self, rival: usize, end: CallEnd) {
         let Some(mut current) = self.rivals.current[rival].take() else {
             return;
         };
         let now = self.queue.now();
         let shared = &mut self.rivals.keys[current.key];
-        match (&current.request, response) {
+        let has_unknown_attempt = end.has_unknown_attempt;
+        match (&current.request, end.into_response()) {
             (Request::Write(write), Some(Response::Written(written))) => {
                 // A view names its own write by the time, and all callers begin at one moment.
                 let simultaneous = shared
@@ -219,7 +235,7 @@ impl Simulation {
                 } else {
                     NEVER
                 };
-                if current.unanswered == 0 {
+                if !has_unknown_attempt {
                     call.own_view.none_after = now;
                 }
                 // Before format 7, the context of a write may forget an increment.
@@ -235,9 +251,7 @@ impl Simulation {
                     shared.reusable_id = Some((write.operation, call.edits.clone()));
                 }
             }
-            (Request::Write(_), Some(Response::Failed(failure)))
-                if failure.outcome == Outcome::NotApplied && current.unanswered == 0 =>
-            {
+            (Request::Write(_), _) if !has_unknown_attempt => {
                 shared.history.calls[current.call] = Call::at(0, Vec::new(), None);
             }
             (Request::Write(_), _) => {
@@ -256,7 +270,7 @@ impl Simulation {
             }
             _ => {}
         }
-        let pause = 50 * MS + self.up_to(SECOND);
+        let pause = 50 * MS + self.up_to(self.plan.scaled(SECOND));
         self.wake_after(Caller::Rival(rival), pause);
     }
 
@@ -265,7 +279,12 @@ impl Simulation {
         for index in 0..self.rivals.keys.len() {
             let shared = &self.rivals.keys[index];
             let request = shared.read(None);
-            let owners = self.readable_owners(vnode_of(&shared.bucket, self.plan.n, &shared.key));
+            let owners = self.readable_owners(vnode_of(
+                self.plan.bits,
+                &shared.bucket,
+                self.plan.n,
+                &shared.key,
+            ));
             if let Some(&owner) = owners.first()
                 && let Some(Response::Read(read)) = self.ask(owner, &request, PATIENCE)?
             {

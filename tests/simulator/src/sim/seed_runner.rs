@@ -4,10 +4,12 @@
 //! |---|---|
 //! | [`SeedRunner::new_seeds`] | so many new seeds; without it none |
 //! | `STARLING_FIRST=n` | the first new seed, which is random by default |
+//! | `STARLING_MINUTES=n` | no new seed begins after that time |
 //! | [`SeedRunner::replayed_seed`] | the seed to repeat, which prints a log if it fails |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
+use std::panic::RefUnwindSafe;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use std::{panic, thread};
@@ -17,9 +19,9 @@ use crate::environment::number;
 
 /// A kind of simulation, and the variables that ask for it.
 #[derive(Debug)]
-pub struct SeedRunner {
+pub struct SeedRunner<F = fn(u64, bool) -> RunResult> {
     /// Runs one seed. Records a log if the second argument is set.
-    pub run: fn(u64, bool) -> RunResult,
+    pub run: F,
     /// The variable with the number of new seeds.
     pub new_seeds: &'static str,
     /// The variable with a seed to repeat.
@@ -42,7 +44,7 @@ type FailedSeeds = BTreeMap<&'static str, BTreeSet<u64>>;
 
 impl<I: Iterator<Item = u64>> Results<I> {
     /// Runs seeds until none is left.
-    fn add_all(&self, run: fn(u64, bool) -> RunResult) {
+    fn add_all(&self, run: &(impl Fn(u64, bool) -> RunResult + RefUnwindSafe)) {
         for seed in std::iter::from_fn(|| lock(&self.seeds).next()) {
             let invariant = match panic::catch_unwind(|| run(seed, false)) {
                 Ok(Ok(report)) => {
@@ -67,7 +69,7 @@ impl<I: Iterator<Item = u64>> Results<I> {
     }
 }
 
-impl SeedRunner {
+impl<F: Fn(u64, bool) -> RunResult + Sync + RefUnwindSafe> SeedRunner<F> {
     /// Runs seeds on all cores, and prints how many there were and how long they took.
     ///
     /// # Panics
@@ -83,7 +85,7 @@ impl SeedRunner {
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         thread::scope(|scope| {
             for _ in 0..cores {
-                scope.spawn(|| results.add_all(self.run));
+                scope.spawn(|| results.add_all(&self.run));
             }
         });
         let coverage = results
@@ -94,12 +96,13 @@ impl SeedRunner {
         let took = began.elapsed().as_secs_f64();
         let traces = *lock(&results.traces);
         println!("{runs} seeds passed in {took:.0} s, traces {traces:016x}:\n{coverage}");
-        println!(
-            "the runs in which two features met:{}",
-            coverage.table_of_pairs()
-        );
-        println!("\npairs that never met: {:?}", coverage.unmet_pairs());
-        println!("paths never taken: {:?}", coverage.unreached(self.paths));
+        // Small worlds are not meant to take every path.
+        if !self.paths.is_empty() {
+            let table = coverage.table_of_pairs();
+            println!("the runs in which two features met:{table}");
+            println!("\npairs that never met: {:?}", coverage.unmet_pairs());
+            println!("paths never taken: {:?}", coverage.unreached(self.paths));
+        }
         let failures = lock(&results.failures);
         let lines = failures
             .iter()
@@ -118,10 +121,11 @@ impl SeedRunner {
     /// If an invariant is violated.
     pub fn run_new(&self) {
         if let Some(count) = number(self.new_seeds) {
-            let random = || u64::from(fastrand::u32(..)) << 16;
-            let first = number("STARLING_FIRST").unwrap_or_else(random);
+            let first = first_new_seed();
             println!("the first seed is {first}");
-            self.run_all(first..first.saturating_add(count));
+            let (began, minutes) = (Instant::now(), number("STARLING_MINUTES"));
+            let has_time = |_: &u64| minutes.is_none_or(|it| began.elapsed().as_secs() < 60 * it);
+            self.run_all((first..first.saturating_add(count)).take_while(has_time));
         }
     }
 
@@ -143,6 +147,12 @@ impl SeedRunner {
             }
         }
     }
+}
+
+/// Returns the seed that the environment names as the first new one, or a random one.
+#[must_use]
+pub fn first_new_seed() -> u64 {
+    number("STARLING_FIRST").unwrap_or_else(|| u64::from(fastrand::u32(..)) << 16)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -15,7 +15,9 @@ use super::state_file::StateWriter;
 use protocol::cluster::{ClusterState, Hello};
 use protocol::control::{self, Control, ControlSetup, LayoutJob, Update};
 use protocol::keys::DroppedBuckets;
-use protocol::server::{Effect, FinishedJob, Job, Measurements, Notice, Server, ServerSetup};
+use protocol::server::{
+    Effect, FinishedJob, Job, Measurements, Notice, Queued, Server, ServerSetup,
+};
 use protocol::shards::Shard;
 use protocol::time::Moment;
 use protocol::vnode_manager::Input;
@@ -166,7 +168,7 @@ impl Simulation {
             } => self.finish_request(node, to, response, &frame),
             Effect::Submit(queued) => {
                 self.observe_input(node, &queued.input);
-                self.submit_input(node, queued.input);
+                self.submit_input(node, queued);
             }
             Effect::Read(input) => {
                 let may_bypass = self.plan.has(Feature::InlineReads);
@@ -176,7 +178,7 @@ impl Simulation {
                 }
                 match rows.zip(self.stack_mut(node)) {
                     Some((rows, stack)) => stack.server.handle_rows(now, input, rows),
-                    None => self.submit_input(node, input),
+                    None => self.submit_input(node, Queued::small(input)),
                 }
             }
             Effect::Persist { number, bytes } => self.persist_state(node, number, bytes),
@@ -212,6 +214,7 @@ impl Simulation {
     }
 
     fn observe_input(&mut self, node: usize, input: &Input) {
+        self.trigger_by_input(node, input);
         match input {
             Input::Repair { .. } => self.coverage.count("a read started a repair"),
             Input::Write {

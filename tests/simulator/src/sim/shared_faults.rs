@@ -10,7 +10,6 @@ use super::ledger::Crash;
 use super::probes::{self, Probe, Wish};
 use super::queue::{Instant, MS, SECOND};
 use super::regions::{nodes_in, region_of};
-use super::requests::Caller;
 use super::sickness::{Sickness, key_in};
 use super::simulation::Simulation;
 use crate::invariants::Violation;
@@ -35,7 +34,7 @@ impl Simulation {
             return;
         };
         self.coverage.count("several owners had one fault");
-        let duration = 7 * SECOND + self.up_to(13 * SECOND);
+        let duration = self.plan.scaled(7 * SECOND) + self.fault_time(13 * SECOND);
         let until = self.queue.now() + duration;
         for &victim in &victims {
             match fault {
@@ -148,8 +147,14 @@ impl Simulation {
         wish: Wish,
         round: u64,
     ) -> Request {
-        Probe::new(0, wish, bucket, vnode.n, key_in(vnode, bucket, round))
-            .request(self.next_number(), ATTEMPT)
+        Probe::new(
+            0,
+            wish,
+            bucket,
+            (self.plan.bits, vnode.n),
+            key_in(self.plan.bits, vnode, bucket, round),
+        )
+        .request(self.next_number(), ATTEMPT)
     }
 
     fn writes_of_round(&mut self, vnode: VnodeId, round: u64) -> Vec<Request> {
@@ -175,9 +180,9 @@ impl Simulation {
         request: &Request,
     ) -> Result<Response, Violation> {
         let mut failures = Vec::new();
-        for caller in [Caller::Blocking, Caller::Insisting] {
+        for insists in [false, true] {
             for &owner in owners {
-                match self.ask_as(caller, owner, request, ATTEMPT)? {
+                match self.ask_as(insists, owner, request, ATTEMPT)? {
                     Some(Response::Failed(failure)) => failures.push(failure.message),
                     Some(response) => return Ok(response),
                     None => {}

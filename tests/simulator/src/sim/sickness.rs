@@ -16,7 +16,7 @@ use super::turns::TurnBucket;
 use super::watchers::classify;
 use crate::invariants::Violation;
 use protocol::storage::{Stage, Table, decode_row};
-use ring::VnodeId;
+use ring::{QBits, VnodeId};
 use store::Fault;
 use wire::{
     Edit, Expiry, FollowerStep, Key, Kind, Mutation, OperationId, PollFailure, Request, Response,
@@ -54,9 +54,9 @@ struct Visitor {
 }
 
 /// Returns a key in a partition. Each round has another key.
-pub(super) fn key_in(vnode: VnodeId, bucket: &str, round: u64) -> Key {
+pub(super) fn key_in(bits: QBits, vnode: VnodeId, bucket: &str, round: u64) -> Key {
     let mut keys = (0..).map(|number| Key::new(format!("sick {round}.{number}"), ""));
-    keys.find(|key| vnode_of(bucket, vnode.n, key) == vnode)
+    keys.find(|key| vnode_of(bits, bucket, vnode.n, key) == vnode)
         .expect("each partition has keys")
 }
 
@@ -75,7 +75,12 @@ impl Visitor {
 impl Simulation {
     /// Returns a partition of the probes and its owners in one region, if there are at least three.
     pub(super) fn probed_owners(&mut self) -> Option<(VnodeId, Vec<usize>)> {
-        let vnode = vnode_of(probes::BUCKET, self.plan.n, &Key::new("", ""));
+        let vnode = vnode_of(
+            self.plan.bits,
+            probes::BUCKET,
+            self.plan.n,
+            &Key::new("", ""),
+        );
         let mut owners = self.readable_owners(vnode);
         let region = owners.first().map(|&first| region_of(&self.plan, first));
         owners.retain(|&owner| {
@@ -181,15 +186,15 @@ impl Simulation {
                 0,
                 wish,
                 bucket,
-                visitor.vnode.n,
-                key_in(visitor.vnode, bucket, round),
+                (self.plan.bits, visitor.vnode.n),
+                key_in(self.plan.bits, visitor.vnode, bucket, round),
             );
             let request = probe.request(self.next_number(), ATTEMPT);
             if !self.succeeds(visitor, &request)? {
                 return Ok(Some(format!("{request:?} fails at every owner")));
             }
         }
-        let key = key_in(visitor.vnode, probes::BUCKET, round);
+        let key = key_in(self.plan.bits, visitor.vnode, probes::BUCKET, round);
         if !self.is_watched(visitor, &key)? {
             return Ok(Some(format!("a watch does not show {key}")));
         }
@@ -266,7 +271,7 @@ impl Simulation {
         let Some(bucket) = TurnBucket::expiring(&self.plan).next() else {
             return Ok(None);
         };
-        let key = key_in(visitor.vnode, &bucket, 0);
+        let key = key_in(self.plan.bits, visitor.vnode, &bucket, 0);
         let operation = OperationId {
             client: (7, 1),
             sequence: self.next_number(),
@@ -295,7 +300,7 @@ impl Simulation {
         let record = self
             .state_of(healthy)
             .and_then(|state| state.buckets.of_name(bucket));
-        let prefix = subject_of(record.expect("the key was written"), key).prefix;
+        let prefix = subject_of(self.plan.bits, record.expect("the key was written"), key).prefix;
         // Nobody should have to stop a node for its full disk.
         let may_block = !matches!(visitor.sickness, Sickness::FullDisk { .. });
         let is_settled = |simulation: &Self| {

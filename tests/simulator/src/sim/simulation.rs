@@ -6,6 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::backups::Backups;
+use super::calls::{CallEvent, Calls};
 use super::clients::{Attempt, Client};
 use super::control::ControlMessage;
 use super::coverage::{Coverage, FullSyncs};
@@ -28,16 +29,13 @@ use super::rivals::Rivals;
 use super::sickness::Sickness;
 use super::strong_clients::StrongClients;
 use super::trace::Trace;
+use super::triggers::Triggers;
 use super::turns::Turns;
 use super::watchers::Watcher;
 use super::wire::Wire;
-use super::{Report, RunFailure, RunResult, bits};
+use super::{Report, RunFailure, RunResult};
 use crate::invariants::{Observation, Violation};
 use crate::rings::of_zones;
-use protocol::coordinator::CoordinatorConfig;
-use protocol::retries::RetryWindow;
-use protocol::vnode::Conditions;
-use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{ClusterId, NodeId};
 use wire::{AcceptedHarm, Response};
 
@@ -58,6 +56,9 @@ pub(crate) struct Simulation {
     /// The nodes that may not have all their votes.
     pub(crate) recovering: BTreeSet<usize>,
     pub(crate) clients: Vec<Client>,
+    /// The calls of all callers that use the client's retries.
+    pub(crate) client_calls: Calls,
+    pub(crate) triggers: Triggers,
     pub(crate) strong: StrongClients,
     pub(crate) expiring: ExpiringClients,
     pub(crate) turns: Turns,
@@ -123,6 +124,8 @@ pub(crate) enum SimEvent {
     },
     /// The pause of a client ends.
     CallerWakes(Caller),
+    /// A timer of a client's call expires.
+    CallGoesOn(CallEvent),
     /// An operator checks whether a node has been removed.
     RemovalIsChecked,
     /// An operator resumes the change of the ring if it is paused.
@@ -145,8 +148,12 @@ pub(crate) enum SimEvent {
     },
     /// A fault or an operator's command recurs.
     Recurs { feature: Feature, mean: Instant },
-    /// A fault that was aimed at an attempt happens.
-    FaultStrikes { fault: Feature, node: usize },
+    /// A fault that was aimed at a node happens.
+    FaultStrikes {
+        fault: Feature,
+        node: usize,
+        duration: Instant,
+    },
     /// The callers that take turns ask whether their keys are still promised anything.
     LossesAreChecked,
     /// The nemesis looks for a disk whose loss leaves a gap.
@@ -195,7 +202,7 @@ pub(crate) enum Step {
 impl Simulation {
     pub(crate) fn new(plan: Plan, wire: Option<Box<dyn Wire>>, verbose: bool) -> Self {
         let zones = (1..).map(|id| zone_of(&plan, NodeId(id)));
-        let ring = of_zones(CLUSTER, zones.take(plan.initial_nodes), bits(), plan.n);
+        let ring = of_zones(CLUSTER, zones.take(plan.initial_nodes), plan.bits, plan.n);
         let ids = (1..).map(NodeId).take(plan.nodes);
         let mut simulation = Self {
             random: random_for(plan.seed, "run"),
@@ -206,6 +213,8 @@ impl Simulation {
             restarted: None,
             recovering: (0..plan.nodes).collect(),
             strong: StrongClients::default(),
+            client_calls: Calls::default(),
+            triggers: Triggers::new(&plan),
             expiring: ExpiringClients::default(),
             turns: Turns::default(),
             rivals: Rivals::default(),
@@ -241,7 +250,9 @@ impl Simulation {
     fn start_all(&mut self) {
         for node in 0..self.nodes.len() {
             self.start(node, false);
-            self.queue.at(SECOND, SimEvent::DiskIsCopied { node });
+            if self.plan.has(Feature::OldDisks) {
+                self.queue.at(SECOND, SimEvent::DiskIsCopied { node });
+            }
         }
         for client in 0..self.clients.len() {
             let soon = self.random.u64(500 * MS..=SECOND);
@@ -338,6 +349,7 @@ impl Simulation {
         self.find_without_new_faults()?;
         self.finish_watchers()?;
         self.finish_backups()?;
+        self.check_continued_restores()?;
         if self.plan.has(Feature::SickNode) {
             self.serve_beside_sick_node()?;
         } else if self.plan.has(Feature::SharedFaults) {
@@ -394,7 +406,9 @@ impl Simulation {
             SimEvent::RequestEnds { ticket, reply } => {
                 self.end_request(ticket, reply.map(|reply| *reply))
             }
+            SimEvent::Recurs { .. } if self.is_lull() => self.queue.at(self.plan.lull.end, event),
             SimEvent::CallerWakes(caller) => self.wake(caller),
+            SimEvent::CallGoesOn(event) => self.continue_call(event),
             SimEvent::RemovalIsChecked => self.check_removal(),
             SimEvent::PauseIsChecked => self.check_pause(),
             SimEvent::SeedsAreAsked => self.ask_seeds(),
@@ -416,7 +430,11 @@ impl Simulation {
                 }
             }
             SimEvent::Recurs { feature, mean } => self.recur(feature, mean),
-            SimEvent::FaultStrikes { fault, node } => self.strike(fault, node),
+            SimEvent::FaultStrikes {
+                fault,
+                node,
+                duration,
+            } => self.strike(fault, node, duration),
             SimEvent::LossesAreChecked => self.check_losses(),
             SimEvent::WipeIsDue { tries } => self.wipe_last_copy(tries),
             SimEvent::SpaceIsFreed { node } if self.has_faults() => {
@@ -459,68 +477,19 @@ impl Simulation {
         self.phase == RunPhase::Faults
     }
 
+    /// Returns whether callers and the nemesis rest, so that records expire.
+    pub(crate) fn is_lull(&self) -> bool {
+        self.plan.lull.contains(&self.queue.now())
+    }
+
+    /// Returns whether the contexts that callers have kept are older than all records.
+    pub(crate) fn is_after_lull(&self) -> bool {
+        !self.plan.lull.is_empty() && self.queue.now() >= self.plan.lull.end
+    }
+
     /// Returns whether watchers and backups are at work.
     pub(crate) fn is_reading_changes(&self) -> bool {
         self.has_faults() || self.phase == RunPhase::Converged
-    }
-
-    /// Returns the configuration of the coordinators of this run.
-    pub(crate) fn coordinator_config(&self) -> CoordinatorConfig {
-        let mut config = CoordinatorConfig::default();
-        if self.plan.has(Feature::SmallMessages) {
-            config.bodies_up_to = 0;
-        }
-        config
-    }
-
-    /// Returns the configuration of the replicas of this run.
-    pub(crate) fn config(&self) -> VnodeManagerConfig {
-        let mut config = VnodeManagerConfig {
-            call_timeout: 2 * Duration::from_micros(self.plan.call_timeout),
-            scrub_pause: Duration::ZERO,
-            far_behind: 4,
-            initial_conditions: Conditions::at_start(),
-            ..VnodeManagerConfig::default()
-        };
-        let limits = &mut config.limits;
-        let has = |feature| self.plan.has(feature);
-        if has(Feature::SmallMessages) {
-            limits.events_per_range = 1;
-            limits.message_bytes = 600;
-        }
-        if has(Feature::Clears) {
-            limits.rows_cleared_singly = 1;
-        }
-        if has(Feature::Clears) && has(Feature::Watchers) {
-            limits.rows_per_page = 1;
-        }
-        if has(Feature::ShortLogs) {
-            limits.event_log_bytes = 2_000;
-            limits.events_per_summary = 4;
-            limits.deferred_records = 16;
-        }
-        if has(Feature::Archives) {
-            limits.actors_per_archive = 2;
-        }
-        limits.retry_window = self.retry_window();
-        limits.rows_of_large_bucket = 8;
-        if !has(Feature::Scrubs) {
-            config.scrub_rows = 0;
-        }
-        if has(Feature::NoHints) {
-            config.hints.events = 0;
-        }
-        if has(Feature::LongPatience) {
-            config.patience = Duration::from_secs(1_000_000);
-        }
-        config
-    }
-
-    pub(crate) fn retry_window(&self) -> RetryWindow {
-        match self.plan.has(Feature::ShortRetryWindow) {
-            true => RetryWindow::of_milliseconds(15_000),
-            false => RetryWindow::default(),
-        }
     }
 
     /// Returns the time as the steady clock of a client shows it.

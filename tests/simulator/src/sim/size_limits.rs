@@ -33,7 +33,7 @@ impl Simulation {
             return;
         }
         let key = Key::new(format!("k{}", self.random.u8(..KEYS)), "");
-        let owners = self.readable_owners(vnode_of(BUCKET, self.plan.n, &key));
+        let owners = self.readable_owners(vnode_of(self.plan.bits, BUCKET, self.plan.n, &key));
         let node = owners[self.random.usize(..owners.len())];
         let puts = self.chance(0.8);
         let mutation = match puts {
@@ -75,7 +75,7 @@ impl Simulation {
         let (mut bytes, mut count) = (0, 0);
         for vnode in vnodes.filter(|vnode| vnode.id().n == self.plan.n && !vnode.is_catching_up()) {
             count += 1;
-            let (from, to) = data_range(vnode.id(), super::bits());
+            let (from, to) = data_range(vnode.id(), self.plan.bits);
             let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, row| {
                 let is_empty = || decode_row(key, row).is_ok_and(|row| row.versions().is_empty());
                 if RowKey::decode(key).is_ok_and(|key| key.bucket() == generation) && !is_empty() {
@@ -85,7 +85,7 @@ impl Simulation {
             });
             scanned.ok()?;
         }
-        let partitions = u64::from(super::bits().partition_count());
+        let partitions = u64::from(self.plan.bits.partition_count());
         Some((bytes * partitions).checked_div(count).unwrap_or(0))
     }
 

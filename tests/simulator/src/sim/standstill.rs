@@ -95,7 +95,7 @@ impl Simulation {
         let Some(n) = fitting.find(|n| is_new(n) && *n != ReplicaCount::DEFAULT) else {
             return Ok(());
         };
-        self.probe(vec![Probe::creation(node, NEW_BUCKET, n)])?;
+        self.probe(vec![Probe::creation(node, NEW_BUCKET, (self.plan.bits, n))])?;
         self.run_until(self.queue.now() + SECOND / 2)?;
         self.probe(self.probes_of(NEW_BUCKET, n, &[Wish::Read, Wish::Write]))
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::calls::CallEnd;
 use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
 use super::requests::{Caller, milliseconds};
@@ -11,8 +12,8 @@ use super::simulation::Simulation;
 use crate::invariants::Violation;
 use ring::BucketId;
 use wire::{
-    Key, OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
-    StrongResponse, StrongTtl,
+    Key, OperationId, Precondition, Request, Response, StrongAction, StrongRequest, StrongResponse,
+    StrongTtl,
 };
 
 /// The name of the bucket.
@@ -62,7 +63,7 @@ impl Simulation {
         }
     }
 
-    /// Sends the next attempt of a client to any node.
+    /// Makes the next call of a client, to any nodes.
     pub(crate) fn wake_strong_client(&mut self, client: usize) {
         self.set_time_of_history();
         let node = self.random.usize(..self.nodes.len());
@@ -76,12 +77,12 @@ impl Simulation {
                 client: (2, 0),
                 sequence: task.sequence,
             },
-            age_ms: (self.queue.now() - task.began).div_ceil(MS),
+            age_ms: self.age_ms(task.began, task.may_be_applied),
             ..self.strong_read(key_of(task.key))
         });
         self.strong.tasks[client] = Some(task);
-        let patience = self.up_to(2 * self.plan.call_timeout) + 50 * MS;
-        self.request(Caller::Strong(client), node, &request, patience);
+        let nodes = self.in_client_order((0..self.nodes.len()).collect(), true);
+        self.call(Caller::Strong(client), request, &nodes);
     }
 
     /// Returns the request that reads a key of the bucket.
@@ -159,21 +160,16 @@ impl Simulation {
         write
     }
 
-    /// Handles the response to an attempt, or the end of the wait for it.
-    pub(crate) fn end_strong_attempt(&mut self, client: usize, response: Option<Response>) {
+    pub(crate) fn end_strong_call(&mut self, client: usize, end: CallEnd) {
         let Some(mut task) = self.strong.tasks[client].take() else {
             return;
         };
         let mut longest_pause = 100 * MS;
-        if let Some(Response::Strong(response)) = response {
+        task.may_be_applied |= end.has_unknown_attempt;
+        if let Some(Response::Strong(response)) = end.into_response() {
             self.learn_strong(&task, response);
             longest_pause = 2 * self.plan.think;
         } else {
-            let is_refused = matches!(
-                response,
-                Some(Response::Failed(failure)) if failure.outcome == Outcome::NotApplied
-            );
-            task.may_be_applied |= !is_refused;
             self.strong.tasks[client] = self.keep_or_give_up(task);
         }
         let pause = self.up_to(longest_pause);

@@ -1,13 +1,13 @@
 //! The trace of a run: a hash that is equal for two runs of one seed, and an optional log.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
 use super::queue::{Instant, MS};
 
 /// The hash and the log of a run.
 #[derive(Debug)]
 pub(crate) struct Trace {
-    hash: Fnv,
+    hash: u64,
     lines: Option<Vec<String>>,
 }
 
@@ -15,15 +15,15 @@ impl Trace {
     /// Creates a trace. With `verbose` it keeps at least the last [`LINES`] lines of the log.
     pub(crate) fn new(verbose: bool) -> Self {
         Self {
-            hash: Fnv(OFFSET),
+            hash: OFFSET,
             lines: verbose.then(Vec::new),
         }
     }
 
     /// Adds an event to the hash and the log.
     pub(crate) fn note(&mut self, now: Instant, what: fmt::Arguments<'_>) {
-        // Writing into a hash never fails.
-        let _written = write!(self.hash, "{now} {what}");
+        // Nearly every delay is random, so two runs that differ soon differ in their times.
+        self.hash = (self.hash ^ now).wrapping_mul(PRIME);
         self.say(now, what);
     }
 
@@ -38,7 +38,7 @@ impl Trace {
     }
 
     pub(crate) fn hash(&self) -> u64 {
-        self.hash.0
+        self.hash
     }
 
     pub(crate) fn into_lines(self) -> Vec<String> {
@@ -46,19 +46,7 @@ impl Trace {
     }
 }
 
-/// The FNV-1a hash (Fowler, Noll, Vo). It hashes formatted text without a buffer.
-#[derive(Debug)]
-struct Fnv(u64);
-
-impl Write for Fnv {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        for byte in text.bytes() {
-            self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(PRIME);
-        }
-        Ok(())
-    }
-}
-
+/// The constants of the FNV-1a hash (Fowler, Noll, Vo).
 const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const PRIME: u64 = 0x0100_0000_01b3;
 /// The minimum number of lines that are kept.

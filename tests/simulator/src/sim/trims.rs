@@ -2,6 +2,7 @@
 
 use super::record::vnode_of;
 use super::simulation::Simulation;
+use super::triggers::Trigger;
 use crdt::Dot;
 use protocol::keys::dots_of_event_keys;
 use protocol::storage::{Table, WriteBatch};
@@ -12,7 +13,7 @@ impl Simulation {
     /// is emptied do not count: that vnode's clock does not contain them any more.
     pub(super) fn record_trimmed(&mut self, node: usize, dot: Dot) {
         let entry = self.ledger.entry(dot);
-        let vnode = entry.and_then(|entry| vnode_of(&entry.event.row));
+        let vnode = entry.and_then(|entry| vnode_of(self.plan.bits, &entry.event.row));
         let process = self.nodes[node].process.as_ref();
         let clock_of = |id| Some(process?.manager.vnode(id)?.clock());
         let has_seen = |&id: &VnodeId| clock_of(id).is_some_and(|clock| clock.contains(dot));
@@ -23,6 +24,7 @@ impl Simulation {
             if self.ledger.has_cuts && holders.count() == 1 {
                 let key = entry.map(|entry| entry.event.row.prefix());
                 self.turns.truncated.extend(key);
+                self.trigger(Trigger::Truncation, node);
             }
             self.coverage.count("a dotlog entry was trimmed");
             let now = self.queue.now();

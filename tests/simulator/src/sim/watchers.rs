@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::bits;
 use super::buckets::{bucket_of, vnode_of};
 use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
@@ -109,7 +108,7 @@ impl Simulation {
             false => Duration::from_secs(7 * 24 * 3_600),
         };
         for (bucket, n) in buckets.chain(strong).collect::<Vec<_>>() {
-            for partition in (0..bits().partition_count()).map(PartitionId) {
+            for partition in (0..self.plan.bits.partition_count()).map(PartitionId) {
                 let r = match bucket != strong_clients::BUCKET && self.chance(0.4) {
                     true => 1,
                     false => u8::try_from(majority(n.into())).unwrap_or(u8::MAX),
@@ -278,7 +277,7 @@ impl Simulation {
         state.is_done = is_last && states.is_some() && state.candidates.is_empty();
         // Until the end, some versions have expired whose removals are still to come. And while
         // most clocks were ahead, a version may have been hidden that has yet to expire.
-        let has_all_expiries = is_last && !self.plan.has_wrong_clocks();
+        let has_all_expiries = is_last && self.plan.has_agreed_time();
         let expires = self.plan.has(Feature::Expiry)
             || TurnBucket::expiring(&self.plan).any(|name| name == state.bucket);
         let states = states.filter(|_| has_all_expiries || !expires);
@@ -309,7 +308,9 @@ impl Simulation {
         state.shown = shown.clock;
         if state.is_done && state.bucket == strong_clients::BUCKET {
             let mut expected = self.strong.values.clone();
-            expected.retain(|key, _| vnode_of(&state.bucket, state.vnode.n, key) == state.vnode);
+            expected.retain(|key, _| {
+                vnode_of(self.plan.bits, &state.bucket, state.vnode.n, key) == state.vnode
+            });
             let copy = &state.strong_copy;
             let expected = &expected;
             self.ledger

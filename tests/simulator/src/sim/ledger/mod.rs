@@ -15,10 +15,11 @@ use crate::invariants::{Observation, TABLE, Violation};
 use crate::sim::expiring_clients::ExpiringOperation;
 use crate::sim::monotonic::MonotonicResult;
 use crate::sim::plan::Plan;
-use crate::sim::queue::Instant;
+use crate::sim::queue::{Instant, MS};
 use crate::sim::regions::region_of;
 use crdt::kinds::cleared;
 use crdt::kinds::map::Path;
+use crdt::window::WindowId as LifetimeId;
 use crdt::{Context, Dot, OpId};
 use protocol::cluster::BucketProperties;
 use protocol::event::Event;
@@ -71,6 +72,8 @@ pub(crate) struct Ledger {
     pub(crate) has_cuts: bool,
     /// The events by which a fold has reset a share, each with the last increment that it moved.
     pub(crate) moves: BTreeMap<Dot, u64>,
+    /// The lifetime into which the first attempt of each operation has written.
+    pub(crate) lifetimes: BTreeMap<OpId, LifetimeId>,
     /// Whether a record was freed early.
     pub(crate) has_freed_records: bool,
     /// The nodes whose disk was replaced by an empty one or an older copy.
@@ -79,6 +82,8 @@ pub(crate) struct Ledger {
     removed: BTreeSet<usize>,
     /// The vnodes that nodes have left. What they acknowledge of them from then on binds nobody.
     left: BTreeSet<(usize, VnodeId)>,
+    /// When a node has last left each vnode.
+    pub(crate) last_left: BTreeMap<VnodeId, Instant>,
     /// When nodes got vnodes that they had not owned.
     got: BTreeMap<(usize, VnodeId), Instant>,
     /// The true time, in milliseconds since the Unix epoch.
@@ -242,6 +247,8 @@ pub(crate) struct Acked {
     pub(crate) w: u8,
     /// The region in which it has its quorum; `None` for each.
     pub(crate) region: Option<usize>,
+    /// The regions in which the ledger must know of copies, each with their number.
+    pub(crate) counted_regions: BTreeMap<usize, usize>,
     /// How many promises had been revoked when it began. `None` for a retry, which may rely on
     /// older ones.
     pub(crate) revoked: Option<u64>,
@@ -290,10 +297,12 @@ impl Ledger {
             has_power_failure: false,
             has_cuts: false,
             moves: BTreeMap::new(),
+            lifetimes: BTreeMap::new(),
             has_freed_records: false,
             new_disks: BTreeSet::new(),
             removed: BTreeSet::new(),
             left: BTreeSet::new(),
+            last_left: BTreeMap::new(),
             got: BTreeMap::new(),
             wall_ms: 0,
             trimmed: BTreeSet::new(),
@@ -382,8 +391,10 @@ impl Ledger {
 
     /// Returns whether a version may be hidden or gone because of its expiry.
     pub(crate) fn may_have_expired(&self, entry: &LedgerEntry) -> bool {
-        // A node with a wrong clock removes it at the wrong time, as the manual says.
-        let has_passed = |expiry| expiry <= self.wall_ms || self.plan.has_wrong_clocks();
+        // A majority of wrong clocks removes it at the wrong time, as the manual says.
+        let has_passed = |expiry| {
+            expiry <= self.wall_ms + self.plan.clock_error() / MS || !self.plan.has_agreed_time()
+        };
         entry.expires_ms.is_some_and(has_passed)
     }
 

@@ -35,7 +35,7 @@ impl Ledger {
     }
 
     pub(crate) fn vnode_of(&self, dot: Dot) -> Option<VnodeId> {
-        vnode_of(&self.entry(dot)?.event.row)
+        vnode_of(self.plan.bits, &self.entry(dot)?.event.row)
     }
 
     /// Releases a node from its promises for a vnode that it does not own any more.

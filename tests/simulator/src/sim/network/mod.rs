@@ -4,6 +4,7 @@ mod calls;
 
 use std::time::Duration;
 
+use super::triggers::Trigger;
 use crate::sim::features::Feature;
 use crate::sim::queue::{Instant, MS};
 use crate::sim::simulation::{SimEvent, Simulation};
@@ -109,6 +110,10 @@ impl Simulation {
                 self.trace
                     .say(now, format_args!("    {}", ReplySummary(&reply)));
                 let reply = self.through_codec(reply, PeerReply::decode);
+                if matches!(reply, PeerReply::Page(_) | PeerReply::Run(_)) {
+                    let node = if self.random.bool() { from } else { to };
+                    self.trigger(Trigger::Page, node);
+                }
                 self.end_call(call, Some(NodeReply::Replica(reply)));
             }
         }

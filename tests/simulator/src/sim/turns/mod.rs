@@ -1,23 +1,23 @@
 //! Keys that callers use in turns, with majorities and within one region. The invariant `one_copy`
 //! judges their answers.
 //!
-//! A caller soon gives up on an attempt, as a client that hedges does, and that attempt may still
-//! be carried out. A key is left for a new one when the manual promises nothing more about it:
-//! after a write whose outcome is unknown, and after the loss of more than the cluster survives.
+//! An attempt that a call has abandoned may still be carried out. A key is left for a new one when
+//! the manual promises nothing more about it: after a write whose outcome is unknown, and after the
+//! loss of more than the cluster survives.
 
-mod faults;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::buckets::{subject_of, vnode_of};
+use super::calls::CallEnd;
 use super::features::Feature;
 use super::ledger::TestKey;
 use super::node::SimNode;
 use super::queue::{Instant, MS, SECOND};
 use super::regions::region_of;
-use super::requests::{Caller, milliseconds};
+use super::requests::Caller;
 use super::simulation::{RunPhase, SimEvent, Simulation};
 use crate::invariants::{Observation, Violation};
 use crate::one_copy::{OneCopy, Turn};
@@ -26,8 +26,8 @@ use protocol::vnode::Vnode;
 use requests::Wish;
 pub(crate) use requests::{TurnBucket, kinds};
 use wire::{
-    Durability, Edit, Expiry, FailureKind, Key, OperationId, Outcome, ReadRequest, Request,
-    Response, Scope, State, WriteItem, WriteRequest,
+    Edit, Expiry, FailureCode, Key, OperationId, Part, ReadRequest, Request, Response, Scope,
+    State, WriteItem, WriteRequest,
 };
 
 /// The keys that are used in turns, one in each bucket.
@@ -50,11 +50,27 @@ struct TurnKey {
     name: String,
     model: OneCopy,
     current: Option<Current>,
+    /// The context of the last turn, if that was a read of the whole key.
+    read_context: Option<Vec<u8>>,
+    /// The key was deleted, and its next turn begins when a node sweeps a lifetime.
+    awaits_sweep: bool,
+    next: NextTurn,
     /// When nodes last carried out attempts of its writes that were not answered, by their tickets.
     unanswered: BTreeMap<u64, Instant>,
     /// The milliseconds in which a time to live ends that a retried write has set. Each attempt
     /// counts it from its own arrival, and the manual lets the later one prevail.
     retried_end: Option<RangeInclusive<u64>>,
+}
+
+/// What the next caller does. An abandoned attempt does harm only if a later write contradicts it,
+/// and the harm shows only until the write after that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NextTurn {
+    Any,
+    /// Contradicts a write that had several attempts.
+    Undo,
+    /// Reads until this time, by which the abandoned attempt has spread.
+    ReadUntil(Instant),
 }
 
 /// The request of the caller whose turn it is.
@@ -63,14 +79,16 @@ struct Current {
     wish: Wish,
     operation: OperationId,
     began: Instant,
-    tries: u32,
-    /// The ticket of the last attempt.
-    ticket: u64,
+    /// The context that the write passes.
+    context: Vec<u8>,
     may_be_applied: bool,
 }
 
 impl Simulation {
     pub(crate) fn start_turns(&mut self) {
+        if !self.plan.workloads.has_turns {
+            return;
+        }
         for (index, bucket) in TurnBucket::all(&self.plan).into_iter().enumerate() {
             let key = self.new_turn_key(bucket);
             self.turns.keys.push(key);
@@ -85,13 +103,24 @@ impl Simulation {
             name: format!("t{}", self.next_number()),
             model: OneCopy::new(bucket.kind),
             current: None,
+            read_context: None,
+            awaits_sweep: false,
+            next: NextTurn::Any,
             unanswered: BTreeMap::new(),
             retried_end: None,
         }
     }
 
     fn leave_turn_key(&mut self, index: usize) {
-        self.turns.keys[index] = self.new_turn_key(self.turns.keys[index].bucket);
+        let TurnKey {
+            bucket,
+            awaits_sweep,
+            ..
+        } = self.turns.keys[index];
+        self.turns.keys[index] = TurnKey {
+            awaits_sweep,
+            ..self.new_turn_key(bucket)
+        };
     }
 
     /// Returns the present keys that expire as a whole, as far as a node knows their buckets.
@@ -103,7 +132,11 @@ impl Simulation {
                 .state_of(node)?
                 .buckets
                 .of_name(&TurnBucket::name(index))?;
-            Some(subject_of(record, Key::new(key.name.clone(), "")))
+            Some(subject_of(
+                self.plan.bits,
+                record,
+                Key::new(key.name.clone(), ""),
+            ))
         })
     }
 
@@ -112,7 +145,8 @@ impl Simulation {
         if self.may_have_lost_writes() {
             (0..self.turns.keys.len()).for_each(|index| self.leave_turn_key(index));
         }
-        if self.phase != RunPhase::Converged {
+        let may_lose = self.plan.has(Feature::Wipes) || !self.plan.is_small();
+        if may_lose && self.phase != RunPhase::Converged {
             self.queue.after(40 * MS, SimEvent::LossesAreChecked);
         }
     }
@@ -137,60 +171,73 @@ impl Simulation {
         has_removed || new.next().is_some()
     }
 
-    /// Sends the next attempt of the caller whose turn it is.
+    /// Makes the next call of the caller whose turn it is.
     pub(crate) fn wake_turn(&mut self, index: usize) {
         if self.turns.keys[index].current.is_none() {
             if !self.has_faults() {
                 return;
             }
             let number = self.next_number();
-            let wish = self.turns.keys[index].bucket.draw(number, &mut self.random);
+            let TurnKey { bucket, next, .. } = self.turns.keys[index];
+            let wish = match next {
+                NextTurn::ReadUntil(until) if self.queue.now() < until => Wish::READ,
+                NextTurn::Undo => bucket.draw_undo(number, &mut self.random),
+                NextTurn::Any | NextTurn::ReadUntil(_) => bucket.draw(number, &mut self.random),
+            };
             self.begin_turn(index, wish);
         }
         let key = Key::new(self.turns.keys[index].name.clone(), "");
-        let mut owners =
-            self.readable_owners(vnode_of(&TurnBucket::name(index), self.plan.n, &key));
+        let mut owners = self.readable_owners(vnode_of(
+            self.plan.bits,
+            &TurnBucket::name(index),
+            self.plan.n,
+            &key,
+        ));
         owners.retain(|&owner| region_of(&self.plan, owner) == 0);
-        let any = self.random.choice(&owners).copied().unwrap_or(0);
-        let Some(current) = &mut self.turns.keys[index].current else {
-            return;
-        };
-        current.tries += 1;
-        let (tries, is_read) = (current.tries, current.wish.is_read());
-        let is_first = tries == 1 && self.chance(0.5);
-        let node = owners.first().copied().filter(|_| is_first).unwrap_or(any);
-        if tries == 1 && !is_read {
-            self.aim_at(node);
+        let is_spread = self.plan.is_small() || self.random.bool();
+        let owners = self.in_client_order(owners, is_spread);
+        let request = self.turn_request(index, key);
+        self.call(Caller::Turn(index), request, &owners);
+    }
+
+    /// Lets the callers go on that wait for the sweep of a lifetime. Returns whether there are any.
+    pub(super) fn wake_turns_after_sweep(&mut self) -> bool {
+        let mut has_woken = false;
+        for index in 0..self.turns.keys.len() {
+            if std::mem::take(&mut self.turns.keys[index].awaits_sweep) && self.has_faults() {
+                self.wake_after(Caller::Turn(index), 0);
+                has_woken = true;
+            }
         }
-        let round_trip = 2 * self.plan.delay + 3 * self.plan.slow_disk;
-        let patience = 40 * MS + self.up_to(round_trip * 4) + round_trip * u64::from(tries);
-        let ticket = self.next;
-        let request = self.turn_request(index, key, ticket);
+        has_woken
+    }
+
+    pub(super) fn note_key_of(&mut self, ticket: u64, index: usize) {
         self.turns.attempts.insert(ticket, index);
-        self.request(Caller::Turn(index), node, &request, patience);
     }
 
     fn begin_turn(&mut self, index: usize, wish: Wish) {
+        let context = self.turns.keys[index].read_context.take();
+        let context = context.filter(|_| self.random.bool()).unwrap_or_default();
         self.turns.keys[index].current = Some(Current {
             wish,
+            context,
             operation: OperationId {
                 client: (6, self.random.u64(..2)),
                 sequence: self.next_number(),
             },
             began: self.queue.now(),
-            tries: 0,
-            ticket: 0,
             may_be_applied: false,
         });
     }
 
-    fn turn_request(&mut self, index: usize, key: Key, ticket: u64) -> Request {
-        let timeout_ms = milliseconds(3 * self.plan.call_timeout);
+    fn turn_request(&self, index: usize, key: Key) -> Request {
+        // The call sets the timeout of each attempt.
+        let timeout_ms = 0;
         let TurnKey {
             bucket, current, ..
-        } = &mut self.turns.keys[index];
-        let current = current.as_mut().expect("it is somebody's turn");
-        current.ticket = ticket;
+        } = &self.turns.keys[index];
+        let current = current.as_ref().expect("it is somebody's turn");
         let Wish {
             expiry,
             returns_state,
@@ -202,7 +249,7 @@ impl Simulation {
                 key,
                 path: Vec::new(),
                 kind: bucket.kind,
-                part: bucket.part_to_read(ticket),
+                part: bucket.part_to_read(current.operation.sequence),
                 r: None,
                 local: false,
                 timeout_ms,
@@ -215,28 +262,23 @@ impl Simulation {
         let mut edits = current.wish.edits.clone();
         edits
             .extend((bucket.expires && expiry != Expiry::Default).then(|| Edit::of_expiry(expiry)));
-        let age = self.queue.now() - current.began;
         Request::Write(WriteRequest {
             bucket: TurnBucket::name(index),
             partition: key.partition,
             items: vec![WriteItem {
                 sort: key.sort,
                 edits,
-                context: Vec::new().into(),
+                context: current.context.clone().into(),
                 only_if_current: false,
                 fingerprint: None,
                 excerpt: Vec::new(),
                 requirements: Vec::new(),
             }],
             operation: current.operation,
-            age_ms: if current.may_be_applied {
-                age.div_ceil(MS)
-            } else {
-                0
-            },
+            age_ms: self.age_ms(current.began, current.may_be_applied),
             ttl_ms: expiry.ttl_ms().filter(|_| !bucket.expires),
             w: None,
-            durability: Some(Durability::Synced),
+            durability: Some(self.plan.lasting_durability()),
             return_value: returns_state,
             timeout_ms,
             sloppy: None,
@@ -256,32 +298,61 @@ impl Simulation {
         }
     }
 
-    /// Handles the response to an attempt, or the end of the wait for it.
-    pub(crate) fn end_turn_attempt(&mut self, index: usize, response: Option<Response>) {
+    pub(crate) fn end_turn_call(&mut self, index: usize, end: CallEnd) {
         let now = self.queue.now();
+        let longest = self.plan.scaled(900 * MS);
+        let mut pause = 2 * MS + self.random.u64(..2) * self.up_to(longest);
         let key = &mut self.turns.keys[index];
-        let mut pause = 2 * MS + self.random.u64(..2) * self.random.u64(..900 * MS);
-        match (key.current.take(), response) {
+        let mut current = key.current.take();
+        if let Some(current) = &mut current {
+            current.may_be_applied |= end.has_unknown_attempt;
+        }
+        let ticket = end.ticket;
+        match (current, end.into_response()) {
             (None, _) => {}
             (Some(current), Some(Response::Written(written))) => {
+                key.unanswered.remove(&ticket);
+                let had_lifetime = key.bucket.expires && !key.model.may_be_missing();
+                let is_undone = key.next == NextTurn::Undo;
+                let next = match self.random.u32(..3) {
+                    0 => NextTurn::Any,
+                    1 if is_undone => NextTurn::ReadUntil(self.end_of_aimed_faults() + 100 * MS),
+                    _ if is_undone => NextTurn::ReadUntil(self.end_of_aimed_faults() + SECOND),
+                    _ if current.may_be_applied => NextTurn::Undo,
+                    _ => NextTurn::Any,
+                };
+                if next == NextTurn::Undo {
+                    pause = 2 * MS;
+                }
+                self.turns.keys[index].next = next;
                 self.end_turn(index, current, written.state, written.ttl_ms);
+                if had_lifetime
+                    && !is_undone
+                    && self.turns.keys[index].model.may_be_missing()
+                    && self.chance(0.4)
+                {
+                    self.turns.keys[index].awaits_sweep = true;
+                    return;
+                }
             }
             (Some(current), Some(Response::Read(read))) => {
+                let part = key.bucket.part_to_read(current.operation.sequence);
+                key.read_context = (part == Part::Whole).then(|| read.context.into_vec());
                 self.end_turn(index, current, Some(read.state), read.ttl_ms);
             }
-            (Some(mut current), failed) => {
-                let has_store_failed = failed.as_ref().is_some_and(is_failure_of_store);
-                current.may_be_applied |= !matches!(
-                    failed,
-                    Some(Response::Failed(failure)) if failure.outcome == Outcome::NotApplied
-                );
-                if current.tries < 12 && now < current.began + 10 * SECOND {
-                    key.current = Some(current);
-                    pause = self.up_to(20 * MS);
-                    // The client waits as long.
-                    if has_store_failed {
-                        pause += 50 * MS;
-                    }
+            (Some(current), Some(Response::Failed(failure)))
+                if failure.code == Some(FailureCode::OLD_CONTEXT) =>
+            {
+                let what = format!("the context of the last read is refused: {current:?}");
+                self.ledger.violate("one_copy", what);
+            }
+            (Some(current), _) => {
+                let patience = (10 * SECOND).min(self.retry_window().milliseconds() * MS / 2);
+                if now < current.began + patience {
+                    self.turns.keys[index].current = Some(current);
+                    // A node may keep a write that it has reported as failed. The client would
+                    // wait as long.
+                    pause = 50 * MS + self.up_to(20 * MS);
                 } else if current.may_be_applied && !current.wish.is_read() {
                     self.leave_turn_key(index);
                 }
@@ -308,22 +379,26 @@ impl Simulation {
             (state, ttl_ms) = (None, None);
         }
         let key = &mut self.turns.keys[index];
-        key.unanswered.remove(&current.ticket);
         key.unanswered
             .retain(|_, at| current.began < *at + SHORT_MOMENT);
         if current.wish.is_read() && !key.unanswered.is_empty() {
             return;
         }
+        let error = self.plan.clock_error();
         let turn = Turn {
             edits: current.wish.edits,
             expiry: current.wish.expiry,
-            during: current.began / MS..=self.queue.now().div_ceil(MS),
+            during: current.began.saturating_sub(error) / MS
+                ..=(self.queue.now() + error).div_ceil(MS),
             state,
             ttl_ms,
         };
         let (began, ended) = (*turn.during.start(), *turn.during.end());
         let overlaps = |end: &RangeInclusive<u64>| began <= *end.end() && *end.start() <= ended;
-        if key.retried_end.as_ref().is_some_and(overlaps) {
+        // One attempt may have joined the lifetime that has ended, and another have opened the
+        // next.
+        let spans_expiry = current.may_be_applied && key.model.ends().any(overlaps);
+        if spans_expiry || key.retried_end.as_ref().is_some_and(overlaps) {
             return self.leave_turn_key(index);
         }
         if let Some(ttl_ms) = turn.expiry.ttl_ms().filter(|_| current.may_be_applied) {
@@ -353,7 +428,7 @@ impl Simulation {
             let key = Key::new(self.turns.keys[index].name.clone(), "");
             self.turns
                 .truncated
-                .contains(&subject_of(record, key).prefix)
+                .contains(&subject_of(self.plan.bits, record, key).prefix)
         })
     }
 
@@ -375,13 +450,6 @@ impl Simulation {
         }
         self.run_until_done(20 * SECOND, has_ended).map(drop)
     }
-}
-
-/// Returns whether a store has failed during a write, which it may have kept all the same.
-fn is_failure_of_store(response: &Response) -> bool {
-    matches!(response, Response::Failed(failure)
-        if failure.outcome == Outcome::MaybeApplied
-            && matches!(failure.kind, FailureKind::DiskFull | FailureKind::Storage))
 }
 
 /// For so long after a node has carried out an attempt that nobody waits for, the manual lets a

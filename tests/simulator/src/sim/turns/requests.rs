@@ -5,6 +5,7 @@ use fastrand::Rng;
 use crate::concurrent::tiny_change;
 use crate::sim::features::{Feature, random_for};
 use crate::sim::plan::Plan;
+use crate::sim::worlds::World;
 use protocol::cluster::BucketProperties;
 use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Part, Pick, Siblings};
 
@@ -15,6 +16,8 @@ pub(crate) struct TurnBucket {
     pub(crate) expires: bool,
     /// Whether its callers may use what depends on wall clocks.
     has_right_clocks: bool,
+    /// Its callers delete their key often, and give it little time to live.
+    is_hurried: bool,
 }
 
 /// What a caller asks for. A read has neither edits nor an expiry.
@@ -39,18 +42,26 @@ impl Wish {
 
 impl TurnBucket {
     /// Returns the buckets of a run: maps with fields of all kinds, and keys of some kind, each
-    /// with expiry and without. Times to live need clocks that are right.
+    /// with expiry and without. Times to live need the agreed time.
     pub(crate) fn all(plan: &Plan) -> Vec<Self> {
         let mut random = random_for(plan.seed, "turns");
         let has_right_clocks = !plan.has_wrong_clocks();
         let mut all = Vec::new();
-        for expires in [false, has_right_clocks] {
+        let (is_hurried, has_time) = (plan.is_small(), plan.has_agreed_time());
+        let expiries: &[bool] = match plan.world {
+            _ if !plan.workloads.has_turns && !plan.workloads.has_rivals => return all,
+            World::Large => &[false, has_time],
+            World::Lifetimes => &[has_time],
+            _ => &[has_time && random.u32(..8) == 0],
+        };
+        for &expires in expiries {
             let kinds = kinds(has_right_clocks, expires);
             for kind in [Kind::Map, kinds[random.usize(..kinds.len())]] {
                 all.push(Self {
                     kind,
                     expires,
                     has_right_clocks,
+                    is_hurried,
                 });
             }
         }
@@ -59,6 +70,7 @@ impl TurnBucket {
                 kind: Kind::BoundedCounter,
                 expires: false,
                 has_right_clocks,
+                is_hurried,
             });
         }
         all
@@ -89,9 +101,9 @@ impl TurnBucket {
         !self.expires && matches!(self.kind, Kind::Register | Kind::Value)
     }
 
-    /// Returns how an attempt reads its key. Half of those of a map name all of its fields.
-    pub(super) fn part_to_read(self, ticket: u64) -> Part {
-        if self.kind != Kind::Map || ticket.is_multiple_of(2) {
+    /// Returns how a turn reads its key. Half of those of a map name all of its fields.
+    pub(super) fn part_to_read(self, number: u64) -> Part {
+        if self.kind != Kind::Map || number.is_multiple_of(2) {
             return Part::Whole;
         }
         let pick = |(_, name): (_, &str)| Pick::Field(vec![name.as_bytes().to_vec().into()]);
@@ -101,8 +113,9 @@ impl TurnBucket {
     /// Draws a request. `number` is unique.
     pub(super) fn draw(self, number: u64, random: &mut Rng) -> Wish {
         // Some outlast the run, so that the last backup and the watchers have to know them.
-        let is_long = random.u32(..6) == 0 && self.expires;
-        let ttl_ms = random.u64(200..=6_000) + 3_600_000 * u64::from(is_long);
+        let is_long = random.u32(..if self.is_hurried { 3 } else { 6 }) == 0 && self.expires;
+        let longest_ms = if self.is_hurried { 2_000 } else { 6_000 };
+        let ttl_ms = random.u64(200..=longest_ms) + 3_600_000 * u64::from(is_long);
         let mut expiry = match random.u32(..8) {
             0 | 1 if self.expires => Expiry::After(ttl_ms),
             2 if self.expires => Expiry::IfNone(ttl_ms),
@@ -110,10 +123,10 @@ impl TurnBucket {
             4 if self.expires => Expiry::Never,
             _ => Expiry::Default,
         };
-        let mut edits = match random.u32(..20) {
+        let mut edits = match random.u32(..if self.is_hurried { 22 } else { 20 }) {
             0..6 => return Wish::READ,
             6..8 if self.expires => Vec::new(),
-            8..11 if !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter) => {
+            8..11 | 20.. if !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter) => {
                 expiry = Expiry::Default;
                 vec![Edit::of_key(self.kind, Mutation::Delete)]
             }
@@ -134,6 +147,24 @@ impl TurnBucket {
             returns_state: random.u32(..4) == 0,
             edits,
             expiry,
+        }
+    }
+
+    /// Draws a request that removes the key or shortens its life, or else any request.
+    pub(super) fn draw_undo(self, number: u64, random: &mut Rng) -> Wish {
+        let can_delete = !matches!(self.kind, Kind::GrowSet | Kind::BoundedCounter);
+        let (edits, expiry) = match random.u32(..8) {
+            0..4 if self.expires => (Vec::new(), Expiry::After(random.u64(200..=4_000))),
+            0..6 if can_delete => (
+                vec![Edit::of_key(self.kind, Mutation::Delete)],
+                Expiry::Default,
+            ),
+            _ => return self.draw(number, random),
+        };
+        Wish {
+            edits,
+            expiry,
+            returns_state: random.bool(),
         }
     }
 

@@ -1,0 +1,258 @@
+//! Faults that strike a node at the moment that matters. Random faults seldom do, because most such
+//! moments last for a millisecond.
+//!
+//! An attempt of a write is delayed or struck on its way, between its clock query and its
+//! execution, or between its execution and its replication. Its caller then makes another attempt.
+//! Each seed also draws some other triggers, which the simulator sees in the batches and replies of
+//! a node.
+
+use std::collections::BTreeMap;
+
+use super::features::{Feature, random_for};
+use super::ledger::Crash;
+use super::plan::Plan;
+use super::queue::{Instant, MS, SECOND};
+use super::simulation::{SimEvent, Simulation};
+use protocol::event::Event;
+use protocol::keys::StrongRow;
+use protocol::vnode_manager::{Input, Output};
+use ring::VnodeId;
+
+/// Something that a node has just done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    /// It has closed or removed a lifetime, or has cleaned up after a duplicate or a reset.
+    Sweep,
+    /// It has trimmed an event that another owner lacks.
+    Truncation,
+    /// It has sent or received a page of a full sync.
+    Page,
+    /// It has claimed a term.
+    Claim,
+}
+
+/// When an attempt is struck, once it has reached its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Queried,
+    Executed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Triggers {
+    /// The triggers of this run, each with the probability that a fault follows.
+    enabled: Vec<(Trigger, f64)>,
+    /// The attempts that are to be struck, by ticket.
+    marked: BTreeMap<u64, Stage>,
+    /// The attempts that are to be delayed on their way, by ticket.
+    held_back: BTreeMap<u64, Instant>,
+    /// The node that was struck last.
+    struck: usize,
+    /// When its fault ends.
+    busy_until: Instant,
+}
+
+impl Triggers {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let mut random = random_for(plan.seed, "triggers");
+        let all = [
+            Trigger::Sweep,
+            Trigger::Truncation,
+            Trigger::Page,
+            Trigger::Claim,
+        ];
+        let most = if plan.is_small() { 1.0 } else { 0.1 };
+        let drawn = all.into_iter().filter_map(|trigger| {
+            let is_enabled = plan.has(Feature::Triggers) && random.u32(..3) > 0;
+            is_enabled.then(|| (trigger, most * random.f64()))
+        });
+        Self {
+            enabled: drawn.collect(),
+            marked: BTreeMap::new(),
+            held_back: BTreeMap::new(),
+            struck: 0,
+            busy_until: 0,
+        }
+    }
+}
+
+impl Simulation {
+    /// Aims at an attempt of a write, which is about to be sent to a node.
+    pub(super) fn aim_at_attempt(&mut self, node: usize, ticket: u64) {
+        if !self.has_faults() || !self.chance(if self.plan.is_small() { 0.8 } else { 0.03 }) {
+            return;
+        }
+        match self.random.u32(..10) {
+            0 => self.aim_at(node),
+            1..4 => self.hold_back(node, ticket),
+            4 => _ = self.triggers.marked.insert(ticket, Stage::Queried),
+            _ => _ = self.triggers.marked.insert(ticket, Stage::Executed),
+        }
+    }
+
+    /// Aims at a request of a process that may die. Its packets are not sent again after its death,
+    /// so only the node can delay the request.
+    pub(super) fn aim_at_received_request(&mut self, ticket: u64) {
+        if self.has_faults() && self.chance(0.6) {
+            self.triggers.marked.insert(ticket, Stage::Executed);
+        }
+    }
+
+    /// Delays an attempt on its way. Its node often misses the next writes of the others.
+    fn hold_back(&mut self, node: usize, ticket: u64) {
+        let longest = if self.chance(0.7) { 400 * MS } else { LONGEST };
+        let delay = 50 * MS + self.up_to(longest);
+        self.triggers.held_back.insert(ticket, delay);
+        if self.plan.has(Feature::Cuts) && self.random.bool() {
+            let duration = self.up_to(delay);
+            for other in (0..self.nodes.len()).filter(|&other| other != node) {
+                self.cut(other, node, duration);
+            }
+        }
+    }
+
+    /// Returns how much longer than usual a request takes to its node.
+    pub(super) fn delay_of_request(&mut self, ticket: u64) -> Instant {
+        self.triggers.held_back.remove(&ticket).unwrap_or(0)
+    }
+
+    /// Returns the node that was struck last, while its fault lasts.
+    pub(super) fn struck_node(&self) -> Option<usize> {
+        (self.queue.now() < self.triggers.busy_until).then_some(self.triggers.struck)
+    }
+
+    pub(super) fn end_of_aimed_faults(&self) -> Instant {
+        self.triggers.busy_until.max(self.queue.now())
+    }
+
+    pub(super) fn trigger(&mut self, trigger: Trigger, node: usize) {
+        let mut enabled = self.triggers.enabled.iter();
+        if let Some(&(_, share)) = enabled.find(|(other, _)| *other == trigger)
+            && self.has_faults()
+            && self.chance(share)
+        {
+            self.coverage.count("a fault followed a trigger");
+            self.aim_beside_attempts(node);
+        }
+    }
+
+    /// Strikes a node, and leaves the next attempt to be struck too.
+    fn aim_beside_attempts(&mut self, node: usize) {
+        let busy_until = std::mem::take(&mut self.triggers.busy_until);
+        self.aim_at(node);
+        self.triggers.busy_until = busy_until;
+    }
+
+    /// Looks at an input on its way to the committer.
+    pub(super) fn trigger_by_input(&mut self, node: usize, input: &Input) {
+        if let Input::Write {
+            ticket, command, ..
+        } = input
+            && command.heard.is_some()
+        {
+            self.reach_stage(node, *ticket, Stage::Queried);
+        }
+    }
+
+    /// Looks at a batch that is about to be written.
+    pub(super) fn trigger_by_batch(
+        &mut self,
+        node: usize,
+        outputs: &[Output],
+        events: &BTreeMap<VnodeId, Vec<Event>>,
+    ) {
+        for output in outputs {
+            if let Output::Written {
+                ticket,
+                result: Ok(_),
+            } = output
+            {
+                self.reach_stage(node, *ticket, Stage::Executed);
+            }
+        }
+        let id = self.nodes[node].id;
+        let mut all = events.values().flatten();
+        match all.find(|event| event.dot.actor.node == id.0 && event.operation.is_none()) {
+            Some(event) if event.row.strong() == Some(StrongRow::Term) => {
+                self.trigger(Trigger::Claim, node);
+            }
+            Some(event) => {
+                // The key is created again while only some owners know of the sweep.
+                if event.row.lifetime().is_some() && self.wake_turns_after_sweep() {
+                    self.aim_beside_attempts(node);
+                }
+                self.trigger(Trigger::Sweep, node);
+            }
+            None => {}
+        }
+    }
+
+    fn reach_stage(&mut self, node: usize, ticket: u64, stage: Stage) {
+        if self.triggers.marked.get(&ticket) == Some(&stage) {
+            self.triggers.marked.remove(&ticket);
+            self.aim_at(node);
+        }
+    }
+
+    /// Strikes a node with one of the run's faults.
+    fn aim_at(&mut self, node: usize) {
+        let now = self.queue.now();
+        let faults = FAULTS.into_iter();
+        let faults = Vec::from_iter(faults.filter(|&fault| self.is_exposed_to(fault)));
+        // With two such faults at once, most requests find no majority and nothing happens.
+        let is_busy = now < self.triggers.busy_until && self.chance(0.9);
+        let Some(fault) = self.random.choice(faults).filter(|_| !is_busy) else {
+            return;
+        };
+        let longest = if self.chance(0.7) { 400 * MS } else { LONGEST };
+        let duration = 50 * MS + self.up_to(longest);
+        self.triggers.busy_until = self.triggers.busy_until.max(now + duration);
+        self.triggers.struck = node;
+        let mut delay = 0;
+        if !matches!(fault, Feature::Pauses | Feature::SlowDisks) {
+            // The node writes its batch, and tells nobody.
+            delay = 3 * self.plan.slow_disk + MS;
+            let is_deaf = self.random.bool();
+            for other in (0..self.nodes.len()).filter(|&other| other != node) {
+                self.cut(node, other, duration);
+                if is_deaf {
+                    self.cut(other, node, duration);
+                }
+            }
+        }
+        let strike = SimEvent::FaultStrikes {
+            fault,
+            node,
+            duration,
+        };
+        self.queue.after(delay, strike);
+    }
+
+    /// Carries out a fault that was aimed at a node.
+    pub(crate) fn strike(&mut self, fault: Feature, node: usize, duration: Instant) {
+        let now = self.queue.now();
+        let until = now + duration;
+        self.trace.note(
+            now,
+            format_args!("{fault:?} strikes n{node} for {} ms", duration / MS),
+        );
+        match fault {
+            _ if !self.has_faults() => {}
+            Feature::Pauses => self.pause_until(node, until.max(self.nodes[node].paused_until)),
+            Feature::SlowDisks => self.nodes[node].stalled_until = until,
+            Feature::ProcessCrashes => self.crash(node, Crash::Process),
+            Feature::MachineCrashes => self.crash(node, Crash::Machine),
+            _ => {}
+        }
+    }
+}
+
+const FAULTS: [Feature; 5] = [
+    Feature::Pauses,
+    Feature::SlowDisks,
+    Feature::Cuts,
+    Feature::ProcessCrashes,
+    Feature::MachineCrashes,
+];
+/// The longest pause, stall or cut. Callers wait for much less.
+const LONGEST: Instant = 2 * SECOND;

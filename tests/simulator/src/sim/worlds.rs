@@ -1,0 +1,216 @@
+//! The families of worlds that seeds are drawn from.
+//!
+//! In a large world, all features and faults meet. But most wrong results come from a few
+//! mechanisms, which an average large run meets only a few times. A small world has one partition,
+//! two keys in use at a time, and a few seconds of faults that are aimed at one such mechanism.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::features::{Feature, Features, random_for};
+use super::plan::{Plan, Workloads};
+use super::queue::{MS, SECOND};
+use ring::QBits;
+use wire::Kind;
+
+/// A family of worlds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum World {
+    /// Any features, two partitions, and half a minute of faults.
+    Large,
+    /// Writes with several attempts, beside deletes, overwrites and truncated logs.
+    Duplicates,
+    /// Keys that expire as a whole, and are deleted and created again.
+    Lifetimes,
+    /// Disks that fill up, one by one or all at once.
+    FullDisks,
+    /// Owners that compete to propose the states of strong keys and leases.
+    Proposers,
+    /// Restores that are interrupted and continued.
+    Jobs,
+}
+
+impl World {
+    /// The small families.
+    pub const SMALL: [Self; 5] = [
+        Self::Duplicates,
+        Self::Lifetimes,
+        Self::FullDisks,
+        Self::Proposers,
+        Self::Jobs,
+    ];
+
+    /// Returns the small family of a seed, if no family is asked for. The families get seeds in
+    /// proportion to the wrong results that they have found.
+    #[must_use]
+    pub fn small(seed: u64) -> Self {
+        match seed % 20 {
+            0..10 => Self::Duplicates,
+            10..17 => Self::Lifetimes,
+            17 => Self::FullDisks,
+            18 => Self::Proposers,
+            _ => Self::Jobs,
+        }
+    }
+
+    /// Returns the plan of a seed.
+    #[must_use]
+    pub fn plan(self, seed: u64) -> Plan {
+        let own = match self {
+            Self::Large => return Plan::of(seed),
+            Self::Duplicates => DUPLICATES,
+            Self::Lifetimes => LIFETIMES,
+            Self::FullDisks => FULL_DISKS,
+            Self::Proposers => PROPOSERS,
+            Self::Jobs => JOBS,
+        };
+        // A later share of a feature replaces an earlier one.
+        let mut features = Features::draw(seed, COMMON.iter().chain(own).copied());
+        let mut random = random_for(seed, "world");
+        let workloads = match (self, random.u32(..10)) {
+            (Self::Proposers, _) => Workloads::default(),
+            (_, 0..7) if features.has(Feature::OldContexts) && self == Self::Duplicates => {
+                Workloads::CLIENTS
+            }
+            (_, 7..9) if features.has(Feature::OldContexts) => Workloads::RIVALS,
+            (Self::Lifetimes, 0) => {
+                features.set(Feature::KeyExpiry, true);
+                Workloads::default()
+            }
+            (Self::Duplicates | Self::Lifetimes, 1 | 2) => Workloads::RIVALS,
+            (Self::Jobs, _) | (Self::Duplicates | Self::FullDisks, 3..6) => Workloads::CLIENTS,
+            _ => Workloads::TURNS,
+        };
+        let mut plan = Plan::with(seed, features);
+        plan.world = self;
+        plan.workloads = workloads;
+        plan.bits = QBits::new(0).expect("a ring may have one partition");
+        if plan.regions == 1 && plan.widest() > 1 {
+            plan.nodes = plan.widest() + usize::from(plan.has(Feature::SloppyWrites));
+            plan.initial_nodes = plan.nodes;
+        }
+        random.shuffle(&mut plan.buckets);
+        plan.buckets.sort_by_key(|(kind, _)| *kind != Kind::Map);
+        plan.buckets.truncate(usize::from(workloads.has_clients));
+        plan.keys = 2;
+        plan.clients = if workloads.has_clients { 2 } else { 0 };
+        plan.think = random.u64(10..=80) * MS;
+        plan.delay = plan.delay.min(random.u64(3..=60) * MS);
+        plan.slow_disk = plan.slow_disk.min(10 * MS);
+        plan.loss = plan.loss.min(80);
+        plan.call_timeout = random.u64(400..=600) * MS;
+        plan.short_retry_window = 2 * SECOND;
+        plan.fault_phase = match self {
+            _ if plan.has(Feature::OldContexts) => random.u64(1_500..=3_000) * MS,
+            // The sweep follows a delete after about two seconds.
+            Self::Lifetimes => 9 * SECOND,
+            _ => 6 * SECOND,
+        };
+        plan.insert_lull();
+        plan
+    }
+}
+
+impl fmt::Display for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Large => "large",
+            Self::Duplicates => "duplicates",
+            Self::Lifetimes => "lifetimes",
+            Self::FullDisks => "full-disks",
+            Self::Proposers => "proposers",
+            Self::Jobs => "jobs",
+        })
+    }
+}
+
+impl FromStr for World {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let all = || Self::SMALL.into_iter().chain([Self::Large]);
+        let found = all().find(|world| world.to_string() == name);
+        found.ok_or_else(|| {
+            let names = Vec::from_iter(all().map(|world| world.to_string())).join(", ");
+            format!("there is no world {name:?}: choose small, {names}")
+        })
+    }
+}
+
+/// Features, each with how many runs in a hundred have it.
+type Shares = &'static [(Feature, u32)];
+
+const COMMON: Shares = &[
+    (Feature::OtherN, 10),
+    (Feature::Triggers, 60),
+    (Feature::TinyLimits, 50),
+    (Feature::Cuts, 75),
+    (Feature::Pauses, 60),
+    (Feature::SlowDisks, 40),
+    (Feature::SlowLinks, 30),
+    (Feature::ProcessCrashes, 30),
+    (Feature::MachineCrashes, 15),
+    (Feature::Isolation, 20),
+    (Feature::Loss, 25),
+    (Feature::Duplicates, 20),
+    (Feature::InlineReads, 50),
+    (Feature::SmallMessages, 20),
+];
+
+const DUPLICATES: Shares = &[
+    (Feature::Maps, 40),
+    (Feature::OtherKinds, 30),
+    (Feature::BoundedCounters, 10),
+    (Feature::Batches, 30),
+    (Feature::HotKeys, 50),
+    (Feature::BlindWrites, 30),
+    (Feature::FinishedReports, 50),
+    (Feature::SloppyWrites, 10),
+    (Feature::Sessions, 10),
+    (Feature::Clears, 50),
+    (Feature::ShortLogs, 40),
+    (Feature::Archives, 20),
+    (Feature::OldContexts, 20),
+    (Feature::Wipes, 10),
+    (Feature::StoreFaults, 10),
+];
+
+const LIFETIMES: Shares = &[
+    (Feature::ProcessCrashes, 50),
+    (Feature::Clears, 40),
+    (Feature::ShortLogs, 15),
+    (Feature::OldContexts, 5),
+    (Feature::ClockJumps, 10),
+    (Feature::Wipes, 5),
+];
+
+const FULL_DISKS: Shares = &[
+    (Feature::FullDisks, 100),
+    (Feature::SharedFaults, 50),
+    (Feature::MachineCrashes, 40),
+    (Feature::StrongKeys, 30),
+    (Feature::MonotonicReads, 40),
+    (Feature::Maps, 30),
+    (Feature::Clears, 40),
+    (Feature::ShortLogs, 50),
+];
+
+const PROPOSERS: Shares = &[
+    (Feature::StrongKeys, 100),
+    (Feature::Leases, 40),
+    (Feature::OtherN, 40),
+    (Feature::Regions, 10),
+    (Feature::LastingFaults, 50),
+    (Feature::SlowLinks, 50),
+    (Feature::Isolation, 40),
+    (Feature::ShortRetryWindow, 15),
+    (Feature::Wipes, 10),
+];
+
+const JOBS: Shares = &[
+    (Feature::Restores, 100),
+    (Feature::ContinuedJobs, 100),
+    (Feature::Maps, 40),
+    (Feature::OtherKinds, 30),
+    (Feature::Clears, 30),
+];
