@@ -30,17 +30,22 @@ ARGS ?=
 CRATE ?= protocol
 ONLY ?=
 
-# How many fresh seeds `make sim` runs; the tests run fixed ones.
-SEEDS ?= 1000
+# The worlds of `make sim`, `make replay` and `make past-fixes`: small, large, or one small family.
+WORLD ?= small
 
-# The two builds of the tests. Each selects the whole workspace, so that cargo chooses the same
-# features for the crates beneath each time, and compiles them once.
-QUICK := --workspace --locked --no-default-features --features rocksdb
-LONG := --workspace --locked --profile long
+# How many fresh seeds `make sim` runs; the tests run fixed ones.
+SEEDS ?= $(if $(filter large,$(WORLD)),200,5000)
+
+# The unoptimised build is for the demo, unit tests, doctests and lints. Optimised unit tests would
+# compile each crate a second time, which takes longer than to run them. All other tests use the
+# second build. Each selects the whole workspace, so that cargo chooses the same features for the
+# crates beneath, and compiles them once.
+QUICK := --workspace --locked --profile dev --no-default-features --features rocksdb
+TESTED := --workspace --locked --profile test
 
 # The test binaries of each tier. The pure ones wait for no clock, socket or disk, so that no load
 # can make them fail.
-QUICK_TESTS := --lib --example shop --test client --test features --test kinds --test models
+QUICK_TESTS := --example shop --test client --test features --test kinds --test models
 QUICK_PURE := models simulator starling_common starling_protocol starling_wire ring crdt kinds
 LONG_TESTS := --test processes --test ring_models --test simulation
 LONG_PURE := ring_models simulation
@@ -69,9 +74,11 @@ OPTIMISED := $(or $(CARGO_TARGET_DIR),target)/dist/starling
 PACKAGED := $(or $(BINARY),$(OPTIMISED))
 BINARY ?= $(RELEASED)
 
-# After `make install`, the demo needs no second build. Otherwise it shares that of `make test`.
+# After `make install`, the demo needs no second build. Otherwise the unit tests share its build.
 DEBUG := $(or $(CARGO_TARGET_DIR),target)/debug/starling
 DEMO := $(or $(wildcard $(RELEASED)),$(DEBUG))
+SIMULATE := $(dir $(DEBUG))simulate
+REPLAY_OVER_QUIC := cargo test $(TESTED) --test simulation replay -- --ignored --nocapture
 
 # $(call step,NAME,COMMAND): the recipe line that runs one step. The command has no comma and no
 # single quote.
@@ -85,11 +92,11 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
-	unit doctests mutants sim replay chaos release-check crates newest upgrade chart gateway redis \
+	unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
 	deny semver instructions vm fuzz fix reference bench drill bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
-unit: export CARGO_INCREMENTAL = 1
+unit simulate: export CARGO_INCREMENTAL = 1
 export CARGO_INCREMENTAL ?= 0
 
 # A test must not pass or fail by chance. `make unit` and plain cargo draw new cases.
@@ -168,19 +175,21 @@ doc: items
 items: setup ## Shows that the client still has the public items of earlier releases.
 	$(call step,public items,$(ASIDE) deploy/public_items.sh)
 
-quick-build: $(DEBUG)
-	$(call step,build of the tests,deploy/test_binaries.sh debug build $(QUICK) $(QUICK_TESTS))
+quick-build: setup
+	$(call step,build of the tests,deploy/test_binaries.sh quick build $(QUICK) --lib \
+		&& deploy/test_binaries.sh quick add $(TESTED) $(QUICK_TESTS) \
+		&& cargo build $(TESTED) --bin starling)
 
 quick-pure:
-	@$(ASIDE) deploy/test_binaries.sh debug only $(QUICK_PURE)
+	@$(ASIDE) deploy/test_binaries.sh quick only $(QUICK_PURE)
 
 quick-real:
-	@RUST_TEST_THREADS=3 deploy/test_binaries.sh debug except $(QUICK_PURE)
+	@RUST_TEST_THREADS=3 deploy/test_binaries.sh quick except $(QUICK_PURE)
 	$(call step,demo,$(DEBUG) demo --no-shell)
 
 long-build: setup
-	$(call step,build of the long tests,deploy/test_binaries.sh long build $(LONG) $(LONG_TESTS) \
-		&& cargo build $(LONG) --bin starling --examples)
+	$(call step,build of the long tests,deploy/test_binaries.sh long build $(TESTED) $(LONG_TESTS) \
+		&& cargo build $(TESTED) --bin starling --examples)
 
 long-pure:
 	@$(ASIDE) deploy/test_binaries.sh long only $(LONG_PURE)
@@ -190,27 +199,32 @@ long-real:
 	@RUST_TEST_THREADS=5 deploy/test_binaries.sh long except $(LONG_PURE)
 
 unit: setup ## The unit tests of one crate: CRATE=protocol, and ONLY=part of their names.
-	$(call step,unit tests,cargo test --locked --package starling-$(CRATE) --lib --all-features \
-		$(ONLY))
+	$(call step,unit tests,cargo test --locked --profile dev --package starling-$(CRATE) --lib \
+		--all-features $(ONLY))
 
 doctests: setup
 	$(call step,doctests,$(ASIDE) cargo test $(QUICK) --doc --no-fail-fast)
 
 mutants: setup ## Searches for seeds that catch the deliberate bugs, and records them.
-	$(call step,mutants,cargo test $(LONG) --quiet --test simulation mutant -- --ignored --nocapture)
+	$(call step,mutants,cargo test $(TESTED) --quiet --test simulation mutant -- --ignored --nocapture)
 	$(call step,mutants of unit tests,cargo test $(QUICK) --quiet --lib mutant -- --ignored)
 
-sim: setup ## The simulator alone, with assertions and overflow checks, on SEEDS=n fresh seeds.
-	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test $(LONG) \
-		--test simulation seeds::new_seeds -- --ignored --nocapture)
+simulate: setup
+	$(call step,build of the simulator,cargo build $(TESTED) --bin simulate)
 
-replay: setup ## Repeats a run of the simulator: STARLING_SEED=n or STARLING_WIRE_SEED=n.
+sim: simulate ## The simulator alone, with assertions, on SEEDS=n fresh seeds of WORLD=small or large.
+	$(call step,simulation,STARLING_SEEDS=$(SEEDS) $(SIMULATE) seeds $(WORLD))
+
+replay: simulate ## Repeats a run of the simulator: WORLD=... STARLING_SEED=n, or STARLING_WIRE_SEED=n.
 	$(if $(STARLING_SEED)$(STARLING_WIRE_SEED),,$(error Name the run: make replay STARLING_SEED=n))
-	$(call step,replay,cargo test $(LONG) --test simulation replay -- --ignored --nocapture)
+	$(call step,replay,$(if $(STARLING_SEED),$(SIMULATE) replay $(WORLD),$(REPLAY_OVER_QUIC)))
+
+past-fixes: simulate ## Undoes past fixes, and shows how soon fresh seeds of WORLD=... notice each.
+	$(call step,past fixes,$(SIMULATE) past-fixes $(WORLD))
 
 chaos: export STARLING_CHAOS_SEED ?= $(strip $(shell od -An -N4 -tu4 /dev/urandom))
 chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
-	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test $(LONG) \
+	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test $(TESTED) \
 		--test processes chaos:: -- --nocapture)
 
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
@@ -250,7 +264,7 @@ upgrade: $(RELEASES:%=upgrade-from-%) ## Rolling upgrades from earlier releases 
 upgrade-from-%: setup
 	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \
 		&& export STARLING_PREDECESSOR \
-		&& cargo test $(LONG) --test processes -- upgrade:: redis::versions:: \
+		&& cargo test $(TESTED) --test processes -- upgrade:: redis::versions:: \
 		--ignored --nocapture)
 
 fix: setup ## Applies what clippy and rustfmt can repair.
@@ -258,7 +272,7 @@ fix: setup ## Applies what clippy and rustfmt can repair.
 	$(call step,fix format,cargo fmt --all)
 
 reference: setup ## Generates docs/reference from the code; CI checks that it is current.
-	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test $(LONG) --quiet \
+	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test $(TESTED) --quiet \
 		--test processes reference::)
 
 bench: $(BINARY) ## Starts three nodes, and prints the first tables of docs/performance.md.

@@ -16,5 +16,5 @@ if [ ! -x "$cache/python-client/bin/mypy" ]; then
     "$cache/python-client/bin/pip" install --quiet openapi-python-client mypy
 fi
 
-cargo build --workspace --locked --profile long --bin starling
-cargo test --workspace --locked --profile long --test processes gateway::proxy -- --ignored
+cargo build --workspace --locked --profile test --bin starling
+cargo test --workspace --locked --profile test --test processes gateway::proxy -- --ignored

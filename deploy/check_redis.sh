@@ -6,5 +6,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 for language in tests/processes/redis/libraries/*/; do
     "$language/run.sh" install
 done
-cargo build --workspace --locked --profile long --bin starling
-cargo test --workspace --locked --profile long --test processes redis::libraries -- --ignored --test-threads=1
+cargo build --workspace --locked --profile test --bin starling
+cargo test --workspace --locked --profile test --test processes redis::libraries -- --ignored --test-threads=1

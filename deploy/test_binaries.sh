@@ -2,27 +2,27 @@
 # Builds test binaries with one call of cargo, and runs them without it. Cargo would run one
 # after the other, stop at the first failure, and wait for the lock of any other cargo.
 #
-#   deploy/test_binaries.sh DIRECTORY build ARGUMENT...   passes the arguments to `cargo test`
-#   deploy/test_binaries.sh DIRECTORY only NAME...        runs these, each as a step
-#   deploy/test_binaries.sh DIRECTORY except NAME...      runs all others
+#   deploy/test_binaries.sh TIER build ARGUMENT...   passes the arguments to `cargo test`
+#   deploy/test_binaries.sh TIER add ARGUMENT...     the same, and keeps the binaries of `build`
+#   deploy/test_binaries.sh TIER only NAME...        runs these, each as a step
+#   deploy/test_binaries.sh TIER except NAME...      runs all others
 #
-# DIRECTORY is that of the profile in `target`: debug or long.
+# TIER names the list of binaries that `build` writes: quick or long.
 # The unit tests of a crate have the name of its library.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/${1:-}")
-shift || true
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/debug")
 # A line for each binary: its name, its path, and the directory of its package.
-list=$target/test-binaries
+list=$target/test-binaries-${1:-}
+shift || true
 
-build() {
-    rm -f "$list"
+add() {
     local messages
     messages=$(cargo test "$@" --no-run --message-format=json-render-diagnostics)
     local artifact='"manifest_path":"(.*)/Cargo.toml".*"name":"([^"]*)","src_path".*'
     artifact+='"test":true\},"features".*"executable":"([^"]*)"'
-    sed -En "s|.*$artifact.*|\2\t\3\t\1|p" <<<"$messages" | sort >"$list"
+    sed -En "s|.*$artifact.*|\2\t\3\t\1|p" <<<"$messages" | sort >>"$list"
 }
 
 run() {
@@ -70,7 +70,8 @@ fail() {
 }
 
 case "${1:-}" in
-    build) build "${@:2}" ;;
+    build) rm -f "$list" && add "${@:2}" ;;
+    add) add "${@:2}" ;;
     only | except) run "$@" ;;
-    *) fail "Usage: deploy/test_binaries.sh DIRECTORY build|only|except ARGUMENT..." ;;
+    *) fail "Usage: deploy/test_binaries.sh TIER build|add|only|except ARGUMENT..." ;;
 esac

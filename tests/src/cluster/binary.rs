@@ -70,9 +70,11 @@ fn build(targets: &str) -> anyhow::Result<Built> {
         command.arg("--features=rocksdb");
     }
     let profile = profile_directory()?;
-    if !profile.ends_with("debug") {
-        command.arg("--profile").args(profile.file_name());
-    }
+    // The profiles `test` and `dev` share the directory `debug`.
+    let name = profile.file_name().filter(|&name| name != "debug");
+    command
+        .arg("--profile")
+        .arg(name.unwrap_or("test".as_ref()));
     let target = profile.parent().context("a profile is in a target")?;
     command.env("CARGO_TARGET_DIR", target);
     // Set for this test by the cargo that runs it. Other builds do not have them, so the nested
