@@ -355,6 +355,8 @@ pub enum Mutant {
     LateAnswerDropped,
     /// A pulled row does not name the events that the search of the log has not reached.
     UnsearchedEventsIgnored,
+    /// A strong key is pulled without the events that the search of the log has not reached.
+    StrongRowTravelsAlone,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
     /// A request gives up if one pull cannot bring all events that it needs.
@@ -365,6 +367,10 @@ pub enum Mutant {
     CancelledShareStays,
     /// An end that only an abandoned attempt has written survives later changes.
     AbandonedEndStays,
+    /// A shard without vnodes stores its own wall clock as a time that has certainly passed.
+    LoneClockBelieved,
+    /// A creation leaves an unused lifetime whose row names an event that the vnode lacks.
+    UnusedLifetimeKept,
     /// A removal succeeds although its context covers only one application of an old write.
     OldContextSparesDuplicate,
     /// A share whose lifetime has no row counts as expired when duplicates are cancelled.

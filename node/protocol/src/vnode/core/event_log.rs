@@ -20,10 +20,11 @@ use std::sync::Arc;
 
 use crate::base::event::Event;
 use crate::base::keys::{
-    Bounds, KeyPrefix, RowKey, checkpoint_key, event_key, successor, token_of,
+    Bounds, KeyPrefix, RowKey, StrongRow, checkpoint_key, event_key, successor, token_of,
 };
 use crate::base::log_entry::{EntryFlags, LogEntry};
 use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::mutants::mutant;
 use crate::vnode::core::trim::has_work_at_trim;
 use crdt::dots::{Archive, DotSet};
 use crdt::kinds::Leaf;
@@ -45,18 +46,27 @@ pub(crate) struct EventLog {
     /// Entries that trimming skips until all owners are fully synced.
     pub(super) awaiting_owners: DotSet,
     /// Built lazily while answering a pull, which has only a shared reference to the vnode.
-    rights: RefCell<RightsIndex>,
+    histories: RefCell<HistoryIndex>,
     /// The latest events with the tokens of their keys, newest first.
     recent: VecDeque<(Dot, Option<Token>)>,
     size: LogSize,
 }
 
-/// The logged events of each row of a bounded counter, while another owner pulls a long backlog.
+/// The logged events of each row that [needs its history](needs_history), while another owner pulls
+/// a long backlog.
 #[derive(Debug, Default)]
-struct RightsIndex {
+struct HistoryIndex {
     /// The entries that were read for the index.
     read: DotSet,
     by_row: BTreeMap<RowKey, DotSet>,
+}
+
+/// Returns true if a row must not reach another owner without its earlier events. The row of a
+/// bounded counter is a running total of them. A strong key includes their effects, and without
+/// their records a new proposer would decide a retry a second time.
+pub(super) fn needs_history(row: &RowKey) -> bool {
+    mutant!(StrongRowTravelsAlone => return row.leaf() == Leaf::Rights);
+    row.leaf() == Leaf::Rights || row.strong() == Some(StrongRow::Value)
 }
 
 /// The estimated size of a log. Most entries are deleted unread, so a deletion subtracts the
@@ -105,7 +115,7 @@ impl EventLog {
             unlogged,
             postponed: 0,
             awaiting_owners: DotSet::default(),
-            rights: RefCell::default(),
+            histories: RefCell::default(),
             recent: VecDeque::new(),
             size,
         }
@@ -241,10 +251,10 @@ impl EventLog {
         ranges
     }
 
-    /// Frees the index of bounded counters once all of its entries are trimmed.
-    pub(super) fn free_rights_index(&mut self) {
-        if self.unlogged.dots().covers(&self.rights.get_mut().read) {
-            self.rights.take();
+    /// Frees the index of histories once all of its entries are trimmed.
+    pub(super) fn free_history_index(&mut self) {
+        if self.unlogged.dots().covers(&self.histories.get_mut().read) {
+            self.histories.take();
         }
     }
 
@@ -295,10 +305,14 @@ impl EventLog {
         Ok(entries)
     }
 
-    /// Indexes the bounded-counter events in `dots` by row, for [`EventLog::indexed_rights`]. Each
-    /// entry is read once, however many pulls a backlog takes.
-    pub(super) fn index_rights(&self, dots: &DotSet, stage: &Stage<'_>) -> Result<(), SourceError> {
-        let mut index = self.rights.borrow_mut();
+    /// Indexes the events in `dots` whose rows need their history, for
+    /// [`EventLog::indexed_history`]. Each entry is read once, however many pulls a backlog takes.
+    pub(super) fn index_histories(
+        &self,
+        dots: &DotSet,
+        stage: &Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let mut index = self.histories.borrow_mut();
         let unread = dots
             .difference(&index.read)
             .difference(self.unlogged.dots());
@@ -307,7 +321,7 @@ impl EventLog {
             stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
                 let Event { row, dot, .. } = LogEntry::decode(key, stored)?.event;
                 index.read.insert(dot);
-                if row.leaf() == Leaf::Rights {
+                if needs_history(&row) {
                     index.by_row.entry(row).or_default().insert(dot);
                 }
                 Ok(ControlFlow::Continue(()))
@@ -316,9 +330,9 @@ impl EventLog {
         Ok(())
     }
 
-    /// Returns the indexed events of a row of a bounded counter.
-    pub(super) fn indexed_rights(&self, row: &RowKey) -> DotSet {
-        let index = self.rights.borrow();
+    /// Returns the indexed events of a row.
+    pub(super) fn indexed_history(&self, row: &RowKey) -> DotSet {
+        let index = self.histories.borrow();
         index.by_row.get(row).cloned().unwrap_or_default()
     }
 

@@ -125,7 +125,7 @@ impl Trimmer<'_> {
             );
             self.state.log.checkpoint(stage);
         }
-        self.state.log.free_rights_index();
+        self.state.log.free_history_index();
         done.has_more |= done.entries >= limit;
         Ok(done)
     }

@@ -6,8 +6,9 @@ use protocol::messages::{Absorb, Bundle, PeerReply, PeerRequest, Pull};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::storage::decode_row;
 use protocol::vnode::{Action, Limits};
-use simulator::step_cluster::{command, dots_of};
-use wire::Durability;
+use protocol::vnode_manager::VnodeManagerConfig;
+use simulator::step_cluster::{StepCluster, command, dots_of};
+use wire::{Durability, Precondition, StrongAction};
 
 fn with_short_pulls(absent: usize) -> Owners {
     let limits = Limits {
@@ -103,5 +104,44 @@ fn a_deleted_write_of_many_rows_is_not_shown_before_the_owners_have_compared_clo
             owners.cluster.cut(owners.third);
             shows_nothing(&owners.read(owners.other))
         })
+    });
+}
+
+#[test]
+fn a_strong_key_comes_with_the_events_of_all_its_writes() {
+    assert_catches(Mutant::StrongRowTravelsAlone, || {
+        let mut config = VnodeManagerConfig::default();
+        config.limits.events_per_pull = 2;
+        let ring = with_short_pulls(0).cluster.ring().clone();
+        let mut cluster = StepCluster::with_strong_keys(3, ring, config);
+        cluster.advance(5);
+        let [proposer, _, absent] = cluster.nodes();
+        for sequence in 1..=10 {
+            if sequence == 2 {
+                cluster.advance(5);
+                cluster.cut(absent);
+            }
+            let write = StrongAction::Write {
+                value: Some(vec![1].into()),
+                condition: Precondition::None,
+                ttl_ms: None,
+                extended_ttl: None,
+            };
+            let ticket = cluster.send_strong(proposer, "k", sequence, write);
+            cluster.await_strong(ticket).unwrap();
+        }
+        let have = cluster.clock(absent).unwrap();
+        let pull = PeerRequest::Pull(Pull {
+            vnode: cluster.vnode(),
+            incarnation: 0,
+            want: cluster.clock(proposer).unwrap().missing_from(&have),
+            have,
+            need: None,
+        });
+        let Some(PeerReply::Pulled(pulled)) = cluster.ask(absent, proposer, pull) else {
+            panic!("the pull is answered")
+        };
+        let events = pulled.bundle.events.iter();
+        events.filter(|event| event.operation.is_some()).count() == 9
     });
 }

@@ -33,6 +33,7 @@ use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::vnode::core::Limits;
 use crate::vnode::core::donor::Donor;
+use crate::vnode::core::event_log::needs_history;
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, bounded};
 use crdt::{Clock, Dot, OpId, Row};
@@ -60,9 +61,9 @@ pub(super) struct BundleBuilder<'a> {
     beyond: DotSet,
     /// The sender's bases for the actors in `beyond`.
     unsearched: Clock,
-    are_rights_indexed: bool,
-    /// How many of [`MAX_RIGHTS`] events may still be added.
-    rights_left: usize,
+    are_histories_indexed: bool,
+    /// How many of [`MAX_HISTORY`] events may still be added.
+    history_left: usize,
     /// Rows that the caller has read from the store.
     read: BTreeMap<RowKey, Row>,
     rows: BTreeSet<RowKey>,
@@ -110,8 +111,8 @@ impl<'a> BundleBuilder<'a> {
             rows_of: rows_of(&lacked.events),
             others: by_row(lacked.events),
             beyond: lacked.beyond,
-            are_rights_indexed: false,
-            rights_left: MAX_RIGHTS,
+            are_histories_indexed: false,
+            history_left: MAX_HISTORY,
             read: BTreeMap::new(),
             rows: BTreeSet::new(),
             dots: BTreeSet::new(),
@@ -134,7 +135,8 @@ impl<'a> BundleBuilder<'a> {
         self.rows_of.extend(rows_of(&wanted));
         self.wanted = by_row(wanted);
         while self.bytes < limits.message_bytes && self.bytes + self.event_bytes < FULL_BYTES {
-            let Some(row) = self.wanted.keys().next().cloned() else {
+            let next = self.wanted.keys().next().filter(|_| self.history_left > 0);
+            let Some(row) = next.cloned() else {
                 break;
             };
             self.add_row(row)?;
@@ -166,7 +168,7 @@ impl<'a> BundleBuilder<'a> {
             events.extend(self.others.remove(&key).unwrap_or_default());
             if self.rows.insert(key.clone()) {
                 queue.extend(self.donor.rows.clears.around(&key).cloned());
-                events.extend(self.rights_beyond(&key)?);
+                events.extend(self.history_beyond(&key)?);
                 events.extend(self.put_row(key)?);
             }
             for event in events {
@@ -231,26 +233,26 @@ impl<'a> BundleBuilder<'a> {
         Ok(events)
     }
 
-    /// Returns the events of a bounded counter's row that the search for lacked events may not have
-    /// reached. Such a row is a running total, which must not arrive without its increments.
-    fn rights_beyond(&mut self, row: &RowKey) -> Result<Vec<Event>, SourceError> {
-        if row.leaf() != Leaf::Rights || self.beyond.is_empty() {
+    /// Returns the events that the search for lacked events may not have reached, if the row needs
+    /// its history.
+    fn history_beyond(&mut self, row: &RowKey) -> Result<Vec<Event>, SourceError> {
+        if !needs_history(row) || self.beyond.is_empty() {
             return Ok(Vec::new());
         }
         let log = self.donor.log;
-        if !std::mem::replace(&mut self.are_rights_indexed, true) {
-            log.index_rights(&self.beyond, self.stage)?;
+        if !std::mem::replace(&mut self.are_histories_indexed, true) {
+            log.index_histories(&self.beyond, self.stage)?;
         }
-        let dots = log.indexed_rights(row);
+        let mut dots = Vec::from_iter(log.indexed_history(row).intersection(&self.beyond).iter());
+        // If not all events fit, those of a strong key that may still be retried are the latest.
+        if row.strong().is_some() {
+            dots.reverse();
+        }
         let mut events = Vec::new();
-        for dot in dots
-            .iter()
-            .filter(|&dot| self.beyond.contains(dot))
-            .take(self.rights_left)
-        {
+        for dot in dots.into_iter().take(self.history_left) {
             events.extend(log.event(dot, self.stage)?);
         }
-        self.rights_left -= events.len();
+        self.history_left -= events.len();
         Ok(events)
     }
 
@@ -332,6 +334,6 @@ const BYTES_PER_EVENT: usize = 160;
 const FULL_BYTES: usize = wire::MAX_MESSAGE / 2;
 /// The size above which a bundle leaves spans incomplete. A larger answer could never be sent.
 const MOST_BYTES: usize = wire::MAX_MESSAGE / 8 * 7;
-/// The most bounded-counter events that a bundle adds beyond the results of the first search. A
+/// The most events of histories that a bundle adds beyond the results of the first search. A
 /// peer that lacks more gets the rest later.
-const MAX_RIGHTS: usize = 16_384;
+const MAX_HISTORY: usize = 16_384;
