@@ -6,11 +6,11 @@ use super::{LATE, Owners, SOON, add};
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::batch::WriteError;
-use protocol::messages::Selection;
+use protocol::messages::{PeerRequest, Replicate, Selection};
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::vnode::{Action, Rejected};
+use protocol::vnode::{Action, Rejected, Sending};
 use wire::Expiry::{self, After, AtLeast, IfNone};
-use wire::Siblings;
+use wire::{Durability, Siblings};
 
 #[test]
 fn a_write_without_an_end_wins_against_a_concurrent_expiry() {
@@ -159,5 +159,35 @@ fn an_end_that_only_an_abandoned_attempt_wrote_does_not_undo_a_later_one() {
         let expiries = [AtLeast(LATE), IfNone(LATE)].into_iter();
         let mut cases = expiries.flat_map(|expiry| [(expiry, [0, 1]), (expiry, [1, 0])]);
         cases.all(|(expiry, ages)| ends_well(expiry, ages))
+    });
+}
+
+#[test]
+fn a_new_key_does_not_get_the_end_of_an_old_one_whose_row_names_a_missing_event() {
+    assert_catches(Mutant::UnusedLifetimeKept, || {
+        let mut owners = Owners::new();
+        owners.add(0, "deleted", Expiry::Never);
+        owners.cut(2);
+        owners.delete(0);
+        // Only the second change of the end leaves its owner.
+        owners.expire(2, After(LATE));
+        let [first, _, third] = owners.all;
+        let persist = owners.command("k", None, Expiry::Never);
+        let written = owners.cluster.write_at(third, persist, false).unwrap();
+        let Sending::Changes(changes) = written.sending else {
+            panic!("the end has changed")
+        };
+        let replicate = PeerRequest::Replicate(Replicate {
+            vnode: owners.cluster.vnode(),
+            durability: Durability::Synced,
+            changes,
+            archives: Vec::new(),
+            finished: None,
+        });
+        owners.cluster.ask(third, first, replicate);
+        owners.add(0, "x", After(SOON));
+        owners.add(0, "y", Expiry::Default);
+        owners.cluster.advance(5);
+        owners.elements().is_empty()
     });
 }

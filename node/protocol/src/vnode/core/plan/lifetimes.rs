@@ -16,12 +16,12 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::base::command::{Command, Target, TargetExpiry};
+use crate::base::command::{Command, QuorumClocks, Rejected, Target, TargetExpiry};
 use crate::base::keys::KeyPrefix;
 use crate::base::lifetimes::Lifetimes;
 use crate::base::storage::{SourceError, versions_of};
 use crate::mutants::mutant;
-use crate::vnode::core::plan::{Body, Planner};
+use crate::vnode::core::plan::{Body, Checked, Planner};
 use common::gate::Feature;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
@@ -170,7 +170,7 @@ impl Planner<'_> {
     }
 
     /// Plans the rows of the lifetimes whose ends change, and the removal of unused ones.
-    pub(super) fn write_lifetimes(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
+    pub(super) fn write_lifetimes(&mut self, key: &KeyPrefix) -> Checked<()> {
         mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
         mutant!(OpeningRemoves => self.remove_ended(key)?);
         let KeyLifetimes {
@@ -193,14 +193,20 @@ impl Planner<'_> {
         for lifetime in unused {
             let key = key.lifetime(lifetime.id);
             let row = self.stage.row(&key)?;
-            // An extension may have overtaken the key's data, which would then lose its end.
-            let is_whole = self.vnode.clock.dots().covers(row.context().dots());
-            if is_whole {
-                let removed = versions_of(&row);
-                self.push(key, row, Body::None, removed);
+            let lacking = row.context().dots().difference(self.vnode.clock.dots());
+            mutant!(UnusedLifetimeKept => if !lacking.is_empty() { continue });
+            // An extension may have overtaken acknowledged data, which would then lose its end.
+            let has_overtaken =
+                |heard: &QuorumClocks| !heard.by_any.intersection(&lacking).is_empty();
+            if self.is_unheard && !lacking.is_empty() {
+                return Ok(Err(Rejected::Unheard));
+            } else if self.heard.is_some_and(has_overtaken) {
+                return Ok(Err(Rejected::OwnersDiffer));
             }
+            let removed = versions_of(&row);
+            self.push(key, row, Body::None, removed);
         }
-        Ok(())
+        Ok(Ok(()))
     }
 
     /// Returns true if the write changes the end of a lifetime.

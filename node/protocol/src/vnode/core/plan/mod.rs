@@ -272,8 +272,10 @@ impl<'a> Planner<'a> {
             if command.keeps_results {
                 self.add_results(target)?;
             }
-            if target.expiry.is_some() {
-                self.write_lifetimes(&target.prefix)?;
+            if target.expiry.is_some()
+                && let Err(rejected) = self.write_lifetimes(&target.prefix)?
+            {
+                return Ok(Err(rejected));
             }
         }
         if self.may_overwrite_later_write(command) {
