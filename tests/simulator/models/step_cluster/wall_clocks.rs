@@ -6,6 +6,7 @@ use crate::step_cluster::five;
 use crdt::Hlc;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
+use protocol::mutants::{Mutant, assert_catches};
 use protocol::repair::hints::HintConfig;
 use protocol::storage::Table;
 use protocol::vnode::{Action, Rejected};
@@ -121,4 +122,16 @@ fn a_node_sets_no_time_to_live_before_it_has_compared_its_clock() {
         assert_eq!(put(&mut cluster, 3, Some(2_000)), Ok(()));
         assert!(timestamp_error(&mut cluster, wrong, 4).abs() <= 500);
     }
+}
+
+#[test]
+fn a_node_without_vnodes_does_not_remember_its_wrong_clock_as_past() {
+    assert_catches(Mutant::LoneClockBelieved, || {
+        let mut cluster = five(HintConfig::default());
+        let [.., unused] = cluster.nodes::<5>();
+        cluster.set_clock(unused, DAY);
+        cluster.restart(unused);
+        cluster.advance(3);
+        cluster.manager(unused).past().passed_ms <= cluster.now().wall_ms
+    });
 }

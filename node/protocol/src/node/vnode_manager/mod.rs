@@ -36,6 +36,7 @@ use crate::node::repair::scrub::Scrub;
 use crate::node::repair::surveys::Surveys;
 use crate::node::replication::{Pace, Peers, Stamps};
 use crate::node::rights_queue::{RightsQueue, Spend};
+use crate::node::shards::Shard;
 use crate::node::strong::StrongKeys;
 use crate::node::watches::Watches;
 use crate::vnode::core::Vnode;
@@ -56,11 +57,12 @@ pub use crate::vnode::owners::Lag;
 pub use cap::LogUsage;
 pub use report::WatchCounts;
 
-/// Manages all vnodes of a [`Shard`](crate::node::shards::Shard).
+/// Manages all vnodes of a [`Shard`].
 #[derive(Debug)]
 pub struct VnodeManager {
     config: VnodeManagerConfig,
     hlc: Stamps,
+    keeps_time: bool,
     vnodes: Vnodes,
     peers: Peers,
     pace: Pace,
@@ -113,6 +115,7 @@ impl VnodeManager {
         let mut random = fastrand::Rng::with_seed(seed);
         Self {
             hlc: Stamps::new(past, config.max_drift_ms),
+            keeps_time: config.shard.is_first(),
             vnodes: Vnodes::new(
                 node,
                 config.shard,
@@ -463,7 +466,11 @@ impl VnodeManager {
         batch: &mut Batch<'_>,
     ) {
         let mut owned = ring.vnodes_of(self.vnodes.topology.node(), counts);
-        owned.retain(|id| self.config.shard.has(*id));
+        let shard = self.config.shard;
+        let mut shards = Shard::all(shard.count());
+        let first_used = shards.find(|shard| owned.iter().any(|&id| shard.has(id)));
+        self.keeps_time = first_used.map_or(0, Shard::index) == shard.index();
+        owned.retain(|id| shard.has(*id));
         // Set the ring first: a vnode that starts without knowing its peers would skip catching up.
         self.vnodes.topology.set_ring(ring);
         self.vnodes.drop_unowned(batch);

@@ -283,6 +283,22 @@ impl VnodeManager {
     /// Returns the time state that is stored with the batches, for the next process.
     #[must_use]
     pub fn past(&self) -> Past {
-        self.hlc.past()
+        let past = self.hlc.past();
+        mutant!(LoneClockBelieved => return past);
+        // Without vnodes there are no peers, and so nobody has confirmed this clock.
+        match self.vnodes.values().next() {
+            Some(_) => past,
+            None => Past {
+                passed_ms: 0,
+                ..past
+            },
+        }
+    }
+
+    /// Returns true if this shard tells the time to the rest of its node. That is the first shard
+    /// with a vnode, because only such a shard compares its clock with other nodes.
+    #[must_use]
+    pub fn keeps_time(&self) -> bool {
+        self.keeps_time
     }
 }

@@ -138,8 +138,7 @@ pub(super) enum Answer {
         query: StateQuery,
         /// What the contexts of the answer speak for.
         subjects: Vec<Subject>,
-        /// The answer tells the time to live of the key.
-        reports_ttl: bool,
+        reports_ttl: TtlReport,
     },
     /// The rows of every owner.
     Inspect(Box<InspectedKey>),
@@ -255,4 +254,14 @@ impl Accepted {
         };
         Self::Operation { operation, format }
     }
+}
+
+/// When the answer to a write tells the time to live of the key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TtlReport {
+    Never,
+    /// Only beside the state, which a node leaves out if it is not sure of the time.
+    WithState,
+    /// The write has set a time to live, so its node was sure of the time.
+    Always,
 }

@@ -1,6 +1,6 @@
 //! From a client's bytes to an operation, and from its result to the response.
 
-use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat};
+use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat, TtlReport};
 use super::client_api::ClientApi;
 use super::contents::contents;
 use super::excerpt::excerpt_response;
@@ -159,7 +159,14 @@ impl ClientApi {
                     reports_ttl,
                 },
                 OperationResult::Written(done),
-            ) => self.write_response(*query, subjects, *reports_ttl && format.may_read, done),
+            ) => {
+                let reports_ttl = if format.may_read {
+                    *reports_ttl
+                } else {
+                    TtlReport::Never
+                };
+                self.write_response(*query, subjects, reports_ttl, done)
+            }
             (Answer::Inspect(key), OperationResult::Inspected(replies)) => {
                 self.inspect_response(key, &replies)
             }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::accepted::{Accepted, Answer};
+use super::accepted::{Accepted, Answer, TtlReport};
 use super::client_api::{ClientApi, ClusterView};
 use super::edits::edits;
 use super::excerpt::{excerpt_of, requirements};
@@ -189,7 +189,7 @@ impl ClientApi {
         &self,
         query: StateQuery,
         subjects: &[Subject],
-        reports_ttl: bool,
+        reports_ttl: TtlReport,
         done: Result<WriteDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Write))?;
@@ -202,6 +202,11 @@ impl ClientApi {
         let sealed = sealed.map(|(subject, context)| {
             tokens.seal_written(*subject, context, &done.omitted, self.node)
         });
+        let reports_ttl = match reports_ttl {
+            TtlReport::Never => false,
+            TtlReport::WithState => done.rows.is_some(),
+            TtlReport::Always => true,
+        };
         Ok(Response::Written(WriteResponse {
             contexts: sealed.map(ByteBuf::from).collect(),
             acks: done.acks,
@@ -217,17 +222,21 @@ impl ClientApi {
 
 /// Decides whether the answer reports the key's time to live: only for a single key, and only if
 /// the write sets a time to live or returns the state.
-fn report_expiry(targets: &mut [Target], returns_value: bool) -> bool {
+fn report_expiry(targets: &mut [Target], returns_value: bool) -> TtlReport {
     let is_single = targets.len() == 1;
-    let mut is_reported = false;
+    let mut report = TtlReport::Never;
     for expiry in targets
         .iter_mut()
         .filter_map(|target| target.expiry.as_mut())
     {
-        is_reported = is_single && (expiry.is_reported || returns_value);
-        expiry.is_reported = is_reported;
+        report = match (is_single, expiry.is_reported, returns_value) {
+            (true, true, _) => TtlReport::Always,
+            (true, false, true) => TtlReport::WithState,
+            (true, false, false) | (false, ..) => TtlReport::Never,
+        };
+        expiry.is_reported = report != TtlReport::Never;
     }
-    is_reported
+    report
 }
 
 /// Returns the fingerprint that a write demands.

@@ -199,7 +199,7 @@ impl Worker {
         let expired = self.parts.manager.expired() - expired;
         self.parts.metrics.expired_requests.inc_by(expired);
         self.log_read_error();
-        if self.parts.manager.shard().is_first() {
+        if self.parts.manager.keeps_time() {
             let ahead_ms = self.parts.manager.wall_ahead_ms();
             self.parts.clock.correct(now, ahead_ms);
             self.parts.clock.confirm(self.parts.manager.certainty());

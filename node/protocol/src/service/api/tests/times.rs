@@ -7,10 +7,11 @@ use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::window::End;
 use ring::{NodeId, ReplicaCount};
-use wire::{KeyExpiry, Kind, Request, Response};
+use wire::{KeyExpiry, Kind, Request, Response, WriteRequest};
 
-#[test]
-fn a_write_reports_its_time_to_live_by_the_clock_at_its_execution() {
+/// Returns the time to live in the answer to a write that was carried out half a second before its
+/// arrival, by a clock that was corrected in between. The answer has no state.
+fn reported_ttl_ms(request: WriteRequest) -> Option<u64> {
     let mut state = cluster(3);
     let mut properties = BucketProperties::new(Kind::Value, ReplicaCount::DEFAULT);
     properties.defaults.key_expiry = Some(KeyExpiry::Renewed);
@@ -20,10 +21,7 @@ fn a_write_reports_its_time_to_live_by_the_clock_at_its_execution() {
     };
     state.buckets.create("logins", properties, stamp).unwrap();
     let api = api_of(&state);
-    let mut request = write("logins", put());
-    request.ttl_ms = Some(300);
     let (_, format) = accepted(&api, &Request::Write(request));
-    // The node has set its clock back since the request arrived.
     let at_ms = now().wall_ms - 500;
     let done = WriteDone {
         contexts: vec![Context::default()],
@@ -38,7 +36,21 @@ fn a_write_reports_its_time_to_live_by_the_clock_at_its_execution() {
         omitted: DotSet::default(),
     };
     match api.respond(&format, OperationResult::Written(Ok(done))) {
-        Response::Written(written) => assert_eq!(written.ttl_ms, Some(300)),
+        Response::Written(written) => written.ttl_ms,
         other => panic!("{other:?}"),
     }
+}
+
+#[test]
+fn a_write_reports_its_time_to_live_by_the_clock_at_its_execution() {
+    let mut request = write("logins", put());
+    request.ttl_ms = Some(300);
+    assert_eq!(reported_ttl_ms(request), Some(300));
+}
+
+#[test]
+fn a_write_whose_state_is_left_out_reports_no_time_to_live_either() {
+    let mut request = write("logins", put());
+    request.return_value = true;
+    assert_eq!(reported_ttl_ms(request), None);
 }
