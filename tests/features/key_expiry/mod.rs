@@ -3,9 +3,10 @@
 mod commands;
 mod copies;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use tokio::task::JoinSet;
 
 use starling::{Client, ErrorKind, Key, KeyExpiry, Kind};
@@ -44,13 +45,16 @@ async fn callers_at_once_pass_exactly_the_limit_in_each_window() -> anyhow::Resu
     let (cluster, client) = start().await?;
     let limits = create(&client, "limits", Kind::Counter).await?;
     let clients = [client, cluster.client().await?];
-    for window in 0..10 {
+    // A stall makes the clients ask another owner, and such a window need not be exact.
+    let mut exact_windows = 0;
+    let mut key = Key::from("ada");
+    for window in 0..100 {
         // Each client connects to the first owner, and measures how fast that is.
         for client in &clients {
             for _ in 0..50 {
                 client
                     .bucket("limits")
-                    .counter("ada")
+                    .counter(key.clone())
                     .add(0)
                     .return_value()
                     .await?;
@@ -58,7 +62,7 @@ async fn callers_at_once_pass_exactly_the_limit_in_each_window() -> anyhow::Resu
         }
         let mut callers = JoinSet::new();
         for caller in 0..64 {
-            let counter = clients[caller % 2].bucket("limits").counter("ada");
+            let counter = clients[caller % 2].bucket("limits").counter(key.clone());
             callers.spawn(async move {
                 let mut counts = Vec::new();
                 for _ in 0..4 {
@@ -74,10 +78,34 @@ async fn callers_at_once_pass_exactly_the_limit_in_each_window() -> anyhow::Resu
         }
         counts.sort_unstable();
         let passed = counts.iter().take_while(|&&count| count <= LIMIT);
-        ensure!(passed.copied().eq(1..=LIMIT), "window {window}: {counts:?}");
-        let_expire(&limits, "ada").await?;
+        let is_exact = passed.copied().eq(1..=LIMIT);
+        let total = limits.counter(key.clone()).read().r(3).await?.value();
+        ensure!(
+            total == 256 && counts.len() == 256,
+            "window {window}: {total}, {counts:?}"
+        );
+        let owners = clients[0].inspect("limits", &key).await?.replicas;
+        let rows = owners.iter().flat_map(|owner| &owner.rows);
+        // The name of a share begins with its actor.
+        let coordinators: BTreeSet<_> = rows
+            .filter(|row| row.leaf == "share")
+            .map(|row| row.part.split(|&byte| byte == b' ').next())
+            .collect();
+        ensure!(
+            is_exact || coordinators.len() > 1,
+            "window {window}: {counts:?}"
+        );
+        exact_windows += usize::from(is_exact);
+        if exact_windows == 5 {
+            return cluster.finish();
+        } else if coordinators.len() > 1 {
+            // The shares would stay for a while, and excuse the next windows too.
+            key = Key::from(format!("user{window}"));
+        } else {
+            let_expire(&limits, key.clone()).await?;
+        }
     }
-    cluster.finish()
+    bail!("only {exact_windows} of 100 windows had a single coordinator")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

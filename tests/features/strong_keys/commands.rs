@@ -1,5 +1,7 @@
 //! The commands for strong keys.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 
 use super::{BUCKET, start, wait_for_status};
@@ -80,7 +82,8 @@ async fn commands_work_on_strong_keys_and_refuse_what_does_not_apply() -> anyhow
 async fn keys_and_leases_move_to_a_new_node() -> anyhow::Result<()> {
     let (mut cluster, client) = start().await?;
     let jobs = client.strong(BUCKET);
-    let lease = jobs.lease("nightly").await?;
+    // A holder that stalls for most of the time to live loses its lease.
+    let lease = jobs.lease("nightly").ttl(Duration::from_secs(600)).await?;
     let mut versions = Vec::new();
     for key in 0..20 {
         versions.push(jobs.create(key.to_string(), "new").await?.version());
