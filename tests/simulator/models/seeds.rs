@@ -37,4 +37,22 @@ const FAILED: &[(World, u64)] = &[
     (World::Lifetimes, 151_227_045_775_391),
     // A pulled row kept a context that no log entry settled.
     (World::Duplicates, 151_227_045_775_126),
+    // A creation left the lifetime of the deleted key, and reported its end.
+    (World::Lifetimes, 169_514_688_061_811),
+    // A strong key reached a new proposer without the record of its write.
+    (World::Proposers, 51_015_628_097_298),
+    // A write left out its state, but told a time to live by an unconfirmed clock.
+    (World::Lifetimes, 51_015_628_099_851),
+    // A shard without vnodes believed its wrong clock.
+    (World::Large, 223_395_829_252_143),
+    (World::Large, 223_395_829_252_146),
+    // The checks did not know two limits of late attempts: at disks without a reserve, and beside a
+    // concurrent offer.
+    (World::FullDisks, 51_015_628_107_537),
+    (World::Lifetimes, 51_015_628_102_031),
+    // The checks were too strict: about a small error of a clock, about a region with one owner,
+    // and about a truncated attempt on a lost disk.
+    (World::Lifetimes, 169_514_688_059_996),
+    (World::Large, 127_127_063_429_254),
+    (World::Duplicates, 169_514_688_061_701),
 ];

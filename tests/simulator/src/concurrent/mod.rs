@@ -37,6 +37,8 @@ pub struct Call {
     pub settled: u64,
     /// Whether its caller was told that it is applied.
     pub has_succeeded: bool,
+    /// Whether several owners may have applied it.
+    pub is_retried: bool,
 }
 
 /// What a request has seen of other writes.
@@ -74,6 +76,7 @@ impl Call {
             began: time,
             settled: time,
             has_succeeded: true,
+            is_retried: false,
         }
     }
 
@@ -151,7 +154,10 @@ impl History {
                     };
                     others().filter_map(of_call).max().unwrap_or(Answer::No)
                 };
-                let removed = most(removes);
+                let mut removed = most(removes);
+                if call.is_retried && self.may_stand_for_another(call, edit) {
+                    removed = removed.min(Answer::Perhaps);
+                }
                 if removed < Answer::Yes {
                     writes.push(merge::Write {
                         mutation: &edit.mutation,
@@ -162,6 +168,26 @@ impl History {
             }
         }
         writes
+    }
+
+    /// Returns whether an attempt of a call may have replaced a concurrent write that no removal
+    /// has seen. A removal then leaves that attempt, because the other write would be lost with it.
+    fn may_stand_for_another(&self, call: &Call, edit: &Edit) -> bool {
+        let changes = || {
+            self.calls
+                .iter()
+                .flat_map(|call| call.edits.iter().map(move |it| (call, it)))
+        };
+        matches!(edit.kind, Kind::Max | Kind::Min | Kind::Register)
+            && changes().any(|(other, write)| {
+                !std::ptr::eq(other, call)
+                    && place_of(write) == place_of(edit)
+                    && write.mutation != Mutation::Delete
+                    && other.began < call.settled
+                    && changes().all(|removal| {
+                        removes(removal, (other, write)).min(removal.0.is_applied()) < Answer::Yes
+                    })
+            })
     }
 }
 

@@ -233,7 +233,8 @@ impl Plan {
         let crossing = if self.regions > 1 { self.crossing } else { 0 };
         let round_trip = 2 * (self.delay + crossing + 4 * self.slow_disk);
         if self.has_wrong_clocks() {
-            round_trip + 100 * MS
+            // A node does not correct an error within the allowed drift.
+            round_trip + 500 * MS
         } else {
             0
         }

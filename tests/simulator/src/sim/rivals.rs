@@ -175,6 +175,7 @@ impl Simulation {
                 began,
                 settled: NEVER,
                 has_succeeded: false,
+                is_retried: true,
             });
             Request::Write(write)
         };
@@ -229,6 +230,7 @@ impl Simulation {
                     .count();
                 let call = &mut shared.history.calls[current.call];
                 call.has_succeeded = true;
+                call.is_retried = has_unknown_attempt;
                 // Clocks order the values of a register only to the millisecond.
                 call.settled = if current.has_majority {
                     now + 2 * MS

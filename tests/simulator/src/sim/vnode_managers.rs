@@ -222,7 +222,8 @@ impl VnodeManagers {
 
     /// Returns the vnode manager that keeps the time of the node.
     pub(crate) fn timekeeper(&self) -> &VnodeManager {
-        &self.shards[0]
+        let found = self.shards.iter().find(|shard| shard.keeps_time());
+        found.unwrap_or(&self.shards[0])
     }
 
     pub(crate) fn past(&self) -> Past {

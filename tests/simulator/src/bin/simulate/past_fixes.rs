@@ -28,6 +28,7 @@ const PAST_FIXES: &[(Mutant, World)] = &[
     (Mutant::AliasShownBesideRemoved, World::Duplicates),
     (Mutant::ExpiryDuringWriteIgnored, World::Lifetimes),
     (Mutant::AbandonedEndStays, World::Lifetimes),
+    (Mutant::UnusedLifetimeKept, World::Lifetimes),
     (Mutant::CancelledShareStays, World::Lifetimes),
     (Mutant::PulledContextStays, World::Duplicates),
     (Mutant::LargePullGivenUp, World::Duplicates),
@@ -37,6 +38,7 @@ const PAST_FIXES: &[(Mutant, World)] = &[
     (Mutant::FullOwnerCannotVote, World::FullDisks),
     (Mutant::LogCutForFullOwners, World::FullDisks),
     (Mutant::ClaimsInStep, World::Proposers),
+    (Mutant::StrongRowTravelsAlone, World::Proposers),
     (Mutant::LateAnswerDropped, World::Proposers),
 ];
 

@@ -55,6 +55,8 @@ struct TurnKey {
     /// The key was deleted, and its next turn begins when a node sweeps a lifetime.
     awaits_sweep: bool,
     next: NextTurn,
+    /// One of its writes may have been applied twice.
+    has_duplicates: bool,
     /// When nodes last carried out attempts of its writes that were not answered, by their tickets.
     unanswered: BTreeMap<u64, Instant>,
     /// The milliseconds in which a time to live ends that a retried write has set. Each attempt
@@ -105,6 +107,7 @@ impl Simulation {
             current: None,
             read_context: None,
             awaits_sweep: false,
+            has_duplicates: false,
             next: NextTurn::Any,
             unanswered: BTreeMap::new(),
             retried_end: None,
@@ -372,13 +375,23 @@ impl Simulation {
         if self.ledger.has_unknown_loss || has_too_few_copies {
             return;
         }
-        if self.has_truncated_attempt(index) && !self.turns.is_finishing {
+        // The resynchronisation corrects a truncated attempt, unless its owner loses its disk
+        // first.
+        let is_corrected = self.turns.is_finishing && self.ledger.new_disks.is_empty();
+        if self.has_truncated_attempt(index) && !is_corrected {
             if current.wish.is_read() {
                 return;
             }
             (state, ttl_ms) = (None, None);
         }
+        let mut processes = self.nodes.iter().flat_map(|node| &node.process);
+        let is_spent = processes.any(|process| !process.gauge.room().takes_writes());
         let key = &mut self.turns.keys[index];
+        // An owner that has used up its reserve cannot store the removal of a duplicate.
+        key.has_duplicates |= current.may_be_applied;
+        if current.wish.is_read() && key.has_duplicates && is_spent {
+            return;
+        }
         key.unanswered
             .retain(|_, at| current.began < *at + SHORT_MOMENT);
         if current.wish.is_read() && !key.unanswered.is_empty() {
