@@ -127,8 +127,9 @@ fn a_node_sets_no_time_to_live_before_it_has_compared_its_clock() {
 #[test]
 fn a_node_without_vnodes_does_not_remember_its_wrong_clock_as_past() {
     assert_catches(Mutant::LoneClockBelieved, || {
-        let mut cluster = five(HintConfig::default());
-        let [.., unused] = cluster.nodes::<5>();
+        let three = StepCluster::new(3, 3, VnodeManagerConfig::default());
+        let mut cluster = StepCluster::on_ring(4, three.ring().clone(), vec![three.vnode().n]);
+        let [.., unused] = cluster.nodes::<4>();
         cluster.set_clock(unused, DAY);
         cluster.restart(unused);
         cluster.advance(3);
