@@ -251,7 +251,12 @@ async fn an_unfinished_export_is_not_imported() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_export_is_not_resumed_from_another_generation() -> anyhow::Result<()> {
     let cluster = interrupted_export().await?;
-    let mut keys = cluster.client().await?.bucket("b").keys();
+    let bucket = cluster.client().await?.bucket("b");
+    // A single key may lie in the last partition, behind which there is no cursor.
+    for key in 0..20 {
+        bucket.put(key.to_string(), "more").await?;
+    }
+    let mut keys = bucket.keys();
     keys.try_next().await?;
     let cursor = keys.cursor().context("the listing has no cursor")?;
     edit_progress(&cluster, "a.csv", json!({ "cursor": cursor }))?;

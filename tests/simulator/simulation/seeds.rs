@@ -1,7 +1,6 @@
 //! Runs the simulator with fixed seeds. `make sim` runs fresh ones.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use simulator::sim::{self, Features, Plan, RunFailure, SOMETIMES, SeedRunner, World};
 
@@ -28,19 +27,18 @@ fn fixed_seeds_violate_no_invariant_and_take_the_rare_paths() {
 }
 
 #[test]
-fn the_fixed_seeds_draw_every_pair_of_features_that_any_seed_does() {
-    let pairs_of = |seeds: Range<u64>| {
-        let mut pairs = BTreeSet::new();
-        for features in seeds.map(Features::of) {
-            for one in features.iter() {
-                pairs.extend(features.iter().map(|other| (one, other)));
-            }
+fn further_seeds_draw_the_remaining_pairs_of_features() {
+    let mut pairs = BTreeSet::new();
+    let has_new_pair = |seed: &u64| {
+        let (features, known) = (Features::of(*seed), pairs.len());
+        for one in features.iter() {
+            pairs.extend(features.iter().map(|other| (one, other)));
         }
-        pairs
+        pairs.len() > known
     };
-    let all = pairs_of(0..10 * LARGE_SEEDS);
-    let fixed = pairs_of(0..LARGE_SEEDS);
-    assert_eq!(all.difference(&fixed).next(), None);
+    let mut seeds = Vec::from_iter((0..10 * LARGE_SEEDS).filter(has_new_pair));
+    seeds.retain(|&seed| seed >= LARGE_SEEDS);
+    LARGE.run_all(seeds);
 }
 
 #[test]
