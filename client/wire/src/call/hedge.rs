@@ -39,7 +39,7 @@ enum Stage {
     },
 }
 
-/// What follows when a [`HedgeTimer`] is due.
+/// The next step of a call whose [`HedgeTimer`] is due.
 pub(super) enum Due {
     /// The timer is set again.
     Later,

@@ -90,7 +90,7 @@ pub struct Attempt {
     pub timing: AttemptTiming,
 }
 
-/// What follows a successful response. The call no longer waits for its other attempt.
+/// The next step after a successful response. The call no longer waits for its other attempt.
 #[derive(Debug)]
 pub enum Answered<R> {
     /// The call has succeeded with this response.
@@ -266,7 +266,7 @@ impl<R> Call<R> {
         self.retry.attempt_timeout(now)
     }
 
-    /// Returns what a write may have done, over all attempts that have failed.
+    /// Returns the combined outcome of all failed attempts of a write.
     #[must_use]
     pub fn outcome(&self) -> Outcome {
         debug_assert!(self.round.is_none(), "an open attempt has no outcome yet");

@@ -26,7 +26,7 @@ pub(crate) struct Calls {
     attempts: BTreeMap<u64, OpenAttempt>,
 }
 
-/// What a client remembers from one call to the next.
+/// The state that a client keeps from one call to the next.
 #[derive(Debug)]
 struct SimulatedClient {
     ranking: Ranking,
@@ -50,7 +50,7 @@ struct OpenCall {
 struct OpenAttempt {
     node: NodeId,
     sample: Option<(Access, SentRequest)>,
-    /// Its node was down, so nothing was sent.
+    /// The attempt's node was down, so nothing was sent.
     is_unsent: bool,
 }
 
@@ -62,7 +62,7 @@ pub(crate) enum CallEvent {
     Probe(Caller, usize),
 }
 
-/// What a program is told at the end of a call.
+/// The result of a call, as a program gets it.
 #[derive(Debug)]
 pub(crate) struct CallEnd {
     /// The answer, or the last failure if a node has reported it.

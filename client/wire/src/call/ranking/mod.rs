@@ -22,7 +22,7 @@ use crate::Request;
 use ring::NodeId;
 use ring::latency::{LatencyTracker, SentRequest};
 
-/// What a client has observed of all nodes.
+/// A client's observations of all nodes, which decide the order in which it asks them.
 #[derive(Debug)]
 pub struct Ranking {
     reads: LatencyTracker,

@@ -64,7 +64,7 @@ struct TurnKey {
     retried_end: Option<RangeInclusive<u64>>,
 }
 
-/// What the next caller does. An abandoned attempt does harm only if a later write contradicts it,
+/// The kind of the next turn. An abandoned attempt does harm only if a later write contradicts it,
 /// and the harm shows only until the write after that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NextTurn {
