@@ -26,6 +26,8 @@ pub enum Mutant {
     BegunKeySkipped,
     /// A restore repeats an unanswered write that a majority lacks, without asking all owners.
     WritesInFlightIgnored,
+    /// A restore takes the first clocks at once, although a paused owner may still hold a write.
+    HeldWriteIgnored,
 }
 
 ring::mutant_switch!();

@@ -58,6 +58,8 @@ pub(crate) struct Job {
     progress: KeyProgress,
     /// After an interruption, it first waits for this.
     in_flight: Option<WritesInFlight>,
+    /// The next inspection has to wait until held writes have timed out.
+    awaits_held_writes: bool,
 }
 
 impl Restores {
@@ -178,7 +180,8 @@ impl Job {
                     .expect("it has asked for the clocks");
                 let lacking = in_flight.handle_owners(&inspection.replicas);
                 let lacking = lacking.expect("nodes send valid clocks");
-                if lacking.absent.is_empty() && lacking.behind.is_empty() {
+                self.awaits_held_writes = lacking.may_hold_writes;
+                if lacking.is_empty() {
                     self.in_flight = None;
                 }
                 self.in_flight.is_none()
@@ -266,6 +269,7 @@ impl Simulation {
                 is_of_new_key,
                 progress: KeyProgress::Unknown,
                 in_flight: None,
+                awaits_held_writes: false,
             });
         }
         if was_idle {
@@ -342,7 +346,9 @@ impl Simulation {
             }
             Some(response) => job.handle_response(response, now),
         };
-        if job.in_flight.is_some() {
+        if std::mem::take(&mut job.awaits_held_writes) {
+            pause = self.plan.call_timeout;
+        } else if job.in_flight.is_some() {
             pause = pause.max(50 * MS);
         }
         if is_step_done && matches!(job.step, RestoreStep::Done(_)) {

@@ -4,13 +4,19 @@
 //! and a second write would count twice once that owner returns. So before such a key is read
 //! again, every owner in every region must report its clock, and must receive the events in the
 //! clocks of the others. From then on, any majority shows the write, or the write does not exist.
+//!
+//! A paused owner may still hold such a write, and carry it out only after it has reported its
+//! clock. So the clocks count only once all owners have been running for as long as a write takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::TryStreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::Semaphore;
 
+use super::claims::WRITE_TIMEOUT;
 use super::targets::Target;
 use crate::clock;
 use crate::error::{Error, persist};
@@ -25,6 +31,7 @@ type Clock = BTreeMap<String, Vec<RangeInclusive<u64>>>;
 /// drive this machine.
 #[derive(Debug, Default)]
 pub struct WritesInFlight {
+    has_heard_all: bool,
     /// Programs may keep writing, so only the first clock of each owner has to be covered.
     first_clocks: BTreeMap<u64, Clock>,
 }
@@ -36,6 +43,17 @@ pub struct Lacking<'a> {
     pub absent: Vec<&'a ReplicaState>,
     /// These lack events of other owners.
     pub behind: Vec<&'a ReplicaState>,
+    /// All owners have just answered for the first time. The driver must wait for the timeout of a
+    /// write before the next inspection.
+    pub may_hold_writes: bool,
+}
+
+impl Lacking<'_> {
+    /// Returns whether the wait is over.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.absent.is_empty() && self.behind.is_empty() && !self.may_hold_writes
+    }
 }
 
 impl WritesInFlight {
@@ -47,6 +65,15 @@ impl WritesInFlight {
         mutant!(WritesInFlightIgnored => return Ok(Lacking::default()));
         let (present, absent): (Vec<_>, Vec<_>) =
             owners.iter().partition(|owner| owner.error.is_empty());
+        mutant!(HeldWriteIgnored => self.has_heard_all = true);
+        if !self.has_heard_all {
+            self.has_heard_all = absent.is_empty();
+            return Ok(Lacking {
+                absent,
+                behind: Vec::new(),
+                may_hold_writes: self.has_heard_all,
+            });
+        }
         let clocks = present.iter().map(|&owner| Ok((owner, clock_of(owner)?)));
         let clocks: Vec<_> = clocks.collect::<Result<_, Error>>()?;
         for (owner, clock) in &clocks {
@@ -58,7 +85,11 @@ impl WritesInFlight {
             !owner.catching_up && !self.first_clocks.values().all(|first| covers(clock, first))
         });
         let behind = behind.map(|(owner, _)| *owner).collect();
-        Ok(Lacking { absent, behind })
+        Ok(Lacking {
+            absent,
+            behind,
+            may_hold_writes: false,
+        })
     }
 }
 
@@ -72,42 +103,57 @@ pub(super) async fn await_buckets(
         .filter(|target| !target.saved.is_strong)
         .map(|target| (target.n(), target.name.as_str()))
         .collect();
-    for bucket in by_n.into_values() {
-        let keys = stream::iter(key_of_each_partition(client, bucket));
-        let waits = keys.map(async |key| await_partition(client, bucket, &key).await);
-        let waits = waits.buffer_unordered(PARTITIONS_AT_ONCE);
-        waits.try_collect::<()>().await?;
-    }
-    Ok(())
+    // The partitions wait side by side, and only their inspections take turns.
+    let inspections = &Semaphore::new(INSPECTIONS_AT_ONCE);
+    let waits = by_n.into_values().flat_map(|bucket| {
+        let keys = key_of_each_partition(client, bucket).into_iter();
+        keys.map(move |key| async move { await_owners(client, bucket, &key, inspections).await })
+    });
+    FuturesUnordered::from_iter(waits).try_collect().await
 }
 
 /// Waits until all owners have the writes that any owner has in the partition of `key`.
 pub(super) async fn await_partition(client: &Client, bucket: &str, key: &Key) -> Result<(), Error> {
-    let began = clock::now();
+    await_owners(client, bucket, key, &Semaphore::new(1)).await
+}
+
+async fn await_owners(
+    client: &Client,
+    bucket: &str,
+    key: &Key,
+    inspections: &Semaphore,
+) -> Result<(), Error> {
     let mut in_flight = WritesInFlight::default();
+    let mut began = None;
     loop {
+        let turn = inspections.acquire().await;
+        let began_at = *began.get_or_insert_with(clock::now);
         let inspection = persist(|_| client.inspect(bucket, key).timeout(TIMEOUT)).await?;
+        drop(turn);
         let mut owners = inspection.replicas;
         // A removed node stays an owner for a while, but no node accepts its events any more.
         let map = client.topology();
         owners.retain(|owner| owner.error.is_empty() || map.node(NodeId(owner.node)).is_some());
-        let Lacking { absent, behind } = in_flight.handle_owners(&owners)?;
-        if absent.is_empty() && behind.is_empty() {
+        let lacking = in_flight.handle_owners(&owners)?;
+        if lacking.is_empty() {
             return Ok(());
-        } else if !absent.is_empty() && began.elapsed() > TIMEOUT {
-            let names = names_of(&absent);
+        } else if lacking.may_hold_writes {
+            tokio::time::sleep(WRITE_TIMEOUT).await;
+            began = None;
+        } else if !lacking.absent.is_empty() && began_at.elapsed() > TIMEOUT {
+            let names = names_of(&lacking.absent);
             return Err(Error::Refused(format!(
                 "an unanswered write of a restore to bucket {bucket} may be stored only at \
                  {names}, which cannot be reached; the restore has stopped, because writing again \
                  could count twice: start {names} and repeat this command. If a node is gone for \
                  good, first run `starling ring remove {names} --apply`, or replace the machine"
             )));
-        } else if began.elapsed() > CATCH_UP_PATIENCE {
+        } else if began_at.elapsed() > CATCH_UP_PATIENCE {
             return Err(Error::Refused(format!(
                 "earlier writes to bucket {bucket} have not reached {}; the restore has stopped, \
                  because writing again could count twice: repeat this command when `starling \
                  status` shows that no node lacks writes",
-                names_of(&behind)
+                names_of(&lacking.behind)
             )));
         }
         tokio::time::sleep(PAUSE).await;
@@ -165,7 +211,7 @@ fn names_of(owners: &[&ReplicaState]) -> String {
     Vec::from_iter(owners.iter().map(|owner| owner.name.as_str())).join(" ")
 }
 
-const PARTITIONS_AT_ONCE: usize = 32;
+const INSPECTIONS_AT_ONCE: usize = 32;
 /// How long an owner may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
@@ -173,7 +219,35 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
-    use super::{covers, parse_clock};
+    use super::{ReplicaState, WritesInFlight, covers, parse_clock};
+    use crate::mutants::{Mutant, assert_catches};
+
+    /// Returns whether a restore goes on before all owners have the write that a paused owner
+    /// carries out just after its first report.
+    fn misses_a_held_write() -> bool {
+        let owner = |node, clock: &str| ReplicaState {
+            node,
+            name: String::new(),
+            error: String::new(),
+            catching_up: false,
+            rows: Vec::new(),
+            clock: vec![clock.to_owned()],
+            lacks: Vec::new(),
+        };
+        let mut in_flight = WritesInFlight::default();
+        let mut goes_on = |first, second| {
+            let owners = [owner(1, first), owner(2, second)];
+            in_flight.handle_owners(&owners).unwrap().is_empty()
+        };
+        let is_early = goes_on("a 1", "a 1") || goes_on("a 1-2", "a 1");
+        assert!(goes_on("a 1-2", "a 1-2"));
+        is_early
+    }
+
+    #[test]
+    fn a_write_that_a_paused_owner_still_holds_is_awaited() {
+        assert_catches(Mutant::HeldWriteIgnored, || !misses_a_held_write());
+    }
 
     #[test]
     fn a_clock_with_a_gap_or_without_an_actor_does_not_cover() {
