@@ -80,8 +80,13 @@ pub enum Problem {
         /// The vnodes whose logs were cut.
         cut_vnodes: u64,
     },
-    /// A node is away, and this percentage of the space for operation ids is used.
-    IdSpaceFills(u64),
+    /// The space for operation ids fills up, because a node is away.
+    IdSpaceFills {
+        /// The owner that lacks the most writes, if any does.
+        absent: Option<String>,
+        /// How much of the space is used.
+        percent: u64,
+    },
     /// The certificate files cannot be loaded, for this reason.
     RenewalRefused(String),
     /// A certificate expires soon that the node or one of its clients depends on.
@@ -123,7 +128,7 @@ impl Problem {
             Self::SweepWaits(_) => codes::SWEEP_WAITS,
             Self::RecoversVotes(_) | Self::LacksVoters(_) => codes::RECOVERS_VOTES,
             Self::LongEventLog { .. } => codes::LONG_EVENT_LOG,
-            Self::IdSpaceFills(_) => codes::ID_SPACE_FILLS,
+            Self::IdSpaceFills { .. } => codes::ID_SPACE_FILLS,
             Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
         }
     }
@@ -202,10 +207,7 @@ impl Problem {
                 percent,
                 cut_vnodes,
             } => long_event_log(owner, *percent, *cut_vnodes),
-            Self::IdSpaceFills(percent) => format!(
-                "the space for operation ids is {percent} % full, because a node is away; writes \
-                 still succeed, but once it is full, a new write that is retried can count twice"
-            ),
+            Self::IdSpaceFills { absent, percent } => id_space_fills(absent.as_deref(), *percent),
             Self::RecoversVotes(vnodes) => format!(
                 "{vnodes} vnodes do not vote on strong keys until they have their data and have \
                  heard all other owners; other buckets are not affected"
@@ -287,9 +289,9 @@ impl Problem {
                 "if that node is down, bring it back or remove it with `starling ring remove`; \
                  otherwise wait"
             }
-            Self::IdSpaceFills(_) => {
-                "bring the missing node back or remove it with `starling ring remove`; if clients \
-                 reach it and its peers do not, stop it"
+            Self::IdSpaceFills { .. } => {
+                "bring that node back; if clients reach it and its peers do not, stop it; only if \
+                 it is gone for good, run `starling ring remove NODE --apply`"
             }
             Self::RecoversVotes(_) => "if an owner is down, start or remove it; otherwise wait",
             Self::LacksVoters(_) => {
@@ -329,7 +331,7 @@ impl Problem {
             | Self::RecoversVotes(_)
             | Self::LacksVoters(_)
             | Self::LongEventLog { .. }
-            | Self::IdSpaceFills(_)
+            | Self::IdSpaceFills { .. }
             | Self::RenewalRefused(_)
             | Self::CertificateEnds { .. } => false,
         }
@@ -375,6 +377,18 @@ fn full_while_catching_up(takes_deletes: bool) -> String {
         "the disk is {state}, and may lack the space to catch up: {refused} are refused; where \
          too few other owners have caught up, {possible} need an answer from every owner, and \
          strong keys, finds, watches and backups fail"
+    )
+}
+
+fn id_space_fills(absent: Option<&str>, percent: u64) -> String {
+    let absent = absent.unwrap_or("a node");
+    let (level, when) = match percent {
+        ..100 => (format!("{percent} % full"), "once it is full,"),
+        _ => ("full".to_owned(), "from now on,"),
+    };
+    format!(
+        "the space for operation ids is {level}, because {absent} is away; writes still succeed, \
+         but {when} a new write that is retried can count twice"
     )
 }
 

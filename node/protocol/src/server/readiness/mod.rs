@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::statistics::Statistics;
 use crate::base::disk_space::Room;
-use crate::node::vnode_manager::LogUsage;
+use crate::node::vnode_manager::{Lag, LogUsage};
 use crate::service::control::{OwnState, Standing};
 use common::health::Problem;
 use ring::NodeId;
@@ -84,10 +84,8 @@ impl Health {
             .extend(statistics.connections_at_limit.map(Problem::TooManyClients));
         let long_log = long_event_log(statistics, &self.names);
         readiness.problems.extend(long_log);
-        let percent = statistics.id_space_percent;
-        readiness
-            .problems
-            .extend((percent >= ID_SPACE_WARNING).then_some(Problem::IdSpaceFills(percent)));
+        let id_space = filling_id_space(statistics, &self.names);
+        readiness.problems.extend(id_space);
         let losses = statistics.possible_losses;
         readiness
             .problems
@@ -177,7 +175,7 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
         | Problem::SweepWaits(_)
         | Problem::LacksVoters(_)
         | Problem::LongEventLog { .. }
-        | Problem::IdSpaceFills(_)
+        | Problem::IdSpaceFills { .. }
         | Problem::RenewalRefused(_)
         | Problem::CertificateEnds { .. } => true,
         Problem::FullWhileCatchingUp { takes_deletes } => *takes_deletes,
@@ -230,18 +228,32 @@ fn long_event_log(statistics: &Statistics, names: &BTreeMap<NodeId, String>) -> 
         limit,
         cut_vnodes,
     } = statistics.log;
-    let (node, lag) = statistics
-        .lags
-        .iter()
-        .max_by_key(|(_, lag)| lag.missing_there)?;
+    let (owner, lag) = furthest_behind(statistics, names)?;
     let percent = bytes.saturating_mul(100) / limit.max(1);
-    (cut_vnodes > 0 || (percent >= 25 && lag.overdue_there > 0)).then(|| Problem::LongEventLog {
-        owner: names
-            .get(node)
-            .map_or_else(|| node.to_string(), Clone::clone),
+    let is_long = cut_vnodes > 0 || (percent >= 25 && lag.overdue_there > 0);
+    is_long.then_some(Problem::LongEventLog {
+        owner,
         percent,
         cut_vnodes,
     })
+}
+
+fn filling_id_space(statistics: &Statistics, names: &BTreeMap<NodeId, String>) -> Option<Problem> {
+    let percent = statistics.id_space_percent;
+    let absent = furthest_behind(statistics, names).filter(|(_, lag)| lag.overdue_there > 0);
+    let absent = absent.map(|(name, _)| name);
+    (percent >= ID_SPACE_WARNING).then_some(Problem::IdSpaceFills { absent, percent })
+}
+
+/// Returns the name and the lag of the peer that lacks the most events of this node.
+fn furthest_behind(
+    statistics: &Statistics,
+    names: &BTreeMap<NodeId, String>,
+) -> Option<(String, Lag)> {
+    let lags = statistics.lags.iter();
+    let (node, lag) = lags.max_by_key(|(_, lag)| lag.missing_there)?;
+    let name = names.get(node).cloned();
+    Some((name.unwrap_or_else(|| node.to_string()), *lag))
 }
 
 /// One vnode in this many may be catching up or damaged while the node stays ready.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{OwnState, Problem, Readiness, Room, Standing, Statistics};
-use ring::{PartitionId, ReplicaCount, VnodeId};
+use super::{Lag, OwnState, Problem, Readiness, Room, Standing, Statistics, filling_id_space};
+use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};
 
 const SERVING: OwnState = OwnState {
     initialised: true,
@@ -159,4 +159,29 @@ fn with_vnodes() -> Statistics {
         vnodes: 64,
         ..Statistics::default()
     }
+}
+
+#[test]
+fn the_warning_about_the_space_for_ids_names_the_absent_node() {
+    let lag = |missing_there| Lag {
+        missing_here: 0,
+        missing_there,
+        overdue_there: missing_there,
+    };
+    let names = BTreeMap::from([(NodeId(2), "n2".to_owned()), (NodeId(3), "n3".to_owned())]);
+    let warning = |id_space_percent| {
+        let statistics = Statistics {
+            id_space_percent,
+            lags: BTreeMap::from([(NodeId(2), lag(1)), (NodeId(3), lag(900))]),
+            ..Statistics::default()
+        };
+        filling_id_space(&statistics, &names).map(|problem| problem.to_string())
+    };
+    assert_eq!(warning(24), None);
+    assert!(
+        warning(25)
+            .unwrap()
+            .contains("25 % full, because n3 is away")
+    );
+    assert!(warning(100).unwrap().contains("from now on"));
 }
