@@ -353,6 +353,10 @@ pub enum Mutant {
     ClaimsInStep,
     /// An owner drops the answer of a proposer that it no longer waits for.
     LateAnswerDropped,
+    /// The release of a lease leaves no record, so a late attempt can take the lease again.
+    ReleaseUnrecorded,
+    /// An owner that forwards the wait for a lease suspects the proposer only after that wait.
+    WaitHidesDeadProposer,
     /// A pulled row does not name the events that the search of the log has not reached.
     UnsearchedEventsIgnored,
     /// A strong key is pulled without the events that the search of the log has not reached.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use protocol::mutants::{Mutant, assert_catches};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{ClusterId, NodeId, QBits, ReplicaCount};
 use simulator::rings::of_equal_nodes;
@@ -102,6 +103,27 @@ fn a_client_that_cannot_wait_gets_a_lease_that_nobody_holds() {
         assert!(matches!(shown, StrongResponse::Lease { holder: None, .. }));
         assert!(owners.acquire(3, wait));
         assert!(!owners.acquire(2, wait), "the waiter comes too late");
+    }
+}
+
+/// Returns whether an attempt to acquire takes the lease at a new proposer, after its release.
+fn late_attempt_takes_the_lease(was_held: bool) -> bool {
+    let mut owners = Owners::new();
+    assert!(!was_held || owners.acquire(1, None));
+    owners.send_as(1, StrongAction::Lease(LeaseAction::Release));
+    owners.cluster.advance(60);
+    owners.cluster.cut(owners.first);
+    owners.first = owners.cluster.nodes::<3>()[1];
+    owners.send(StrongAction::Get);
+    owners.acquire(1, Some(A_MOMENT)) || !owners.acquire(2, None)
+}
+
+#[test]
+fn an_attempt_that_arrives_after_its_release_does_not_take_the_lease() {
+    for was_held in [false, true] {
+        assert_catches(Mutant::ReleaseUnrecorded, || {
+            !late_attempt_takes_the_lease(was_held)
+        });
     }
 }
 

@@ -33,7 +33,7 @@ struct Draft {
     proposal: Proposal,
     /// The proposal must be written. If false, the round votes on the existing proposal.
     is_new: bool,
-    /// The outcome of a write, for its record.
+    /// The outcome of a write or a release, for its record.
     decision: Option<Decision>,
 }
 
@@ -94,7 +94,16 @@ impl Owner<'_, '_> {
                     &mut draft,
                 )
             }
-            StrongAction::Lease(action) => self.lease(&job.command, action, &mut draft),
+            StrongAction::Lease(action) => {
+                let id = job.command.operation;
+                let release = match action {
+                    LeaseAction::Acquire { .. } | LeaseAction::Release => {
+                        self.read(|vnode, stage| vnode.strong_rows().record(id, stage))?
+                    }
+                    LeaseAction::Renew | LeaseAction::Show => None,
+                };
+                self.lease(&job.command, action, release, &mut draft)
+            }
         };
         let answer =
             match answer.and_then(|answer| self.extend_lineage(&mut draft).map(|()| answer)) {
@@ -209,13 +218,22 @@ impl Owner<'_, '_> {
         Ok(written(decision, Try::First))
     }
 
-    /// Decides a command about a lease, whose contenders may have expired.
+    /// Decides a command about a lease, whose contenders may have expired. `release` is the record
+    /// of an earlier release of the same acquisition.
     fn lease(
         &mut self,
         command: &StrongCommand,
-        action: &LeaseAction,
+        mut action: &LeaseAction,
+        release: Option<Record>,
         draft: &mut Draft,
     ) -> Result<StrongResponse, StrongError> {
+        match action {
+            // A node that has hung may deliver an attempt to acquire long after the release. Even
+            // a release that was not chosen shows that the client no longer wants the lease.
+            LeaseAction::Acquire { .. } if release.is_some() => action = &LeaseAction::Show,
+            LeaseAction::Release => self.record_release(command, release, draft),
+            LeaseAction::Acquire { .. } | LeaseAction::Renew | LeaseAction::Show => {}
+        }
         let row = command.row();
         let now = self.now();
         let leases = &mut self.state.leases;
@@ -228,6 +246,29 @@ impl Owner<'_, '_> {
             return Err(StrongError::Refused(Refusal::Overloaded));
         }
         draft.change_lease(action, command.operation, &leases.expired(&row, now))
+    }
+
+    /// Gives a release a record, unless the current proposal descends from an `earlier` attempt.
+    fn record_release(&self, command: &StrongCommand, earlier: Option<Record>, draft: &mut Draft) {
+        mutant!(ReleaseUnrecorded => return);
+        let Proposal {
+            ballot, lineage, ..
+        } = &draft.proposal;
+        let is_recorded = earlier.is_some_and(|record| {
+            let mut decisions = record.decisions.iter();
+            record.digest != command.digest
+                || decisions.any(|decision| lineage.contains(decision.ballot))
+        });
+        // A release must not fail for want of a record, nor leave no room for those of writes.
+        let most = self.config.limits.records / 2;
+        if !is_recorded && self.vnode().is_ok_and(|vnode| vnode.records() < most) {
+            draft.decision = Some(Decision {
+                ballot: *ballot,
+                is_applied: true,
+                version: 0,
+            });
+            draft.is_new = true;
+        }
     }
 
     /// Makes a recorded write an ancestor of all later proposals of its key.

@@ -302,6 +302,7 @@ impl Owner<'_, '_> {
             job.open_forwards.insert(call);
             job.may_be_applied = true;
             next.wake(overdue_at);
+            self.check_proposer_beside(job);
         } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
             job.step = Step::Done(Err(StrongError::NotProposer));
         } else if self.steps_back() {
@@ -317,6 +318,16 @@ impl Owner<'_, '_> {
             next.wake(now.after(ASK_AGAIN));
         }
         Ok(())
+    }
+
+    /// The proposer may hold its answer to a waiter back for seconds. A read of the same lease is
+    /// answered at once, and so shows whether the proposer still runs.
+    fn check_proposer_beside(&mut self, job: &Job) {
+        mutant!(WaitHidesDeadProposer => return);
+        if matches!(job.origin, Origin::Client(_)) && !job.command.action.wait().is_zero() {
+            let show = StrongAction::Lease(LeaseAction::Show);
+            self.add_maintenance_job(job.command.prefix.clone(), show);
+        }
     }
 
     pub(super) fn handle_reply_of_job(

@@ -26,7 +26,8 @@
 //!   in the **lineage** of the current proposal; otherwise the first attempt has lost.
 //! - A new, emptied or restored vnode votes only after fetching the events of all other owners,
 //!   and only if half of the owners still remember their votes (`maintenance.rs`).
-//! - A delete proposes a tombstone. A lease is a queue in one row (`leases.rs`).
+//! - A delete proposes a tombstone. A lease is a queue in one row (`leases.rs`). A release leaves a
+//!   record, which keeps a late attempt of its acquisition out of the queue.
 //!
 //! `tests/simulator/models/strong_keys/traces.txt` shows what goes wrong without each rule.
 //!
