@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quinn::SendDatagramError;
+use quinn::{ConnectionError, SendDatagramError};
 use tokio::sync::oneshot;
 
 use super::error::{CloseCode, TransportError};
@@ -228,6 +228,16 @@ impl Connection {
         self.handle.link.quinn.rtt()
     }
 
+    /// The shortest round trip so far. Unlike the estimate, it ignores pauses of either side.
+    pub fn min_rtt(&self) -> Duration {
+        self.handle.link.quinn.min_rtt()
+    }
+
+    /// How many packets have arrived from the peer. An increase shows that the peer is running.
+    pub fn packets_received(&self) -> u64 {
+        self.handle.link.quinn.stats().udp_rx.datagrams
+    }
+
     /// How many acknowledgements the peer has sent. An increase shows that data is arriving.
     pub fn acknowledgements(&self) -> u64 {
         self.handle.link.quinn.stats().frame_rx.acks
@@ -258,6 +268,13 @@ impl Connection {
         self.handle.link.quinn.close_reason().is_some()
     }
 
+    /// Whether the peer has closed the connection with [`CloseCode::GOODBYE`].
+    pub fn has_said_goodbye(&self) -> bool {
+        matches!(self.handle.link.quinn.close_reason(),
+            Some(ConnectionError::ApplicationClosed(close))
+                if close.error_code == CloseCode::GOODBYE.0.into())
+    }
+
     /// Waits until the connection ends, and returns the reason.
     pub async fn closed(&self) -> TransportError {
         self.handle.link.quinn.closed().await;
@@ -271,14 +288,14 @@ impl Connection {
         self.handle.link.close(code, reason);
     }
 
-    /// Closes the connection gracefully: accepts no more calls and replies, waits until the peer
-    /// has received everything that is queued (at most for `timeout`), and then closes.
+    /// Closes the connection of a node that stops: accepts no more calls and replies, waits until
+    /// the peer has received everything that is queued (at most for `timeout`), and says goodbye.
     pub async fn shut_down(&self, timeout: Duration) {
         // After the timeout the rest is dropped, as in `close`.
         tokio::time::timeout(timeout, self.handle.link.drain())
             .await
             .ok();
-        self.close(CloseCode::SHUTDOWN, "shutting down");
+        self.close(CloseCode::GOODBYE, "shutting down");
     }
 }
 

@@ -259,8 +259,10 @@ impl TransportError {
 pub struct CloseCode(pub u32);
 
 impl CloseCode {
-    /// A regular end: one side stops, or no longer needs the connection.
+    /// A regular end: one side no longer needs the connection.
     pub const SHUTDOWN: Self = Self(0);
+    /// The node's goodbye: its process is ending, and carries out no further request.
+    pub const GOODBYE: Self = Self(1);
     /// The certificate belongs to another cluster.
     pub const WRONG_CLUSTER: Self = Self(0x10);
     /// The peer requires a certificate.

@@ -29,7 +29,7 @@
 //! | `acceptor` | the accepted connections, divided among runtimes |
 //! | `handshake`, `tls`, `identity`, `roots`, `pem` | who may connect, and certificates |
 //! | `trust`, `expiry` | who may stay connected, and for how long |
-//! | `stateless_reset` | how peers notice a restart |
+//! | `stateless_reset`, `closed_port` | how peers notice a restart, or the end of a process |
 //! | `config`, `error` | limits and errors |
 //! | `congestion` | the congestion window |
 
@@ -38,6 +38,7 @@
 
 mod acceptor;
 mod clock;
+mod closed_port;
 mod config;
 mod congestion;
 mod connection;
@@ -64,6 +65,7 @@ mod tls;
 mod trust;
 
 pub use acceptor::Acceptor;
+pub use closed_port::is_port_closed;
 pub use config::{AcceptConfig, ClientAuth, EndpointConfig, Limits};
 pub use connection::{CallId, Connection, ConnectionStats};
 pub use connector::{ConnectError, Connector};

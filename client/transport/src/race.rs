@@ -24,7 +24,11 @@ where
     first_success_after(HEAD_START, attempts).await
 }
 
-async fn first_success_after<T, E, F>(
+/// Works like [`first_success`], with another head start.
+///
+/// # Errors
+/// Those of all attempts, if none succeeds.
+pub async fn first_success_after<T, E, F>(
     head_start: Duration,
     attempts: impl IntoIterator<Item = F>,
 ) -> Result<T, Vec<E>>

@@ -100,7 +100,7 @@ impl ShardParts {
         // Connections that do not take their last messages in time are cut off.
         tokio::time::timeout(CLOSE_TIMEOUT, accepting).await.ok();
         let connector = self.connector;
-        connector.close(CloseCode::SHUTDOWN, "the node stops").await;
+        connector.close(CloseCode::GOODBYE, "the node stops").await;
         drop(handler);
     }
 }

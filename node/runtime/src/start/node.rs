@@ -286,7 +286,7 @@ fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
         // Connections that do not take their last messages in time are cut off.
         tokio::time::timeout(CLOSE_TIMEOUT, accepting).await.ok();
         event_loop.others.end().await;
-        connector.close(CloseCode::SHUTDOWN, "the node stops").await;
+        connector.close(CloseCode::GOODBYE, "the node stops").await;
         (event_loop.handler, event_loop.state_writer)
     });
     let (handler, state_writer) = ended.ok_or(StopError::Failed)?;
