@@ -58,6 +58,8 @@ impl FailureCode {
     pub const UNSCANNABLE_KEY: Self = Self::of("unscannable_key");
     /// The node does not keep up. It still serves a client that has found no better owner.
     pub const LAGGING: Self = Self::of("lagging");
+    /// The node has only just started. Another owner can serve the request at once.
+    pub const STARTING: Self = Self::of("starting");
     /// The field of a find has no index.
     pub const UNKNOWN_INDEX: Self = Self::of("unknown_index");
     /// Too few owners have finished building the index of a find.

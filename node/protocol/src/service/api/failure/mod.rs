@@ -267,10 +267,11 @@ pub(crate) fn not_initialised() -> Failure {
 
 /// The node is recovering its vnodes.
 pub(super) fn starting() -> Failure {
-    busy(
+    let failure = busy(
         START_TAKES_MS,
         "the node is starting; nothing was done: try again in a moment, or ask another node",
-    )
+    );
+    with_code(FailureCode::STARTING, failure)
 }
 
 /// The request needs the time, and the node has not agreed on it with others.

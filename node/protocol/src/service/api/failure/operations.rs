@@ -293,6 +293,7 @@ fn too_late(window_ms: u64) -> Failure {
 fn not_fully_synced(waits_for: NodeId) -> Failure {
     Failure {
         retry_after_ms: OWNER_IS_HEARD_MS,
+        code: Some(FailureCode::STARTING),
         ..refused(
             FailureKind::Unavailable,
             format!(
