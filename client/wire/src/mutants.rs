@@ -26,6 +26,10 @@ pub enum Mutant {
     FindExcludesTermOfBound,
     /// A call believes the answer of a first attempt without a record, beside its hedge.
     FirstAnswerBelieved,
+    /// A client gives a node its grace although the node's port refuses packets.
+    RefusedPortIgnored,
+    /// A call leaves a silent node for one that it has not heard either.
+    SubstituteUnheard,
 }
 
 ring::mutant_switch!();

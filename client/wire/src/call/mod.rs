@@ -13,9 +13,11 @@
 //! ```
 
 mod hedge;
+mod liveness;
 mod ranking;
 mod request;
 mod retry;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod write_affinity;
@@ -29,12 +31,14 @@ use retry::RetryState;
 use ring::{NodeId, mutant};
 use write_affinity::needs_one_coordinator;
 
+pub use liveness::{LONGEST_QUIET, Link, LinkState, Liveness, PingWait};
 pub use ranking::Ranking;
 pub use request::{as_write, measured_access, stamp};
 pub use retry::{
     Access, AttemptReport, AttemptTiming, Budget, Cause, Decision, NextStep, RetryPolicy,
     StopReason, policy,
 };
+pub use silence::SilenceTimer;
 
 /// No write goes to a second node sooner than this while its first attempt may be alive. Reads rely
 /// on that: they trust a younger version although only one owner has it.
