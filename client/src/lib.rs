@@ -153,8 +153,8 @@
 //!
 //! | failure | read | write |
 //! |---|---|---|
-//! | no connection soon, if there are other owners | next owner, free | next owner, free |
-//! | connection lost after sending | next owner | same node once, then the next |
+//! | no connection, or node silent before sending | next owner, free | next owner, free |
+//! | connection lost after sending | next owner, free | same node once, then the next, free |
 //! | no answer in time, `Timeout` | next owner | same node once, then the next |
 //! | certificate or cluster not accepted | two more nodes, free | two more nodes, free |
 //! | answer not understood | next owner, once | next owner, once |
@@ -176,20 +176,22 @@
 //! the client waits for restarting owners until the operation's deadline. After all owners were
 //! asked, it pauses before the next round, with exponential backoff and full jitter. It avoids a
 //! node whose calls fail until a probe succeeds. The error is that of the most informative attempt,
-//! and lists all of them ([`Error::tried`]). If a node reports that a failed write may have been
-//! applied, the client waits 50 ms before it sends that write to another owner.
+//! and lists all of them ([`Error::tried`]). If a failed attempt may have been applied, the client
+//! waits 50 ms before it sends that write to another owner.
 //!
-//! The client *hedges* slow operations: it asks a second owner before the first has answered, and
-//! uses the first answer.
+//! The client *hedges* operations: it asks a second owner before the first has answered, and uses
+//! the first answer. A write has the same operation id at both nodes, so it counts once.
 //!
-//! - A read is hedged when it takes longer than 19 of 20 reads. At most one in twenty reads is. A
-//!   node that leaves a request unanswered for three times that long is asked last until it
-//!   answers, also for writes.
-//! - A write is hedged only if its node is silent: it has answered nothing, neither reads nor
-//!   writes, for three times as long as writes usually take, and at least 50 ms. The write has the
-//!   same operation id at both nodes, so it counts once. The retry budget pays for it. A write that
-//!   returns its value, or is [`only_if_unchanged`](Write::only_if_unchanged), waits a second
-//!   longer.
+//! - When a call has heard nothing for 20 ms, the client pings its node. A node that sends no
+//!   packet for another 30 ms, or for four round trips, is *silent*. Its calls, its queue and the
+//!   polls of watches then move to an owner that answers, for free.
+//! - A write that returns its value, or is [`only_if_unchanged`](Write::only_if_unchanged), first
+//!   gives a silent node a [grace](Profile::grace), unless that has stopped or its port is closed.
+//! - A read is also hedged when it takes longer than 19 of 20 reads. At most one in twenty reads
+//!   is. A node that leaves a request unanswered for three times that long is asked after the
+//!   others until it answers, also for writes.
+//! - A write is also hedged if its node runs, but has answered no request for three times as long
+//!   as writes usually take, and at least for 50 ms and the grace. The retry budget pays for it.
 //!
 //! With [`Profile::max_retries`] set to 0 there are no hedges.
 //!

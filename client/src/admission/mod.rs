@@ -8,7 +8,8 @@
 //! writes but still answers reads. Calls leave a queue in the order of their arrival, as fast as
 //! its `window` allows. Retries have permits of their own, so a call that has started never waits
 //! behind one that has not. A waiting call takes only the memory of its future. When a node fails,
-//! its queues are closed and the waiting calls turn to another owner.
+//! its queues are closed and the waiting calls turn to another owner. They leave the queue of a
+//! silent node one after the other, so that a false alarm does not reset its window.
 //!
 //! Large requests also take turns, by their weight. If many were sent at once, they would share the
 //! network, time out, and send all their bytes again.

@@ -1,6 +1,5 @@
 //! One attempt of a call: sends the request to one node and records how that node does.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,14 +7,16 @@ use bytes::BytesMut;
 
 use super::ClientCore;
 use super::cause::cause_of;
+use super::connections::NodeError;
 use super::progress::AttemptError;
 use super::request::{is_large, queued_access, weight};
 use crate::admission::CallPermit;
 use ring::NodeId;
 use ring::latency::SentRequest;
-use transport::Connection;
+use transport::{Connection, TransportError};
 use wire::call::{
-    Access, AttemptReport, AttemptTiming, Cause, EARLIEST_WRITE_HEDGE, measured_access, stamp,
+    Access, AttemptReport, AttemptTiming, Cause, EARLIEST_WRITE_HEDGE, Liveness, measured_access,
+    stamp,
 };
 use wire::trace::{Envelope, take_explanation};
 use wire::{FailureKind, Markers, Outcome, Request, Response};
@@ -60,8 +61,7 @@ impl ClientCore {
         let result = self.exchange(node, request, timing, permit).await;
         let failure = result.as_ref().err().map(|error| &error.report);
         let (now, access) = (self.clock.now(), access.unwrap_or(Access::Read));
-        let must_avoid = self.ranking().handle_attempt(now, node, access, failure);
-        if must_avoid {
+        if self.drive(|ranking| ranking.handle_attempt(now, node, access, failure)) {
             self.avoid(node);
         }
         result
@@ -76,7 +76,11 @@ impl ClientCore {
         mut timing: AttemptTiming,
         mut permit: Option<CallPermit>,
     ) -> Result<Response, AttemptError> {
-        let connection = self.connect(node, &mut timing).await?;
+        let connection = match self.connections.open(&self.map(), node) {
+            Some(connection) if !timing.awaits_ping => connection,
+            // Boxed, because few attempts need this future.
+            _ => Box::pin(self.connect(node, &mut timing)).await?,
+        };
         let access = measured_access(request);
         let is_measured = access.is_some() && !is_large(request);
         let mut sample = access
@@ -99,21 +103,38 @@ impl ClientCore {
         result
     }
 
-    /// Returns the connection to a node, and subtracts the time it took from the attempt's time.
+    /// Waits until a node is connected and answers, and subtracts that from the attempt's time.
     async fn connect(
-        &self,
+        self: &Arc<Self>,
         node: NodeId,
         timing: &mut AttemptTiming,
     ) -> Result<Connection, AttemptError> {
         let before = self.clock.now();
         let map = self.map();
-        let connection = self
-            .connections
-            .connection(&map, node, timing.connect)
-            .await
-            .map_err(|error| {
-                AttemptError::new(node, error.cause, Outcome::NotApplied, error.message)
-            })?;
+        self.drive(|ranking| ranking.liveness.ping(node));
+        let answers = async {
+            let connection = self.connections.connection(&map, node, timing.timeout);
+            let connection = connection.await?;
+            if timing.awaits_ping {
+                let answers = |liveness: &mut Liveness| !liveness.is_silent(node);
+                self.until(&self.connections, answers).await;
+            }
+            Ok(connection)
+        };
+        let given_up = async {
+            match timing.grace {
+                Some(grace) => self.until_given_up(node, before, grace).await,
+                None => std::future::pending().await,
+            }
+        };
+        let connection = tokio::select! {
+            biased;
+            connection = answers => connection,
+            _ = tokio::time::timeout(timing.timeout, given_up) => Err(NodeError::silent(node)),
+        };
+        let connection = connection.map_err(|error| {
+            AttemptError::new(node, error.cause, Outcome::NotApplied, error.message)
+        })?;
         let waited = self.clock.now().saturating_sub(before);
         timing.subtract(waited);
         // While this attempt waited for its connection, a hedge may have reached another node.
@@ -173,18 +194,15 @@ impl ClientCore {
         wire::encode(request, &mut body)
             .map_err(|error| failed(Cause::TooLarge, Outcome::NotApplied, error.to_string()))?;
         let reply = connection.call(envelope.wrap(body.freeze()), timeout);
-        let reply = if is_large(request) {
-            self.while_moving(node, connection, reply).await
-        } else {
-            reply.await
-        };
-        let mut reply = reply.map_err(|error| {
+        let mut reply = reply.await.map_err(|error| {
             let outcome = if error.request_may_have_arrived() {
                 Outcome::MaybeApplied
             } else {
                 Outcome::NotApplied
             };
-            failed(cause_of(&error), outcome, error.to_string())
+            let mut failed = failed(cause_of(&error), outcome, error.to_string());
+            failed.report.is_node_lost = matches!(error, TransportError::ConnectionLost { .. });
+            failed
         })?;
         if let (Some(text), Some(observer)) = (take_explanation(&mut reply), &self.observer.0) {
             observer.explained(&text);
@@ -202,28 +220,6 @@ impl ClientCore {
                 Outcome::MaybeApplied,
                 error.to_string(),
             )),
-        }
-    }
-
-    /// Waits for the reply to a large request. A node that keeps acknowledging its bytes is not
-    /// silent.
-    async fn while_moving<T>(
-        &self,
-        node: NodeId,
-        connection: &Connection,
-        reply: impl Future<Output = T>,
-    ) -> T {
-        let mut reply = pin!(reply);
-        let mut before = connection.acknowledgements();
-        loop {
-            if let Ok(reply) = tokio::time::timeout(MOVING_CHECK, &mut reply).await {
-                return reply;
-            }
-            let acknowledgements = connection.acknowledgements();
-            if acknowledgements > before {
-                self.ranking().handle_heard(self.clock.now(), node);
-                before = acknowledgements;
-            }
         }
     }
 }
@@ -269,6 +265,3 @@ impl Drop for LatencySample {
         }
     }
 }
-
-/// How often to check whether the bytes of a large request arrive.
-const MOVING_CHECK: Duration = Duration::from_millis(10);

@@ -7,12 +7,13 @@
 //! A new connection first asks for the node's forming. The certificate does not tell, and a node of
 //! another forming would accept writes that the client's cluster never sees.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,8 +24,9 @@ use crate::routing::ClusterMap;
 use ring::{ClusterId, FormingId, NodeId};
 use transport::{
     Alpn, CloseCode, ConnectError, Connection, Connector, EndpointConfig, Expect, TransportError,
+    is_port_closed,
 };
-use wire::call::Cause;
+use wire::call::{Cause, Link, LinkState};
 use wire::{FailureKind, Forming, Request, Response};
 
 /// The connections of one client.
@@ -34,6 +36,8 @@ pub(super) struct Connections {
     /// A connection lives only as long as the runtime that opened it.
     runtime: Handle,
     nodes: Mutex<BTreeMap<NodeId, watch::Receiver<ConnectionState>>>,
+    /// The nodes that have said goodbye, until their next connection.
+    stopped: Mutex<BTreeSet<NodeId>>,
 }
 
 /// A connection to a node that belongs to some forming of the cluster.
@@ -64,6 +68,7 @@ impl Connections {
             connector: Arc::new(Connector::new(config)?),
             runtime,
             nodes: Mutex::default(),
+            stopped: Mutex::default(),
         })
     }
 
@@ -87,12 +92,49 @@ impl Connections {
         Ok(found.connection)
     }
 
+    /// Returns the connection to a node of the map's forming, if it is open.
+    pub(super) fn open(&self, map: &ClusterMap, node: NodeId) -> Option<Connection> {
+        let last = self.last(node)?;
+        let is_usable = !last.connection.is_closed() && !map.is_foreign(last.forming_id());
+        is_usable.then_some(last.connection)
+    }
+
+    /// Describes the connection to a node. Without one, the round trip is the longest to any node.
+    pub(super) fn link(&self, node: NodeId) -> Link {
+        if let Some(last) = self.last(node).filter(|last| !last.connection.is_closed()) {
+            let (state, round_trip) = (LinkState::Open, last.connection.min_rtt());
+            return Link { state, round_trip };
+        }
+        let nodes = Vec::from_iter(lock(&self.nodes).keys().copied());
+        let others = nodes.into_iter().filter_map(|other| self.last(other));
+        let round_trip = others.map(|other| other.connection.min_rtt()).max();
+        Link {
+            state: match lock(&self.stopped).contains(&node) {
+                true => LinkState::AfterGoodbye,
+                false => LinkState::Connecting,
+            },
+            round_trip: round_trip.unwrap_or_default(),
+        }
+    }
+
+    /// Returns `true` when each address at which a node may run has refused a packet. It may never
+    /// return otherwise.
+    pub(super) async fn is_port_closed(&self, map: &ClusterMap, node: NodeId) -> bool {
+        if let Some(connection) = self.open(map, node) {
+            return is_port_closed(connection.peer_address()).await;
+        }
+        let mut addresses = Vec::new();
+        for name in map.node(node).map_or(&[][..], |info| &info.addresses) {
+            addresses.extend(self.resolve(name).await);
+        }
+        let refusals = join_all(addresses.into_iter().map(is_port_closed)).await;
+        !refusals.is_empty() && refusals.into_iter().all(|is_closed| is_closed)
+    }
+
     /// Returns whether the node at the other end of the open connection knows background work.
     pub(super) fn accepts_background(&self, node: NodeId) -> bool {
-        lock(&self.nodes).get(&node).is_some_and(|state| {
-            matches!(&*state.borrow(), ConnectionState::Ready(ready)
-                if ready.forming.is_some_and(|forming| forming.accepts_background))
-        })
+        let forming = self.last(node).and_then(|last| last.forming);
+        forming.is_some_and(|forming| forming.accepts_background)
     }
 
     /// Works like [`Self::connection`], whichever forming the node belongs to.
@@ -151,6 +193,7 @@ impl Connections {
                 let connection = NodeConnection::open(connection).await?;
                 let ready = ConnectionState::Ready(connection.clone());
                 lock(&self.nodes).insert(node, watch::channel(ready).1);
+                lock(&self.stopped).remove(&node);
                 Ok((node, connection))
             }
             None => {
@@ -181,11 +224,24 @@ impl Connections {
         }
     }
 
+    /// Drops the connections to all other nodes. Calls in flight keep theirs until they end.
+    pub(super) fn keep_only(&self, node: NodeId) {
+        lock(&self.nodes).retain(|&other, _| other == node);
+    }
+
     /// Closes all connections and opens no new ones.
     pub(super) async fn close(&self) {
         self.connector
             .close(CloseCode::SHUTDOWN, "the client is closing")
             .await;
+    }
+
+    /// Returns the last connection to a node, which may be closed, unless it is being replaced.
+    fn last(&self, node: NodeId) -> Option<NodeConnection> {
+        match &*lock(&self.nodes).get(&node)?.borrow() {
+            ConnectionState::Ready(ready) => Some(ready.clone()),
+            ConnectionState::Connecting | ConnectionState::Failed(_) => None,
+        }
     }
 
     fn ready_or_connecting(
@@ -199,6 +255,9 @@ impl Connections {
             match &*receiver.borrow() {
                 ConnectionState::Ready(ready) if !ready.connection.is_closed() => {
                     return Ok(ready.clone());
+                }
+                ConnectionState::Ready(ready) if ready.connection.has_said_goodbye() => {
+                    lock(&self.stopped).insert(node);
                 }
                 ConnectionState::Connecting if receiver.has_changed().is_ok() => {
                     return Err(receiver.clone());
@@ -227,6 +286,9 @@ impl Connections {
                 Ok(connection) => NodeConnection::open(connection).await,
                 Err(error) => Err(error.into()),
             };
+            if connected.is_ok() {
+                lock(&connections.stopped).remove(&node);
+            }
             sender.send_replace(
                 connected.map_or_else(ConnectionState::Failed, ConnectionState::Ready),
             );
@@ -279,6 +341,15 @@ impl NodeError {
         Self::new(Cause::OtherForming, message)
     }
 
+    /// Returns the error for a node that has fallen silent.
+    pub(super) fn silent(node: NodeId) -> Self {
+        let message = format!(
+            "node {node} does not answer; nothing was sent: check that it is running, and that the \
+             network to it works"
+        );
+        Self::new(Cause::Silent, message)
+    }
+
     fn interrupted(node: impl std::fmt::Display) -> Self {
         let message =
             format!("connecting to node {node} was interrupted; nothing was sent: try again");
@@ -301,11 +372,19 @@ pub(super) async fn fetch(
     connection: &Connection,
     request: &Request,
 ) -> Result<Response, NodeError> {
+    fetch_within(connection, request, ANSWER_TIMEOUT).await
+}
+
+pub(super) async fn fetch_within(
+    connection: &Connection,
+    request: &Request,
+    timeout: Duration,
+) -> Result<Response, NodeError> {
     let mut body = BytesMut::new();
     wire::encode(request, &mut body)
         .map_err(|error| NodeError::new(Cause::TooLarge, error.to_string()))?;
     let reply = connection
-        .call(body.freeze(), ANSWER_TIMEOUT)
+        .call(body.freeze(), timeout)
         .await
         .map_err(|error| NodeError::new(cause_of(&error), error.to_string()))?;
     match Response::decode(&reply) {

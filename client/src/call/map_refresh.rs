@@ -11,15 +11,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::ClientCore;
 use super::connections::{ANSWER_TIMEOUT, NodeConnection, NodeError, fetch};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::routing::ClusterMap;
 use ring::NodeId;
-use transport::race::first_success;
+use transport::race::{first_success, first_success_after};
 use wire::call::Cause;
 use wire::{Request, Response};
 
@@ -144,7 +142,7 @@ impl ClientCore {
             return;
         }
         let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
-        nodes.retain(|&node| !self.ranking().is_avoided(node));
+        nodes.retain(|&node| !self.is_in_trouble(node));
         fastrand::shuffle(&mut nodes);
         nodes.truncate(NODES_ASKED_FOR_BUCKET);
         let (map, request) = (
@@ -154,16 +152,18 @@ impl ClientCore {
             },
         );
         let asked = nodes.into_iter().map(|node| async move {
-            if let Ok(connection) = self.connections.connection(map, node, DIGEST_TIMEOUT).await
-                && let Ok(Response::BucketDetails(details) | Response::ExpiringBucket(details, _)) =
-                    fetch(&connection, request).await
-            {
-                self.change_map(|map| map.with_bucket(details.properties));
+            let connection = self.connections.connection(map, node, DIGEST_TIMEOUT);
+            match fetch(&connection.await.map_err(drop)?, request).await {
+                Ok(Response::BucketDetails(details) | Response::ExpiringBucket(details, _)) => {
+                    Ok(details.properties)
+                }
+                Ok(_) | Err(_) => Err(()),
             }
         });
-        tokio::time::timeout(DIGEST_TIMEOUT, join_all(asked))
-            .await
-            .ok();
+        let found = first_success_after(Duration::ZERO, Vec::from_iter(asked));
+        if let Ok(Ok(bucket)) = tokio::time::timeout(DIGEST_TIMEOUT, found).await {
+            self.change_map(|map| map.with_bucket(bucket));
+        }
     }
 
     /// Returns the map of the forming that has taken the place of the one in `map`. A single node
@@ -326,7 +326,8 @@ async fn probe(client: Weak<ClientCore>, node: NodeId, mut pause: Duration) {
                 false
             }
         };
-        match client.ranking().handle_probe(node, succeeded) {
+        let now = client.clock.now();
+        match client.drive(|ranking| ranking.handle_probe(now, node, succeeded)) {
             Some(next) => pause = next,
             None => return,
         }

@@ -16,6 +16,7 @@ mod lifecycle;
 mod map_refresh;
 mod observe;
 mod own_operations;
+mod ping;
 mod poll;
 mod profile;
 mod progress;
@@ -78,6 +79,8 @@ pub(crate) struct SharedCore {
     poll_pools: PollPools,
     map: RwLock<Arc<ClusterMap>>,
     ranking: Mutex<Ranking>,
+    /// Wakes waiting calls when a node falls silent, is gone, or answers again.
+    news: watch::Sender<()>,
     /// For live traffic and for background work, so that neither queues behind the other.
     admission: [Admission; 2],
     budget: [Mutex<Budget>; 2],
@@ -151,6 +154,7 @@ impl ClientCore {
             poll_pools: PollPools::new(config),
             map: RwLock::new(Arc::new(map)),
             ranking: Mutex::new(Ranking::default()),
+            news: watch::Sender::new(()),
             admission: [clock; 2].map(Admission::new),
             budget: [clock.now(); 2].map(Budget::new).map(Mutex::new),
             profile,

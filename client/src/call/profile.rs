@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use wire::call::DEFAULT_GRACE;
 use wire::{Durability, Scope};
 
 /// The defaults for all operations of a client. The options of an operation override them, and they
@@ -12,6 +13,7 @@ pub struct Profile {
     pub(super) timeout: Duration,
     pub(super) queue_timeout: Option<Duration>,
     pub(super) max_retries: u32,
+    pub(super) grace: Duration,
     r: Option<u8>,
     w: Option<u8>,
     pub(crate) scope: Scope,
@@ -20,13 +22,14 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Returns the defaults: a timeout of 5 seconds, at most 10 retries, and the buckets' own r, w
-    /// and durability.
+    /// Returns the defaults: a timeout of 5 seconds, at most 10 retries, a grace of a second, and
+    /// the buckets' own r, w and durability.
     pub fn new() -> Self {
         Self {
             timeout: Duration::from_secs(5),
             queue_timeout: None,
             max_retries: 10,
+            grace: DEFAULT_GRACE,
             r: None,
             w: None,
             scope: Scope::Local,
@@ -55,6 +58,17 @@ impl Profile {
     /// off.
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = max_retries;
+        self
+    }
+
+    /// Sets how long a write that needs one coordinator waits for an owner that hangs, before it
+    /// goes to the next owner. Such a write returns its value, or requires that its key is
+    /// unchanged, missing or present.
+    ///
+    /// If the owner was only paused for longer than this, two writers can both pass a condition, or
+    /// get the same count. A grace counts only up to a third of the [`timeout`](Self::timeout).
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.grace = grace;
         self
     }
 

@@ -138,7 +138,7 @@ impl CallProgress {
 impl From<Cause> for ErrorKind {
     fn from(cause: Cause) -> Self {
         match cause {
-            Cause::Unreachable | Cause::OtherForming => Self::Unreachable,
+            Cause::Unreachable | Cause::Silent | Cause::OtherForming => Self::Unreachable,
             Cause::Denied => Self::Denied,
             Cause::ConnectionLost => Self::ConnectionLost,
             Cause::NoAnswer => Self::Timeout,

@@ -1,9 +1,12 @@
-//! Makes the attempts of one round: the first, perhaps a hedge, and perhaps a confirmation.
+//! Makes the attempts of one round: the first, perhaps hedges, and perhaps a confirmation.
 
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
+
+use tokio::sync::watch;
 
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
@@ -16,11 +19,14 @@ use wire::{Request, Response};
 type AttemptResult = Result<Response, AttemptError>;
 
 /// An attempt that can outlive its call.
-type DetachedAttempt = Pin<Box<dyn Future<Output = (NodeId, AttemptResult)> + Send>>;
+struct DetachedAttempt {
+    node: NodeId,
+    begun: Duration,
+    result: Pin<Box<dyn Future<Output = AttemptResult> + Send>>,
+}
 
 impl ClientCore {
-    /// Returns the answer and its node, or the last failure and what to do next. An attempt that is
-    /// no longer needed goes on, so that its latency is recorded.
+    /// Returns the answer and its node, or the last failure and what to do next.
     pub(super) async fn run_round(
         self: &Arc<Self>,
         first: Attempt,
@@ -51,21 +57,26 @@ impl ClientCore {
             let now = self.clock.now();
             match result {
                 Ok(response) => {
-                    for other in detached.drain(..) {
-                        self.runtime.spawn(other);
-                    }
-                    match call.handle_answer(now, node, response, nodes.len()) {
+                    self.abandon(&mut detached);
+                    match call.handle_answer(now, node, response) {
                         Answered::Done(response) => return Ok((node, response)),
                         Answered::Confirm(attempt) => alone = Some(attempt),
                     }
                 }
                 Err(mut error) => {
                     let (report, fraction) = (&mut error.report, clock::random_fraction());
-                    let decision =
-                        call.handle_failure(now, report, nodes.len(), &mut self.budget(), fraction);
+                    let decision = call.handle_failure(
+                        now,
+                        report,
+                        nodes.len(),
+                        &self.ranking().liveness,
+                        &mut self.budget(),
+                        fraction,
+                    );
                     log.add(&error);
                     tracing::debug!(%node, ?decision, reason = error.message, "an attempt failed");
                     if let Some(decision) = decision {
+                        self.abandon(&mut detached);
                         return Err((error, decision));
                     }
                 }
@@ -73,7 +84,7 @@ impl ClientCore {
         }
     }
 
-    /// Waits until a detached attempt ends. Meanwhile it starts the hedge that the call asks for.
+    /// Waits until a detached attempt ends. Meanwhile it starts the hedges that the call asks for.
     async fn next_result(
         self: &Arc<Self>,
         call: &mut Call<Response>,
@@ -81,13 +92,25 @@ impl ClientCore {
         nodes: &[NodeId],
         request: &Request,
     ) -> (NodeId, AttemptResult) {
+        // Most calls end before their first timeout, and need no news.
+        let mut news = None;
         while let Some(due) = call.poll_timeout() {
-            let left = due.saturating_sub(self.clock.now());
-            if let Ok(ended) = tokio::time::timeout(left, first_to_end(detached)).await {
-                return ended;
+            let has_news = async {
+                match &mut news {
+                    Some(news) => watch::Receiver::changed(news).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                ended = first_to_end(detached) => return ended,
+                () = self.clock.sleep_until(due) => {}
+                _ = has_news => {}
             }
+            news.get_or_insert_with(|| self.news.subscribe());
             let now = self.clock.now();
-            let hedge = call.handle_timeout(now, nodes, &mut self.ranking(), &mut self.budget());
+            let hedge =
+                self.drive(|ranking| call.handle_timeout(now, nodes, ranking, &mut self.budget()));
             if let Some(hedge) = hedge {
                 tracing::debug!(second_node = %hedge.node, "hedged");
                 detached.push(self.detach(hedge, request, None));
@@ -104,12 +127,30 @@ impl ClientCore {
     ) -> DetachedAttempt {
         let client = Arc::clone(self);
         let mut request = request.clone();
-        Box::pin(async move {
-            (
-                node,
-                client.attempt(node, &mut request, timing, permit).await,
-            )
-        })
+        let result = async move { client.attempt(node, &mut request, timing, permit).await };
+        DetachedAttempt {
+            node,
+            begun: self.clock.now(),
+            result: Box::pin(result),
+        }
+    }
+
+    /// Lets attempts that are no longer needed go on, so that their latency is recorded. One whose
+    /// node is silent ends, and returns its permit to the calls in that node's queue.
+    fn abandon(self: &Arc<Self>, attempts: &mut Vec<DetachedAttempt>) {
+        for attempt in attempts.drain(..) {
+            if self.ranking().liveness.is_silent(attempt.node) {
+                continue;
+            }
+            let client = Arc::clone(self);
+            self.runtime.spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = attempt.result => {}
+                    () = client.until_given_up(attempt.node, attempt.begun, Duration::ZERO) => {}
+                }
+            });
+        }
     }
 }
 
@@ -117,9 +158,8 @@ impl ClientCore {
 async fn first_to_end(attempts: &mut Vec<DetachedAttempt>) -> (NodeId, AttemptResult) {
     poll_fn(|context| {
         for (index, attempt) in attempts.iter_mut().enumerate() {
-            if let Poll::Ready(ended) = attempt.as_mut().poll(context) {
-                drop(attempts.swap_remove(index));
-                return Poll::Ready(ended);
+            if let Poll::Ready(result) = attempt.result.as_mut().poll(context) {
+                return Poll::Ready((attempts.swap_remove(index).node, result));
             }
         }
         Poll::Pending

@@ -14,7 +14,7 @@ use crate::clock;
 use crate::error::{Error, ErrorKind};
 use crate::routing::ClusterMap;
 use ring::{NodeId, NodeRole, PreferenceList, Ring};
-use wire::call::{Access, Call, CallSettings, Cause, Decision, Ranking, StopReason, as_write};
+use wire::call::{Access, Call, CallSettings, Cause, Decision, StopReason, as_write};
 use wire::{FailureCode, FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
@@ -24,6 +24,8 @@ pub(crate) struct CallOptions {
     pub(crate) access: Access,
     /// `None` for the client's default.
     pub(crate) timeout: Option<Duration>,
+    /// `None` for the client's default.
+    pub(crate) grace: Option<Duration>,
     pub(crate) operation: Option<OperationId>,
 }
 
@@ -69,6 +71,7 @@ impl CallOptions {
             route,
             access: Access::Read,
             timeout,
+            grace: None,
             operation: None,
         }
     }
@@ -105,14 +108,14 @@ impl ClientCore {
             Ok(AdmittedCall { nodes, permit })
         };
         loop {
-            let nodes = self.nodes_for(&options.route, request);
+            let nodes = self.nodes_for(options, request);
             let (Some(access), Some(&first)) = (queued_access(request), nodes.first()) else {
                 let permit = None;
                 return Ok(AdmittedCall { nodes, permit });
             };
             let (node, queue) = {
                 let others = nodes.iter().skip(1).copied();
-                let others = others.filter(|&node| !self.ranking().is_avoided(node));
+                let others = others.filter(|&node| !self.is_in_trouble(node));
                 self.admission().shortest_queue(first, others, access)
             };
             if let Some(permit) = queue.try_acquire(weight) {
@@ -127,9 +130,19 @@ impl ClientCore {
                 .wait_in(queue, weight, begun, timeout, limit)
                 .await?
             {
-                return admitted_at(node, self.nodes_for(&options.route, request), permit);
+                let nodes = self.nodes_for(options, request);
+                // The returned permit wakes the next call, so the whole queue leaves a silent node.
+                if nodes.first() == Some(&node) || !self.ranking().liveness.is_silent(node) {
+                    return admitted_at(node, nodes, permit);
+                }
             }
         }
+    }
+
+    /// Returns whether a node is silent, or its calls fail.
+    pub(super) fn is_in_trouble(&self, node: NodeId) -> bool {
+        let ranking = self.ranking();
+        ranking.liveness.is_silent(node) || ranking.is_avoided(node)
     }
 
     async fn try_until_deadline(
@@ -154,7 +167,7 @@ impl ClientCore {
                 if let Err(error) = presence.await {
                     return Err(progress.into_error(&error, StopReason::Final, &options));
                 }
-                nodes = self.nodes_for(&options.route, &request);
+                nodes = self.nodes_for(&options, &request);
             }
             let now = self.clock.now();
             let Some(first) = progress.call.begin_round(now, &nodes, &mut self.ranking()) else {
@@ -199,7 +212,7 @@ impl ClientCore {
                 return Err(progress.into_error(&error, StopReason::Final, &options));
             }
             self.clock.sleep_until(at).await;
-            nodes = self.nodes_for(&options.route, request);
+            nodes = self.nodes_for(&options, request);
         }
     }
 
@@ -208,6 +221,7 @@ impl ClientCore {
             access: options.access,
             timeout: options.timeout.unwrap_or(self.profile.timeout),
             max_retries: self.profile.max_retries,
+            grace: options.grace.unwrap_or(self.profile.grace),
             // Nodes delay background work on purpose, so a hedge would only double it.
             may_hedge: matches!(options.route, Route::Owners) && !self.is_background(),
             is_large: is_large(request),
@@ -227,8 +241,8 @@ impl ClientCore {
 
     /// Returns the nodes to ask, the best one first. If any node will do, the order starts at a
     /// random one with a role.
-    fn nodes_for(&self, route: &Route, request: &Request) -> Vec<NodeId> {
-        let map = self.map();
+    fn nodes_for(&self, options: &CallOptions, request: &Request) -> Vec<NodeId> {
+        let (map, route) = (self.map(), &options.route);
         let zone = self.place.zone.as_ref();
         let zone = zone.filter(|_| may_follow_zone(request, &map, self.profile.default_w()));
         let mut near = Vec::new();
@@ -258,10 +272,16 @@ impl ClientCore {
                 .unwrap_or_default(),
             (Route::Owners, None) | (Route::Any, _) => all_nodes(&map),
         };
-        let ranking = self.ranking();
-        ranking.order_for(self.clock.now(), request, &near, &mut nodes);
+        let (now, ranking) = (self.clock.now(), self.ranking());
+        let grace = options.grace.unwrap_or(self.profile.grace);
+        ranking.order_for(now, request, grace, &near, &mut nodes);
         if self.place.fails_over && matches!(route, Route::Owners) {
-            nodes.splice(..0, failover_nodes(&map, &ranking, request));
+            // A read in another region may miss a write, so a short silence is not enough.
+            let is_healthy = |&node: &NodeId| {
+                !ranking.is_avoided(node)
+                    && !ranking.liveness.is_given_up(now, node, self.profile.grace)
+            };
+            nodes.splice(..0, failover_nodes(&map, request, is_healthy));
         }
         nodes
     }
@@ -320,14 +340,17 @@ fn all_nodes(map: &ClusterMap) -> Vec<NodeId> {
     nodes
 }
 
-/// Returns the healthy owners in other regions, if most of those in this one are avoided.
-fn failover_nodes(map: &ClusterMap, ranking: &Ranking, request: &Request) -> Vec<NodeId> {
+/// Returns the healthy owners in other regions, if most of those in this one are not healthy.
+fn failover_nodes(
+    map: &ClusterMap,
+    request: &Request,
+    is_healthy: impl Fn(&NodeId) -> bool + Copy,
+) -> Vec<NodeId> {
     let (bucket, partition) = match location(request) {
         Some((bucket, Location::PartitionKey(key))) => (bucket, map.ring_partition(bucket, key)),
         Some((bucket, Location::RingPartition(partition))) => (bucket, partition),
         None => return Vec::new(),
     };
-    let is_healthy = |node: &NodeId| !ranking.is_avoided(*node);
     let near = map.owners_of_partition(bucket, partition);
     let Some(near) = near.filter(|near| near.iter().filter(is_healthy).count() <= near.len() / 2)
     else {

@@ -209,6 +209,7 @@ fn no_seed_accepts(errors: Vec<NodeError>) -> Error {
             Cause::Failed(failure) => kind = failure.into(),
             Cause::Unreadable => kind = ErrorKind::Protocol,
             Cause::Unreachable
+            | Cause::Silent
             | Cause::OtherForming
             | Cause::ConnectionLost
             | Cause::NoAnswer

@@ -282,6 +282,7 @@ impl IntoFuture for NewBucket {
                 route: Route::Any,
                 access: Access::Write,
                 timeout,
+                grace: None,
                 operation: None,
             };
             let request = if is_strong {

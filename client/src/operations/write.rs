@@ -160,6 +160,13 @@ impl<M> Write<M> {
         self
     }
 
+    /// Overrides the [grace](crate::Profile::grace) of the client's profile. Pass zero if this
+    /// write [returns its value](Self::return_value) only for information.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.options.grace = Some(grace);
+        self
+    }
+
     /// Says how long before this call the same operation, with the same
     /// [`operation_id`](Self::operation_id), was first tried. If the operation is too old to be
     /// recognised, the node refuses it ([`BadOperation`](crate::ErrorKind::BadOperation)) instead

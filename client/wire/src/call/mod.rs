@@ -5,7 +5,8 @@
 //! ```text
 //!           ┌────────────────────── Decision::Retry ──────────────────────┐
 //!           v                                                             │
-//!   begin_round ──> one attempt ── handle_timeout ──> two attempts ── all have failed
+//!   begin_round ──> one attempt ── handle_timeout ──> more attempts ── all have failed
+//!                        │                                 │            or are silent
 //!                        │                                 │              │
 //!                        └───────── handle_answer ─────────┘        Decision::Stop
 //!                                        │
@@ -26,7 +27,7 @@ use std::time::Duration;
 
 use crate::{Outcome, Request};
 use hedge::{Due, HedgeTimer};
-use request::{may_change_nothing, tried_before};
+use request::{is_administrative, may_change_nothing, tried_before};
 use retry::RetryState;
 use ring::{NodeId, mutant};
 use write_affinity::needs_one_coordinator;
@@ -44,6 +45,11 @@ pub use silence::SilenceTimer;
 /// on that: they trust a younger version although only one owner has it.
 pub const EARLIEST_WRITE_HEDGE: Duration = Duration::from_millis(40);
 
+/// How long a write that needs one coordinator waits for a silent node, by default. Each false
+/// alarm permits two winners, and a busy or paused machine is often silent for a few hundred
+/// milliseconds.
+pub const DEFAULT_GRACE: Duration = Duration::from_secs(1);
+
 /// How a call is run, besides its request.
 #[derive(Debug, Clone, Copy)]
 pub struct CallSettings {
@@ -53,7 +59,9 @@ pub struct CallSettings {
     pub timeout: Duration,
     /// The most retries that cost the cluster work.
     pub max_retries: u32,
-    /// Whether a second node may be asked while the first has not answered.
+    /// How long a write that needs one coordinator waits for a silent node.
+    pub grace: Duration,
+    /// Whether a second node may be asked while the first is slow. A silent one is always left.
     pub may_hedge: bool,
     /// Whether the request is so large that a new attempt would be expensive.
     pub is_large: bool,
@@ -63,24 +71,29 @@ pub struct CallSettings {
 #[derive(Debug)]
 pub struct Call<R> {
     retry: RetryState,
-    /// The latencies that decide about a hedge. `None` if the call is never hedged.
+    /// The latencies that decide about a hedge. `None` if a slow node is never left.
     hedging: Option<Access>,
+    /// How long to wait for a silent node before the request is sent, and afterwards.
+    unsent_grace: Duration,
+    grace: Duration,
     may_change_nothing: bool,
     /// The nodes that have sent the call to other owners, because they lag.
     lagging: Vec<NodeId>,
     round: Option<Round<R>>,
 }
 
-/// An attempt, and its hedge if there is one.
+/// An attempt, and its hedges if there are any.
 #[derive(Debug)]
 struct Round<R> {
     begun: Duration,
     first: Attempt,
-    /// How many attempts the call waits for.
-    open: u8,
-    timer: Option<HedgeTimer>,
-    /// A hedge was sent, and has not failed in a way that rules out its effect.
-    may_hedge_apply: bool,
+    /// The nodes whose attempts the call waits for.
+    open: Vec<NodeId>,
+    hedge: Option<HedgeTimer>,
+    /// `None` if no other node may be asked.
+    silence: Option<SilenceTimer>,
+    /// A hedge has failed in a way that does not rule out its effect.
+    may_failed_hedge_apply: bool,
     /// The answer that a further attempt has to confirm.
     unconfirmed: Option<R>,
 }
@@ -94,7 +107,7 @@ pub struct Attempt {
     pub timing: AttemptTiming,
 }
 
-/// The next step after a successful response. The call no longer waits for its other attempt.
+/// The next step after a successful response. The call no longer waits for its other attempts.
 #[derive(Debug)]
 pub enum Answered<R> {
     /// The call has succeeded with this response.
@@ -116,13 +129,24 @@ impl<R> Call<R> {
         let mut retry =
             RetryState::new(now, settings.timeout, settings.access, settings.max_retries);
         retry.set_large(settings.is_large);
-        if write.is_some_and(needs_one_coordinator) {
-            retry.set_needs_one_coordinator();
+        if matches!(request, Request::Strong(strong) if !strong.action.is_read()) {
+            retry.set_may_change();
         }
         retry.handle_tried_before(tried_before(request));
+        let grace_if = |is_needed| {
+            if is_needed {
+                settings.grace
+            } else {
+                Duration::ZERO
+            }
+        };
+        let is_exact = write.is_some_and(needs_one_coordinator);
         Self {
             retry,
-            hedging: measured_access(request).filter(|_| settings.may_hedge),
+            // The time of a large request says nothing about its node.
+            hedging: measured_access(request).filter(|_| settings.may_hedge && !settings.is_large),
+            unsent_grace: grace_if(is_exact),
+            grace: grace_if(is_exact || is_administrative(request)),
             may_change_nothing: write.is_some_and(may_change_nothing),
             lagging: Vec::new(),
             round: None,
@@ -139,33 +163,45 @@ impl<R> Call<R> {
     ) -> Option<Attempt> {
         debug_assert!(self.round.is_none(), "a retry follows the end of a round");
         let node = self.retry.choose(nodes)?;
-        // A call returns to a lagging node only after it has tried all other owners.
+        let liveness = &ranking.liveness;
+        let mut others = nodes.iter().copied().filter(|&other| other != node);
+        let may_move = self.retry.may_retry() && nodes.len() > 1;
+        let has_choice = may_move
+            && others.any(|other| self.retry.is_untried(other) || !liveness.is_silent(other));
         let timing = AttemptTiming {
+            grace: has_choice.then_some(self.unsent_grace),
+            awaits_ping: has_choice && liveness.is_given_up(now, node, self.unsent_grace),
+            // A call returns to a lagging node only after it has tried all other owners.
             insists: self.lagging.contains(&node),
-            ..self.retry.timing(now, nodes.len())
+            ..self.retry.timing(now)
         };
-        let hedging = self
-            .hedging
-            .filter(|_| !timing.insists && self.retry.has_untried(nodes));
+        let hedging = self.hedging.filter(|_| may_move && !timing.insists);
         let first = Attempt { node, timing };
         self.round = Some(Round {
             begun: now,
             first,
-            open: 1,
-            timer: hedging.map(|access| HedgeTimer::new(now, node, access, &self.retry, ranking)),
-            may_hedge_apply: false,
+            open: vec![node],
+            hedge: hedging.map(|access| HedgeTimer::new(now, node, access, self.grace, ranking)),
+            silence: may_move.then(|| SilenceTimer::new(now, self.grace)),
+            may_failed_hedge_apply: false,
             unconfirmed: None,
         });
         Some(first)
     }
 
-    /// Returns when to call [`Self::handle_timeout`]. `None` if no hedge will follow in this round.
+    /// Returns when to call [`Self::handle_timeout`]. From its first call on, the driver also calls
+    /// it whenever the [`Liveness`] has news. `None` if no hedge will follow in this round.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        Some(self.round.as_ref()?.timer.as_ref()?.due)
+        let round = self.round.as_ref()?;
+        let hedge = round
+            .hedge
+            .as_ref()
+            .map_or(Duration::MAX, |timer| timer.due);
+        Some(round.silence.as_ref()?.poll_timeout().min(hedge))
     }
 
-    /// Returns a hedge, if the first attempt has taken too long.
+    /// Returns a hedge, if the nodes that the call waits for are silent or slow.
     pub fn handle_timeout(
         &mut self,
         now: Duration,
@@ -174,35 +210,34 @@ impl<R> Call<R> {
         budget: &mut Budget,
     ) -> Option<Attempt> {
         let round = self.round.as_mut()?;
-        let mut timer = round.timer.take_if(|timer| timer.due <= now)?;
-        match timer.handle_timeout(now, nodes, &mut self.retry, ranking, budget) {
-            Due::Later => {
-                round.timer = Some(timer);
-                None
-            }
-            Due::Never => None,
-            Due::Hedge(node) => {
-                debug_assert_ne!(node, round.first.node, "a hedge goes to another node");
-                debug_assert!(
-                    self.hedging == Some(Access::Read)
-                        || now.saturating_sub(round.begun) >= EARLIEST_WRITE_HEDGE,
-                    "reads rely on the delay before a second attempt of a write"
-                );
-                round.open = 2;
-                round.may_hedge_apply = true;
-                Some(self.further_attempt(now, node, nodes.len()))
-            }
-        }
+        let mut others = nodes.to_vec();
+        others.retain(|node| !round.open.contains(node));
+        others.sort_by_key(|&node| !self.retry.is_untried(node));
+        let node = round
+            .substitute(now, &others, &mut ranking.liveness)
+            .or_else(|| {
+                let mut untried = others
+                    .into_iter()
+                    .filter(|&node| self.retry.is_untried(node));
+                let next = untried.find(|&node| !ranking.liveness.is_silent(node));
+                round.hedge_of_slow_node(now, next, ranking, budget)
+            })?;
+        debug_assert!(
+            self.hedging == Some(Access::Read)
+                || now.saturating_sub(round.begun) >= EARLIEST_WRITE_HEDGE,
+            "reads rely on the delay before a second attempt of a write"
+        );
+        round.open.push(node);
+        round.hedge = None;
+        round.silence = Some(SilenceTimer::new(now, self.grace));
+        self.retry.handle_hedge(node);
+        let mut hedge = self.further_attempt(now, node);
+        hedge.timing.insists = self.lagging.contains(&node);
+        Some(hedge)
     }
 
-    /// Handles the successful response of `node`. `nodes` is the number of nodes that may be asked.
-    pub fn handle_answer(
-        &mut self,
-        now: Duration,
-        node: NodeId,
-        response: R,
-        nodes: usize,
-    ) -> Answered<R> {
+    /// Handles the successful response of `node`.
+    pub fn handle_answer(&mut self, now: Duration, node: NodeId, response: R) -> Answered<R> {
         debug_assert!(self.round.is_some(), "an answer belongs to an attempt");
         let Some(mut round) = self.round.take() else {
             return Answered::Done(response);
@@ -216,22 +251,25 @@ impl<R> Call<R> {
         let may_lack_record = self.may_change_nothing
             && node == round.first.node
             && !round.first.timing.may_be_applied;
-        if !(may_lack_record && round.may_hedge_apply) {
+        let may_hedge_apply = round.open.len() > 1 || round.may_failed_hedge_apply;
+        if !(may_lack_record && may_hedge_apply) {
             return Answered::Done(response);
         }
-        round.open = 1;
+        round.open = vec![node];
+        round.silence = None;
         round.unconfirmed = Some(response);
         self.round = Some(round);
-        Answered::Confirm(self.further_attempt(now, node, nodes))
+        Answered::Confirm(self.further_attempt(now, node))
     }
 
-    /// Handles a failed attempt. Returns `None` while the call waits for another one. `fraction` is
-    /// a random number in `0.0..1.0`.
+    /// Handles a failed attempt. Returns `None` while the call waits for another one; after a
+    /// decision it waits for none. `fraction` is a random number in `0.0..1.0`.
     pub fn handle_failure(
         &mut self,
         now: Duration,
         report: &mut AttemptReport,
         nodes: usize,
+        liveness: &Liveness,
         budget: &mut Budget,
         fraction: f64,
     ) -> Option<Decision> {
@@ -239,15 +277,20 @@ impl<R> Call<R> {
         if report.is_lagging && !self.lagging.contains(&report.node) {
             self.lagging.push(report.node);
         }
-        if let Some(round) = self.round.as_mut().filter(|round| round.open > 1) {
-            round.open = 1;
-            if report.node != round.first.node {
-                round.may_hedge_apply = report.outcome != Outcome::NotApplied;
+        report.is_node_lost |= liveness.is_silent(report.node);
+        if let Some(mut round) = self.round.take() {
+            round.open.retain(|&node| node != report.node);
+            let is_given_up = |&node: &NodeId| liveness.is_given_up(now, node, self.grace);
+            if !round.open.iter().all(is_given_up) {
+                round.may_failed_hedge_apply |=
+                    report.node != round.first.node && report.outcome != Outcome::NotApplied;
+                self.round = Some(round);
+                self.retry.handle_outcome(now, report);
+                return None;
             }
-            self.retry.handle_outcome(report);
-            return None;
-        }
-        if let Some(round) = self.round.take() {
+            if !round.open.is_empty() {
+                self.retry.handle_abandoned();
+            }
             if round.unconfirmed.is_some() {
                 // Only the confirmation has failed. The write itself was answered.
                 report.outcome = Outcome::MaybeApplied;
@@ -290,11 +333,45 @@ impl<R> Call<R> {
     }
 
     /// Returns an attempt beside or after one that may have been applied.
-    fn further_attempt(&self, now: Duration, node: NodeId, nodes: usize) -> Attempt {
+    fn further_attempt(&self, now: Duration, node: NodeId) -> Attempt {
         let timing = AttemptTiming {
             may_be_applied: true,
-            ..self.retry.timing(now, nodes)
+            ..self.retry.timing(now)
         };
         Attempt { node, timing }
+    }
+}
+
+impl<R> Round<R> {
+    /// Returns one of `others` to ask, if all nodes that the call waits for are given up.
+    fn substitute(
+        &mut self,
+        now: Duration,
+        others: &[NodeId],
+        liveness: &mut Liveness,
+    ) -> Option<NodeId> {
+        let timer = self.silence.as_mut()?;
+        let are_given_up = timer.handle_timeout(now, &self.open, liveness);
+        let last = *self.open.last().filter(|_| are_given_up)?;
+        liveness.substitute(last, self.begun, others.iter().copied())
+    }
+
+    /// Returns the `next` node, if the first attempt has taken too long.
+    fn hedge_of_slow_node(
+        &mut self,
+        now: Duration,
+        next: Option<NodeId>,
+        ranking: &mut Ranking,
+        budget: &mut Budget,
+    ) -> Option<NodeId> {
+        let mut timer = self.hedge.take_if(|timer| timer.due <= now)?;
+        match timer.handle_timeout(now, next?, ranking, budget) {
+            Due::Later => {
+                self.hedge = Some(timer);
+                None
+            }
+            Due::Never => None,
+            Due::Hedge => next,
+        }
     }
 }

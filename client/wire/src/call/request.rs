@@ -34,6 +34,25 @@ pub(super) fn may_change_nothing(write: &WriteRequest) -> bool {
     })
 }
 
+/// Returns whether a request changes the cluster or is part of a restore. A second attempt of it is
+/// safe, but too costly for a false alarm.
+pub(super) fn is_administrative(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Load(_)
+            | Request::Restore(_)
+            | Request::CreateBucket(_)
+            | Request::CreateStrongBucket { .. }
+            | Request::ChangeBucket { .. }
+            | Request::Vnodes { scrub: true }
+            | Request::Ring(_)
+            | Request::Drain(_)
+            | Request::DrainAcceptingOutage
+            | Request::Access(_)
+            | Request::FinishUpgrade
+    )
+}
+
 /// Returns whether an id comes from an idempotency key. Other calls may then have the same id.
 pub(super) fn is_of_idempotency_key(id: OperationId) -> bool {
     id.sequence == 0

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Access, Answered, AttemptReport, Budget, Call, CallSettings, Cause, Decision,
-    EARLIEST_WRITE_HEDGE, Ranking,
+    Access, Answered, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE, Decision,
+    EARLIEST_WRITE_HEDGE, Liveness, Ranking,
 };
 use crate::{
     Edit, FailureKind, Kind, Mutation, OperationId, Outcome, Request, Scope, WriteItem,
@@ -46,7 +46,7 @@ pub(super) fn write(mutation: Mutation) -> WriteRequest {
     }
 }
 
-/// A write that was sent to A, and then to B because A was silent.
+/// A write that was sent to A, and then to B because A was stuck.
 struct Hedged {
     call: Call<&'static str>,
     budget: Budget,
@@ -60,6 +60,7 @@ impl Hedged {
             access: Access::Write,
             timeout: Duration::from_secs(30),
             max_retries: 10,
+            grace: DEFAULT_GRACE,
             may_hedge: true,
             is_large: false,
         };
@@ -67,17 +68,18 @@ impl Hedged {
         let mut call = Call::new(Duration::ZERO, &request, settings, &mut budget);
         let first = call.begin_round(Duration::ZERO, &NODES, &mut ranking);
         assert!(first.is_some_and(|first| first.node == A && !first.timing.may_be_applied));
-        let early = call.handle_timeout(EARLIEST_WRITE_HEDGE, &NODES, &mut ranking, &mut budget);
-        assert!(early.is_none());
-        let now = call.poll_timeout().unwrap();
-        let hedge = call.handle_timeout(now, &NODES, &mut ranking, &mut budget);
-        assert!(hedge.is_some_and(|hedge| hedge.node == B && hedge.timing.may_be_applied));
-        assert_eq!(call.poll_timeout(), None);
+        let (now, hedge) = loop {
+            let now = call.poll_timeout().unwrap();
+            if let Some(hedge) = call.handle_timeout(now, &NODES, &mut ranking, &mut budget) {
+                break (now, hedge);
+            }
+        };
+        assert!(now >= EARLIEST_WRITE_HEDGE && hedge.node == B && hedge.timing.may_be_applied);
         Self { call, budget, now }
     }
 
     fn answer(&mut self, node: NodeId, response: &'static str) -> Option<&'static str> {
-        match self.call.handle_answer(self.now, node, response, 2) {
+        match self.call.handle_answer(self.now, node, response) {
             Answered::Done(response) => Some(response),
             Answered::Confirm(attempt) => {
                 assert!(attempt.node == A && attempt.timing.may_be_applied);
@@ -88,7 +90,8 @@ impl Hedged {
 
     fn fail(&mut self, node: NodeId, cause: Cause, outcome: Outcome) -> Option<Decision> {
         let mut report = AttemptReport::new(node, cause, outcome);
-        (self.call).handle_failure(self.now, &mut report, 2, &mut self.budget, 0.5)
+        let liveness = Liveness::default();
+        (self.call).handle_failure(self.now, &mut report, 2, &liveness, &mut self.budget, 0.5)
     }
 }
 

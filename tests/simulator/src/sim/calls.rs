@@ -112,6 +112,7 @@ impl Simulation {
             access,
             timeout: Duration::from_micros(timeout),
             max_retries: 10,
+            grace: wire::call::DEFAULT_GRACE,
             may_hedge: true,
             is_large: false,
         };
@@ -164,7 +165,13 @@ impl Simulation {
         let now = self.client_time();
         let ranking = &mut self.client_of(caller).ranking;
         call.nodes.clone_from(&call.owners);
-        ranking.order_for(now, &call.request, &[], &mut call.nodes);
+        ranking.order_for(
+            now,
+            &call.request,
+            wire::call::DEFAULT_GRACE,
+            &[],
+            &mut call.nodes,
+        );
         let first = call.machine.begin_round(now, &call.nodes, ranking);
         let first = first.expect("a caller names a node");
         self.make_attempt(caller, &mut call, first);
@@ -256,7 +263,11 @@ impl Simulation {
             here.id,
             here.process.is_some() && here.paused_until <= self.queue.now(),
         );
-        let pause = self.client_of(caller).ranking.handle_probe(id, answers);
+        let now = self.client_time();
+        let pause = self
+            .client_of(caller)
+            .ranking
+            .handle_probe(now, id, answers);
         self.schedule_probe(caller, node, pause);
     }
 
@@ -329,10 +340,7 @@ impl Simulation {
         self.coverage
             .add("a first attempt beat its hedge", has_overtaken_hedge.into());
         call.awaited.clear();
-        match call
-            .machine
-            .handle_answer(now, node, reply, call.nodes.len())
-        {
+        match call.machine.handle_answer(now, node, reply) {
             Answered::Confirm(attempt) => {
                 self.coverage.count("an answer had to be confirmed");
                 self.make_attempt(caller, &mut call, attempt);
@@ -358,12 +366,16 @@ impl Simulation {
         (ticket, reply): (u64, Option<Reply>),
     ) {
         let (now, fraction) = (self.client_time(), self.random.f64());
-        let budget = &mut self.client_of(caller).budget;
+        let SimulatedClient { ranking, budget } = self.client_of(caller);
         let nodes = call.nodes.len();
-        match call
-            .machine
-            .handle_failure(now, &mut report, nodes, budget, fraction)
-        {
+        match call.machine.handle_failure(
+            now,
+            &mut report,
+            nodes,
+            &ranking.liveness,
+            budget,
+            fraction,
+        ) {
             Some(Decision::Stop(_)) => {
                 let end = CallEnd {
                     reply,

@@ -1,13 +1,14 @@
 //! The order in which a client asks nodes: fast nodes first, then nodes with an overdue answer,
-//! and failing nodes last.
+//! then failing nodes, and silent nodes last.
 //!
 //! Failures work like a circuit breaker. A node whose call failed is avoided until a probe
 //! succeeds. The pause before a probe doubles with every failure, from [`FIRST_PROBE`] to
 //! [`LONGEST_PROBE`], and is reset only when a real call succeeds. So a node that answers probes
 //! but fails calls is not asked over and over. An avoided node is still asked if there is no other.
 //!
-//! A node that hangs fails a call only after a long timeout. Its answer is overdue much earlier:
-//! after several times the usual latency, which is measured separately for reads and writes.
+//! A node whose disk hangs fails a call only after a long timeout. Its answer is overdue much
+//! earlier: after several times the usual latency, which is measured separately for reads and
+//! writes.
 
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,9 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::liveness::Liveness;
 use super::request::{as_write, measured_access};
-use super::retry::{Access, AttemptReport, Cause, GRACE_OF_COORDINATOR, policy};
+use super::retry::{Access, AttemptReport, Cause, policy};
 use super::write_affinity::{has_write_affinity, needs_one_coordinator};
 use crate::Request;
 use ring::NodeId;
@@ -25,6 +27,8 @@ use ring::latency::{LatencyTracker, SentRequest};
 /// A client's observations of all nodes, which decide the order in which it asks them.
 #[derive(Debug)]
 pub struct Ranking {
+    /// Which nodes still run.
+    pub liveness: Liveness,
     reads: LatencyTracker,
     writes: LatencyTracker,
     nodes: BTreeMap<NodeId, NodeHealth>,
@@ -34,19 +38,27 @@ pub struct Ranking {
 #[derive(Debug, Default)]
 struct NodeHealth {
     /// When the node last answered any request.
-    heard: Duration,
-    /// When the oldest unanswered request was sent.
-    unanswered: Option<Duration>,
-    /// When the node was last found silent. An answer clears this.
-    silent: Option<Duration>,
+    answered: Duration,
+    /// When the node was last found stuck. An answer clears this.
+    stuck: Option<Duration>,
     /// The failed calls and probes since the last successful call.
     failures: u32,
     is_avoided: bool,
 }
 
+/// Why a node is asked later than others, the mildest reason first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    None,
+    Overdue,
+    Avoided,
+    Silent,
+}
+
 impl Default for Ranking {
     fn default() -> Self {
         Self {
+            liveness: Liveness::default(),
             reads: LatencyTracker::new(LONGEST),
             writes: LatencyTracker::new(LONGEST),
             nodes: BTreeMap::new(),
@@ -57,11 +69,12 @@ impl Default for Ranking {
 
 impl Ranking {
     /// Orders the nodes that could serve a request, the best one first. `near` are those that the
-    /// client prefers for their zone.
+    /// client prefers for their zone, and `grace` is that of a write that needs one coordinator.
     pub fn order_for(
         &self,
         now: Duration,
         request: &Request,
+        grace: Duration,
         near: &[NodeId],
         nodes: &mut [NodeId],
     ) {
@@ -69,7 +82,8 @@ impl Ranking {
             // The first owner usually is the proposer.
             _ if matches!(request, Request::Strong(_)) => self.order_for_write(now, true, nodes),
             (_, Some(write)) if needs_one_coordinator(write) => nodes.sort_by_key(|&node| {
-                self.is_avoided(node) || self.has_been_silent(now, node, GRACE_OF_COORDINATOR)
+                let is_given_up = self.liveness.is_given_up(now, node, grace);
+                (is_given_up, self.is_avoided(node))
             }),
             (_, Some(write)) => {
                 let has_affinity = has_write_affinity(write);
@@ -84,9 +98,9 @@ impl Ranking {
         }
     }
 
-    /// Moves avoided nodes to the end, and keeps the order otherwise.
+    /// Moves avoided and silent nodes to the end, and keeps the order otherwise.
     pub fn order(&self, nodes: &mut [NodeId]) {
-        nodes.sort_by_key(|&node| self.is_avoided(node));
+        nodes.sort_by_key(|&node| (self.liveness.is_silent(node), self.is_avoided(node)));
     }
 
     /// Orders nodes for a read: the faster ones first.
@@ -97,7 +111,7 @@ impl Ranking {
     /// Moves the healthy ones of these nodes to the front, and keeps the order otherwise.
     fn prefer(&self, now: Duration, preferred: &[NodeId], nodes: &mut [NodeId]) {
         nodes.sort_by_key(|&node| {
-            !preferred.contains(&node) || self.trouble(now, node) != (false, false)
+            !preferred.contains(&node) || self.trouble(now, node) != Trouble::None
         });
     }
 
@@ -117,35 +131,12 @@ impl Ranking {
         self.nodes.get(&node).is_some_and(|node| node.is_avoided)
     }
 
-    /// Returns when a node counts as silent if it answers nothing until then. It was sent a request
-    /// at `since`.
-    pub(in crate::call) fn silent_at(&self, node: NodeId, since: Duration) -> Duration {
-        let heard = self.nodes.get(&node).map_or(since, |node| node.heard);
-        heard.max(since).saturating_add(self.patience())
-    }
-
-    /// Returns since when a node has answered nothing although it was asked, at the latest `asked`.
-    pub(in crate::call) fn unanswered_since(&self, node: NodeId, asked: Duration) -> Duration {
-        let unanswered = self.nodes.get(&node).and_then(|node| node.unanswered);
-        unanswered.map_or(asked, |since| since.min(asked))
-    }
-
-    /// Returns whether a call has found a node silent, and it has been so for this much longer.
-    fn has_been_silent(&self, now: Duration, node: NodeId, grace: Duration) -> bool {
-        let since = self.unanswered_since(node, now);
-        self.nodes
-            .get(&node)
-            .is_some_and(|node| node.silent.is_some())
-            && self.is_overdue(now, node)
-            && self.silent_at(node, since).saturating_add(grace) <= now
-    }
-
-    fn patience(&self) -> Duration {
-        self.writes.stall_timeout().max(SHORTEST_SILENCE)
-    }
-
-    fn is_overdue(&self, now: Duration, node: NodeId) -> bool {
-        self.reads.is_stalled(now, node) || self.writes.is_stalled(now, node)
+    /// Returns when a node counts as stuck if it answers no request until then. It was sent one at
+    /// `since`.
+    pub(in crate::call) fn stuck_at(&self, node: NodeId, since: Duration) -> Duration {
+        let answered = self.nodes.get(&node).map_or(since, |node| node.answered);
+        let patience = self.writes.stall_timeout().max(SHORTEST_STALL);
+        answered.max(since).saturating_add(patience)
     }
 
     /// Returns the latencies of reads or of writes.
@@ -158,10 +149,6 @@ impl Ranking {
 
     /// Records that a request is sent to a node.
     pub fn handle_sent(&mut self, now: Duration, node: NodeId, access: Access) -> SentRequest {
-        let since = self.unanswered_since(node, now);
-        // A request that its caller has dropped is no sign of silence.
-        let is_dropped = now.saturating_sub(since) > LONGEST_STALL && !self.is_overdue(now, node);
-        self.nodes.entry(node).or_default().unanswered = Some(if is_dropped { now } else { since });
         self.last_request = self.last_request.wrapping_add(1);
         let request = (now, self.last_request);
         self.latencies(access).handle_sent(node, request);
@@ -169,17 +156,17 @@ impl Ranking {
     }
 
     /// Records that a node has answered any request, even with an error.
-    pub fn handle_heard(&mut self, now: Duration, node: NodeId) {
+    fn handle_answer(&mut self, now: Duration, node: NodeId) {
+        self.liveness.handle_heard(now, node);
         let node = self.nodes.entry(node).or_default();
-        node.heard = now;
-        node.unanswered = None;
-        node.silent = None;
+        node.answered = now;
+        node.stuck = None;
     }
 
-    /// Records that a node is silent. Its hedged requests raise the usual latency, by which alone
-    /// it would soon not count as overdue any more.
-    pub(in crate::call) fn handle_silent(&mut self, now: Duration, node: NodeId) {
-        self.nodes.entry(node).or_default().silent = Some(now);
+    /// Records that a node is stuck. Its hedged requests raise the usual latency, by which alone it
+    /// would soon not count as overdue any more.
+    pub(in crate::call) fn handle_stuck(&mut self, now: Duration, node: NodeId) {
+        self.nodes.entry(node).or_default().stuck = Some(now);
     }
 
     /// Records the end of an attempt, with its `failure` if it has failed. Returns whether the
@@ -196,18 +183,15 @@ impl Ranking {
             return false;
         };
         if let Cause::Failed(_) = cause {
-            self.handle_heard(now, node);
+            self.handle_answer(now, node);
         }
         policy(cause, access).avoid
     }
 
     /// Records a successful call.
     fn handle_success(&mut self, now: Duration, node: NodeId) {
-        let healthy = NodeHealth {
-            heard: now,
-            ..NodeHealth::default()
-        };
-        self.nodes.insert(node, healthy);
+        self.nodes.insert(node, NodeHealth::default());
+        self.handle_answer(now, node);
     }
 
     /// Records a failed call. Returns the pause before the node should be probed, or `None` if it
@@ -219,21 +203,34 @@ impl Ranking {
     }
 
     /// Records the result of a probe. Returns the pause before the next one, if one is needed.
-    pub fn handle_probe(&mut self, node: NodeId, succeeded: bool) -> Option<Duration> {
+    pub fn handle_probe(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        succeeded: bool,
+    ) -> Option<Duration> {
+        if succeeded {
+            self.liveness.handle_heard(now, node);
+        }
         let node = self.nodes.get_mut(&node)?;
         node.is_avoided &= !succeeded;
-        node.unanswered.take_if(|_| succeeded);
         node.is_avoided.then(|| node.count_failure())
     }
 
-    /// Returns whether a node is avoided, and whether an answer of it is overdue.
-    fn trouble(&self, now: Duration, node: NodeId) -> (bool, bool) {
-        let silent = self.nodes.get(&node).and_then(|node| node.silent);
-        let is_silent = silent.is_some_and(|at| now.saturating_sub(at) < SILENCE_COUNTS);
-        (
-            self.is_avoided(node),
-            self.is_overdue(now, node) || is_silent,
-        )
+    fn trouble(&self, now: Duration, node: NodeId) -> Trouble {
+        let stuck = self.nodes.get(&node).and_then(|node| node.stuck);
+        if self.liveness.is_silent(node) {
+            Trouble::Silent
+        } else if self.is_avoided(node) {
+            Trouble::Avoided
+        } else if stuck.is_some_and(|at| now.saturating_sub(at) < STUCK_COUNTS)
+            || self.reads.is_stalled(now, node)
+            || self.writes.is_stalled(now, node)
+        {
+            Trouble::Overdue
+        } else {
+            Trouble::None
+        }
     }
 }
 
@@ -252,10 +249,7 @@ const LONGEST_PROBE: Duration = Duration::from_secs(5);
 /// too few measurements.
 const LONGEST: Duration = Duration::from_millis(250);
 
-/// An open request is overdue after this time at the latest.
-const LONGEST_STALL: Duration = LONGEST.saturating_mul(3);
-
-/// A node is not silent any earlier: a busy machine may not run a process for this long.
-const SHORTEST_SILENCE: Duration = Duration::from_millis(50);
-/// How long a silent node is asked last if nothing else is learned of it.
-const SILENCE_COUNTS: Duration = Duration::from_secs(1);
+/// A node is not stuck any earlier: a busy machine may not run a process for this long.
+const SHORTEST_STALL: Duration = Duration::from_millis(50);
+/// How long a stuck node is asked after the others if nothing else is learned of it.
+const STUCK_COUNTS: Duration = Duration::from_secs(1);

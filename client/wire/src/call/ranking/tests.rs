@@ -1,6 +1,6 @@
 //! Tests of the order in which nodes are asked.
 
-use super::{Access, Duration, FIRST_PROBE, LONGEST_PROBE, NodeId, Ranking, SHORTEST_SILENCE};
+use super::{Access, Duration, FIRST_PROBE, LONGEST_PROBE, NodeId, Ranking, SHORTEST_STALL};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -40,11 +40,11 @@ fn a_node_that_hangs_on_reads_is_asked_last_for_writes_too() {
 }
 
 #[test]
-fn a_node_is_silent_if_it_answers_nothing_for_several_times_the_usual_latency() {
+fn a_node_is_stuck_if_it_answers_nothing_for_several_times_the_usual_latency() {
     let mut ranking = Ranking::default();
     let node = NodeId(1);
-    let silent_at = ranking.silent_at(node, at(100));
-    assert_eq!(silent_at, at(100) + 3 * super::LONGEST);
+    let stuck_at = ranking.stuck_at(node, at(100));
+    assert_eq!(stuck_at, at(100) + 3 * super::LONGEST);
     for _ in 0..100 {
         let request = ranking.handle_sent(at(0), node, Access::Write);
         let writes = ranking.latencies(Access::Write);
@@ -52,22 +52,22 @@ fn a_node_is_silent_if_it_answers_nothing_for_several_times_the_usual_latency() 
     }
     // All of the hundred answers came within the 32 ms of their bucket.
     let patience = 3 * Duration::from_micros(32_768);
-    assert_eq!(ranking.silent_at(node, at(100)), at(100) + patience);
+    assert_eq!(ranking.stuck_at(node, at(100)), at(100) + patience);
     // An answer to any other request counts too.
-    ranking.handle_heard(at(170), node);
-    assert_eq!(ranking.silent_at(node, at(100)), at(170) + patience);
+    ranking.handle_answer(at(170), node);
+    assert_eq!(ranking.stuck_at(node, at(100)), at(170) + patience);
 }
 
 #[test]
-fn a_short_pause_is_not_silence_however_fast_writes_are() {
+fn a_short_pause_makes_no_node_stuck_however_fast_writes_are() {
     let mut ranking = Ranking::default();
     for _ in 0..100 {
         let request = ranking.handle_sent(at(0), NodeId(1), Access::Write);
         let writes = ranking.latencies(Access::Write);
         writes.handle_answer(at(1), NodeId(1), request);
     }
-    let silent_at = ranking.silent_at(NodeId(1), at(9));
-    assert_eq!(silent_at, at(9) + SHORTEST_SILENCE);
+    let stuck_at = ranking.stuck_at(NodeId(1), at(9));
+    assert_eq!(stuck_at, at(9) + SHORTEST_STALL);
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_failing_node_is_asked_last_until_a_probe_succeeds() {
     let mut ranking = Ranking::default();
     assert_eq!(ranking.handle_failure(A), Some(FIRST_PROBE));
     assert_eq!(by_health(&ranking), [B, C, A]);
-    assert_eq!(ranking.handle_probe(A, true), None);
+    assert_eq!(ranking.handle_probe(at(0), A, true), None);
     assert_eq!(by_health(&ranking), [A, B, C]);
 }
 
@@ -121,7 +121,7 @@ fn there_is_one_probe_at_a_time_after_ever_longer_pauses() {
     let mut pauses = Vec::new();
     while let Some(next) = pause.filter(|_| pauses.len() < 8) {
         pauses.push(next);
-        pause = ranking.handle_probe(A, false);
+        pause = ranking.handle_probe(at(0), A, false);
     }
     assert!(
         pauses
@@ -135,7 +135,7 @@ fn there_is_one_probe_at_a_time_after_ever_longer_pauses() {
 fn only_a_successful_call_shortens_the_pause_again() {
     let mut ranking = Ranking::default();
     ranking.handle_failure(A);
-    ranking.handle_probe(A, true);
+    ranking.handle_probe(at(0), A, true);
     assert_eq!(ranking.handle_failure(A), Some(FIRST_PROBE * 2));
     ranking.handle_success(at(0), A);
     assert_eq!(by_health(&ranking), [A, B, C]);
@@ -147,44 +147,16 @@ fn probing_ends_when_a_call_succeeds() {
     let mut ranking = Ranking::default();
     ranking.handle_failure(A);
     ranking.handle_success(at(0), A);
-    assert_eq!(ranking.handle_probe(A, false), None);
+    assert_eq!(ranking.handle_probe(at(0), A, false), None);
     assert!(ranking.handle_failure(A) > Some(Duration::ZERO));
 }
 
 #[test]
-fn a_silent_node_is_asked_last_before_its_answer_is_overdue() {
+fn a_stuck_node_is_asked_last_before_its_answer_is_overdue() {
     let mut ranking = Ranking::default();
-    ranking.handle_silent(at(50), A);
+    ranking.handle_stuck(at(50), A);
     assert_eq!(ordered(&ranking, 60, Access::Write), [2, 3, 1]);
     assert_eq!(ordered(&ranking, 1_050, Access::Write), [1, 2, 3]);
-    ranking.handle_heard(at(70), A);
+    ranking.handle_answer(at(70), A);
     assert_eq!(ordered(&ranking, 80, Access::Write), [1, 2, 3]);
-}
-
-#[test]
-fn silence_is_counted_from_the_first_request_that_a_node_has_left_open() {
-    let mut ranking = Ranking::default();
-    let (node, grace) = (NodeId(1), at(1_000));
-    let first = ranking.handle_sent(at(100), node, Access::Write);
-    let second = ranking.handle_sent(at(900), node, Access::Write);
-    assert_eq!(ranking.unanswered_since(node, at(900)), at(100));
-    let end = ranking.silent_at(node, at(100)) + grace;
-    assert!(
-        !ranking.has_been_silent(end, node, grace),
-        "no call has seen it"
-    );
-    ranking.handle_silent(at(900), node);
-    assert!(!ranking.has_been_silent(at(1_000), node, grace));
-    assert!(ranking.has_been_silent(end, node, grace));
-
-    for dropped in [first, second] {
-        ranking
-            .latencies(Access::Write)
-            .handle_failure(node, dropped);
-    }
-    assert!(!ranking.has_been_silent(end, node, grace));
-    ranking.handle_sent(end, node, Access::Write);
-    assert_eq!(ranking.unanswered_since(node, end + grace), end);
-    ranking.handle_heard(end, node);
-    assert_eq!(ranking.unanswered_since(node, end + grace), end + grace);
 }

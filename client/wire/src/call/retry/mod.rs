@@ -31,8 +31,8 @@ pub use policy::{Access, Cause, NextStep, RetryPolicy, policy};
 pub(in crate::call) struct RetryState {
     access: Access,
     is_large: bool,
-    /// How much longer than usual a node may take before another one is asked.
-    grace: Duration,
+    /// Whether a failed attempt may have had an effect.
+    may_change: bool,
     started: Duration,
     /// How long before this call the same operation was first tried.
     tried_before: Duration,
@@ -54,6 +54,8 @@ pub(in crate::call) struct RetryState {
     was_hedged: bool,
     /// Whether the program noticed the end of the last attempt much too late.
     was_late: bool,
+    /// The earliest time for an attempt at another node.
+    duplicate_at: Duration,
     outcome: Outcome,
 }
 
@@ -62,8 +64,11 @@ pub(in crate::call) struct RetryState {
 pub struct AttemptTiming {
     /// How long the attempt may take.
     pub timeout: Duration,
-    /// How long to wait for a connection.
-    pub connect: Duration,
+    /// The attempt fails unsent if its node has been silent for this long. `None` if the attempt
+    /// must wait for its node, because no other is left.
+    pub grace: Option<Duration>,
+    /// The node is given up already, so the request is sent only if it answers a ping.
+    pub awaits_ping: bool,
     /// When the call began.
     pub started: Duration,
     /// How long before the call the same operation was first tried.
@@ -79,7 +84,8 @@ impl AttemptTiming {
     pub fn of_read(now: Duration, timeout: Duration) -> Self {
         Self {
             timeout,
-            connect: timeout,
+            grace: None,
+            awaits_ping: false,
             started: now,
             tried_before: Duration::ZERO,
             may_be_applied: false,
@@ -87,10 +93,9 @@ impl AttemptTiming {
         }
     }
 
-    /// Subtracts time that has passed from both limits.
+    /// Subtracts time that has passed from the timeout.
     pub fn subtract(&mut self, time: Duration) {
         self.timeout = self.timeout.saturating_sub(time);
-        self.connect = self.connect.min(self.timeout);
     }
 }
 
@@ -107,6 +112,11 @@ pub struct AttemptReport {
     pub retry_after: Duration,
     /// The node lags, and has sent the call to other owners.
     pub is_lagging: bool,
+    /// The node has only just started, so its time to wait does not hold for other owners.
+    pub is_starting: bool,
+    /// The connection has ended, or the node is silent. A retry then replaces the work of the
+    /// attempt instead of adding to it, so the budget does not pay.
+    pub is_node_lost: bool,
 }
 
 impl AttemptReport {
@@ -119,6 +129,8 @@ impl AttemptReport {
             outcome,
             retry_after: Duration::ZERO,
             is_lagging: false,
+            is_starting: false,
+            is_node_lost: false,
         }
     }
 
@@ -128,6 +140,7 @@ impl AttemptReport {
         Self {
             retry_after: Duration::from_millis(failure.retry_after_ms.into()),
             is_lagging: failure.code == Some(FailureCode::LAGGING),
+            is_starting: failure.code == Some(FailureCode::STARTING),
             ..Self::new(node, Cause::Failed(failure.kind), failure.outcome)
         }
     }
@@ -175,7 +188,7 @@ impl RetryState {
         Self {
             access,
             is_large: false,
-            grace: Duration::ZERO,
+            may_change: access == Access::Write,
             started: now,
             tried_before: Duration::ZERO,
             deadline: now.saturating_add(timeout),
@@ -189,6 +202,7 @@ impl RetryState {
             repeats: 0,
             was_hedged: false,
             was_late: false,
+            duplicate_at: Duration::ZERO,
             outcome: Outcome::NotApplied,
         }
     }
@@ -206,14 +220,14 @@ impl RetryState {
         self.is_large = is_large;
     }
 
-    /// Gives each node more time to connect or to answer, for a write that needs one coordinator.
-    pub(in crate::call) fn set_needs_one_coordinator(&mut self) {
-        self.grace = GRACE_OF_COORDINATOR;
+    /// Reports the outcomes of attempts as those of a write, although they are retried like reads.
+    pub(in crate::call) fn set_may_change(&mut self) {
+        self.may_change = true;
     }
 
-    /// Returns how much longer than usual a silence must last before another node is asked.
-    pub(in crate::call) fn grace(&self) -> Duration {
-        self.grace
+    /// Returns whether the call may make more than one attempt.
+    pub(in crate::call) fn may_retry(&self) -> bool {
+        self.max_retries > 0
     }
 
     /// Returns the node to ask now: the same one again if the policy says so, else the first of
@@ -234,33 +248,36 @@ impl RetryState {
         Some(node)
     }
 
-    /// Returns whether the call may go on to a node that was not asked in this round.
-    pub(in crate::call) fn has_untried(&self, owners: &[NodeId]) -> bool {
-        self.max_retries > 0 && owners.iter().any(|node| !self.asked.contains(node))
+    /// Returns whether a node was not asked in this round.
+    pub(in crate::call) fn is_untried(&self, node: NodeId) -> bool {
+        !self.asked.contains(&node)
     }
 
-    /// Returns a second node to ask before the first has answered, if `may` allows it.
-    pub(in crate::call) fn choose_second(
-        &mut self,
-        owners: &[NodeId],
-        may: impl FnOnce(NodeId) -> bool,
-    ) -> Option<NodeId> {
-        let mut untried = owners.iter().filter(|node| !self.asked.contains(node));
-        let next = untried.next().copied().filter(|node| may(*node))?;
-        self.asked.push(next);
+    /// Records that a node is asked before another one has answered.
+    pub(in crate::call) fn handle_hedge(&mut self, node: NodeId) {
+        if self.is_untried(node) {
+            self.asked.push(node);
+        }
         self.attempts = self.attempts.saturating_add(1);
         self.was_hedged = true;
-        Some(next)
     }
 
     /// Records the outcome of a failed attempt without deciding what to do next. Used directly when
-    /// one of two parallel attempts has failed and the other one goes on.
-    pub(in crate::call) fn handle_outcome(&mut self, report: &AttemptReport) {
-        let outcome = match self.access {
-            Access::Read => Outcome::NotApplied,
-            Access::Write => report.outcome,
-        };
-        self.outcome = worse(self.outcome, outcome);
+    /// one of several parallel attempts has failed and another one goes on.
+    pub(in crate::call) fn handle_outcome(&mut self, now: Duration, report: &AttemptReport) {
+        if self.may_change && report.outcome != Outcome::NotApplied {
+            self.outcome = worse(self.outcome, report.outcome);
+            if self.access == Access::Write {
+                self.duplicate_at = now.saturating_add(PAUSE_BEFORE_DUPLICATE);
+            }
+        }
+    }
+
+    /// Records that the call no longer waits for an unanswered attempt.
+    pub(in crate::call) fn handle_abandoned(&mut self) {
+        if self.may_change {
+            self.outcome = worse(self.outcome, Outcome::MaybeApplied);
+        }
     }
 
     /// Records that the attempts begun at `begun` have ended. With a second node they take at most
@@ -289,7 +306,7 @@ impl RetryState {
         budget: &mut Budget,
         fraction: f64,
     ) -> Decision {
-        self.handle_outcome(report);
+        self.handle_outcome(now, report);
         let policy = policy(report.cause, self.access);
         if report.is_sold_out() {
             return Decision::Stop(StopReason::Final);
@@ -310,7 +327,9 @@ impl RetryState {
         if round_is_over {
             self.asked.clear();
         }
-        let pause = if policy.pause
+        let pause = if report.is_starting && !round_is_over {
+            Duration::ZERO
+        } else if policy.pause
             || (round_is_over && !refresh)
             || self.attempts > ATTEMPTS_WITHOUT_PAUSE
         {
@@ -318,28 +337,26 @@ impl RetryState {
         } else {
             Duration::ZERO
         };
-        let leaves_attempt = matches!(report.cause, Cause::Failed(_))
-            && self.access == Access::Write
-            && report.outcome != Outcome::NotApplied
-            && !asks_same;
-        let least = leaves_attempt.then_some(PAUSE_BEFORE_DUPLICATE);
-        let at = now.saturating_add(pause.max(least.unwrap_or_default()));
+        let mut at = now.saturating_add(pause);
+        if !asks_same {
+            at = at.max(self.duplicate_at);
+        }
         if at.saturating_add(SHORTEST_USEFUL) > self.deadline {
             return Decision::Stop(StopReason::Deadline);
         }
         // If the program itself was late, the cluster is not in trouble, so the retry is free.
-        if policy.is_paid && !self.was_late && !budget.take(now) {
+        if policy.is_paid && !self.was_late && !report.is_node_lost && !budget.take(now) {
             return Decision::Stop(StopReason::Budget);
         }
         Decision::Retry { at, refresh }
     }
 
-    /// Returns the timing of an attempt that begins now. `owners` is the number of nodes that could
-    /// be asked.
-    pub(in crate::call) fn timing(&self, now: Duration, owners: usize) -> AttemptTiming {
+    /// Returns the timing of an attempt that begins now, and waits for its node.
+    pub(in crate::call) fn timing(&self, now: Duration) -> AttemptTiming {
         AttemptTiming {
             timeout: self.attempt_timeout(now),
-            connect: self.connect_timeout(now, owners),
+            grace: None,
+            awaits_ping: false,
             started: self.started,
             tried_before: self.tried_before,
             may_be_applied: self.outcome != Outcome::NotApplied,
@@ -358,18 +375,6 @@ impl RetryState {
                 .saturating_mul(thirds)
                 .max(SHORTEST_ATTEMPT)
                 .min(left)
-        }
-    }
-
-    /// Returns how long to wait for a connection. While another owner was not asked in this round,
-    /// this is only [`HEAD_START`] and the grace; connecting continues in the background, and the
-    /// next round finds the connection ready.
-    pub(in crate::call) fn connect_timeout(&self, now: Duration, owners: usize) -> Duration {
-        let timeout = self.attempt_timeout(now);
-        if self.max_retries > 0 && self.asked.len() < owners {
-            timeout.min(HEAD_START.saturating_add(self.grace))
-        } else {
-            timeout
         }
     }
 
@@ -435,16 +440,12 @@ fn worse(one: Outcome, other: Outcome) -> Outcome {
 /// If the program notices the end of an attempt this much later than it can have taken, the program
 /// itself was late.
 const NOTICED_LATE: Duration = Duration::from_millis(100);
-/// How much longer a write that needs one coordinator waits for a node.
-pub(in crate::call) const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
-/// How long an attempt waits for a connection while another owner could be asked.
-const HEAD_START: Duration = Duration::from_millis(250);
 /// An attempt gets at least this long, if the call's deadline allows it.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
 /// An attempt with less time than this is not started.
 const SHORTEST_USEFUL: Duration = Duration::from_millis(1);
-/// A node may keep a write that it has reported as failed. Reads trust a version that only one
-/// owner shows for 40 ms, so it must be older than that before the retry can succeed.
+/// A node may keep a write whose attempt has failed. Reads trust a version that only one owner
+/// shows for 40 ms, so it must be older than that before the retry can succeed.
 const PAUSE_BEFORE_DUPLICATE: Duration = Duration::from_millis(50);
 /// The longest first backoff. It doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);

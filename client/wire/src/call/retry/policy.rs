@@ -7,6 +7,8 @@ use crate::FailureKind;
 pub enum Cause {
     /// There was no connection. Nothing was sent.
     Unreachable,
+    /// The node was silent before the request could be sent.
+    Silent,
     /// The node refused the client's certificate, or the client refused the node's.
     Denied,
     /// The node belongs to another forming of the cluster. Nothing was sent.
@@ -72,7 +74,7 @@ impl Cause {
     /// then no connection at all.
     pub fn weight(self) -> u8 {
         match self {
-            Self::Unreachable => 0,
+            Self::Unreachable | Self::Silent => 0,
             Self::OtherForming
             | Self::Failed(
                 FailureKind::NotInitialised | FailureKind::ShuttingDown | FailureKind::NotOwner,
@@ -90,6 +92,8 @@ pub fn policy(cause: Cause, access: Access) -> RetryPolicy {
     match (cause, access) {
         // Nothing was sent, so the next owner is the first real attempt.
         (Cause::Unreachable, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding(),
+        // The ping goes on, and the node is avoided only if that fails.
+        (Cause::Silent, Access::Read | Access::Write) => NEXT_OWNER.free(),
         // Only this node's certificate may be wrong, so a few other nodes are asked.
         (Cause::Denied, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding().at_most(2),
         // The node counts as down, unless the whole cluster has formed again.

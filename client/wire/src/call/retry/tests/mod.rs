@@ -22,7 +22,8 @@ const C: NodeId = NodeId(3);
 const OWNERS: [NodeId; 3] = [A, B, C];
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-const CAUSES: [Cause; 27] = [
+const CAUSES: [Cause; 28] = [
+    Cause::Silent,
     Cause::Unreachable,
     Cause::Denied,
     Cause::OtherForming,
@@ -76,6 +77,8 @@ impl TestCall {
             outcome,
             retry_after,
             is_lagging: false,
+            is_starting: false,
+            is_node_lost: false,
         };
         let decision = self
             .retry
@@ -188,6 +191,8 @@ fn a_refused_spend_is_retried_at_the_owner_that_has_asked_for_rights() {
             outcome: Outcome::NotApplied,
             retry_after: Duration::from_millis(200),
             is_lagging: false,
+            is_starting: false,
+            is_node_lost: false,
         };
         let now = call.now;
         let decision = call
@@ -241,6 +246,8 @@ fn a_node_may_ask_for_a_longer_pause() {
         outcome: Outcome::NotApplied,
         retry_after: Duration::from_millis(700),
         is_lagging: false,
+        is_starting: false,
+        is_node_lost: false,
     };
     let decision = call
         .retry
@@ -310,13 +317,18 @@ fn an_uncertain_outcome_stays_uncertain_after_a_certain_one() {
 fn the_outcome_covers_both_of_two_parallel_attempts() {
     let mut call = TestCall::new(Access::Write);
     let first = call.choose();
-    call.retry.handle_outcome(&AttemptReport {
-        node: first,
-        cause: Cause::ConnectionLost,
-        outcome: Outcome::MaybeApplied,
-        retry_after: Duration::ZERO,
-        is_lagging: false,
-    });
+    call.retry.handle_outcome(
+        Duration::ZERO,
+        &AttemptReport {
+            node: first,
+            cause: Cause::ConnectionLost,
+            outcome: Outcome::MaybeApplied,
+            retry_after: Duration::ZERO,
+            is_lagging: false,
+            is_starting: false,
+            is_node_lost: false,
+        },
+    );
     let refused = Cause::Failed(FailureKind::Unavailable);
     call.fail(B, refused, Outcome::NotApplied);
     assert_eq!(call.retry.outcome(), Outcome::MaybeApplied);

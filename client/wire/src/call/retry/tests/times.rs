@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::super::{Access, AttemptReport, Cause, Decision, HEAD_START, RetryState, StopReason};
+use super::super::{Access, AttemptReport, Cause, Decision, RetryState, StopReason};
 use super::{A, B, C, OWNERS, TIMEOUT, TestCall};
+use crate::call::EARLIEST_WRITE_HEDGE;
 use crate::{FailureKind, Outcome};
 
 #[test]
@@ -20,40 +21,43 @@ fn an_attempt_leaves_time_for_another() {
 }
 
 #[test]
-fn only_the_last_untried_node_gets_more_than_a_head_start_to_connect() {
-    let mut call = TestCall::new(Access::Write);
-    let now = call.now;
-    for owner in OWNERS {
-        assert_eq!(call.choose(), owner);
-        let whole = call.retry.attempt_timeout(now);
-        let expected = if owner == C { whole } else { HEAD_START };
-        assert_eq!(call.retry.connect_timeout(now, OWNERS.len()), expected);
-        call.fail(owner, Cause::Unreachable, Outcome::NotApplied);
-    }
-    // Without retries there is no other node to ask.
-    let mut single = RetryState::new(Duration::ZERO, TIMEOUT, Access::Write, 0);
-    single.choose(&OWNERS);
-    assert_eq!(single.connect_timeout(now, OWNERS.len()), TIMEOUT);
-}
-
-#[test]
-fn a_write_that_needs_one_coordinator_waits_as_long_for_a_connection_as_for_an_answer() {
-    let mut retry = RetryState::new(Duration::ZERO, 3 * TIMEOUT, Access::Write, 10);
-    retry.set_needs_one_coordinator();
-    retry.choose(&OWNERS);
-    let patience = retry.connect_timeout(Duration::ZERO, OWNERS.len());
-    assert_eq!(patience, HEAD_START + Duration::from_secs(1));
-}
-
-#[test]
-fn a_second_owner_is_asked_only_if_that_is_allowed() {
+fn a_node_that_was_asked_by_a_hedge_is_not_asked_again_in_that_round() {
     let mut call = TestCall::new(Access::Read);
     assert_eq!(call.choose(), A);
-    assert_eq!(call.retry.choose_second(&OWNERS, |_| false), None);
-    assert_eq!(call.retry.choose_second(&OWNERS, |_| true), Some(B));
+    call.retry.handle_hedge(B);
     call.fail(A, Cause::NoAnswer, Outcome::NotApplied);
-    assert_eq!(call.choose(), C, "the second owner was asked already");
-    assert!(!call.retry.has_untried(&OWNERS));
+    assert_eq!(call.choose(), C);
+    assert!(!OWNERS.iter().any(|&node| call.retry.is_untried(node)));
+}
+
+#[test]
+fn a_write_that_may_be_alive_goes_to_no_other_node_at_once() {
+    let mut call = TestCall::new(Access::Write);
+    assert_eq!(call.choose(), A);
+    call.fail(A, Cause::ConnectionLost, Outcome::MaybeApplied);
+    assert_eq!((call.choose(), call.now), (A, Duration::ZERO));
+    call.fail(A, Cause::Unreachable, Outcome::NotApplied);
+    assert_eq!(call.choose(), B);
+    assert!(call.now >= EARLIEST_WRITE_HEDGE);
+}
+
+#[test]
+fn a_node_that_is_starting_delays_only_the_next_round() {
+    let mut call = TestCall::new(Access::Write);
+    let retry_after = Duration::from_millis(500);
+    let pauses = OWNERS.map(|_| {
+        let cause = Cause::Failed(FailureKind::Unavailable);
+        let report = AttemptReport {
+            retry_after,
+            is_starting: true,
+            ..AttemptReport::new(call.choose(), cause, Outcome::NotApplied)
+        };
+        match (call.retry).handle_failure(Duration::ZERO, &report, 3, &mut call.budget, 0.5) {
+            Decision::Retry { at, .. } => at,
+            Decision::Stop(reason) => panic!("{reason:?}"),
+        }
+    });
+    assert_eq!(pauses, [Duration::ZERO, Duration::ZERO, retry_after]);
 }
 
 #[test]
@@ -77,6 +81,8 @@ fn a_retry_is_free_if_the_program_noticed_the_timeout_late() {
         outcome: Outcome::MaybeApplied,
         retry_after: Duration::ZERO,
         is_lagging: false,
+        is_starting: false,
+        is_node_lost: false,
     };
     let mut end = |took| {
         call.retry.handle_attempt_end(Duration::ZERO, took);

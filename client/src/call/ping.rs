@@ -1,0 +1,130 @@
+//! Sends the pings that [`Liveness`] asks for, and lets calls wait for its verdicts.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::ClientCore;
+use super::connections::{ANSWER_TIMEOUT, Connections, fetch_within};
+use ring::NodeId;
+use transport::Connection;
+use wire::Request;
+use wire::call::{Cause, Liveness, Ranking, SilenceTimer};
+
+impl ClientCore {
+    /// Runs a step of the machines, and then sends their pings and tells waiting calls their news.
+    pub(super) fn drive<T>(self: &Arc<Self>, step: impl FnOnce(&mut Ranking) -> T) -> T {
+        self.drive_over(&self.connections, step)
+    }
+
+    /// Works like [`Self::drive`], but sends the pings over these connections.
+    pub(super) fn drive_over<T>(
+        self: &Arc<Self>,
+        connections: &Arc<Connections>,
+        step: impl FnOnce(&mut Ranking) -> T,
+    ) -> T {
+        let mut ranking = self.ranking();
+        let result = step(&mut ranking);
+        let pings = Vec::from_iter(std::iter::from_fn(|| ranking.liveness.poll_ping()));
+        let has_news = ranking.liveness.take_news();
+        drop(ranking);
+        for node in pings {
+            let ping = Arc::clone(self).ping(Arc::clone(connections), node);
+            self.runtime.spawn(ping);
+        }
+        if has_news {
+            self.news.send_replace(());
+        }
+        result
+    }
+
+    /// Waits until a condition holds, which is checked again at each change of liveness.
+    pub(super) async fn until(
+        self: &Arc<Self>,
+        connections: &Arc<Connections>,
+        mut holds: impl FnMut(&mut Liveness) -> bool,
+    ) {
+        let mut news = self.news.subscribe();
+        while !self.drive_over(connections, |ranking| holds(&mut ranking.liveness)) {
+            // `self` owns the sender, so this cannot fail.
+            news.changed().await.ok();
+        }
+    }
+
+    /// Waits until a node for which something has waited since `begun` is gone, or has been silent
+    /// for `grace`.
+    pub(super) async fn until_given_up(
+        self: &Arc<Self>,
+        node: NodeId,
+        begun: Duration,
+        grace: Duration,
+    ) {
+        let mut timer = SilenceTimer::new(begun, grace);
+        let mut news = self.news.subscribe();
+        loop {
+            let now = self.clock.now();
+            if self.drive(|ranking| timer.handle_timeout(now, &[node], &mut ranking.liveness)) {
+                return;
+            }
+            let left = timer.poll_timeout().saturating_sub(now);
+            timeout(left, news.changed()).await.ok();
+        }
+    }
+
+    /// The task that pings a node, until that answers or the ping fails.
+    async fn ping(self: Arc<Self>, connections: Arc<Connections>, node: NodeId) {
+        let mut answer = pin!(self.answers_ping(&connections, node));
+        let open = connections.open(&self.map(), node);
+        let packets = || open.as_ref().map(Connection::packets_received);
+        let before = packets();
+        let is_answered = loop {
+            // The answer may be queued behind a large page, or the node may have stopped reading.
+            if packets() > before && open.as_ref().is_some_and(|open| !open.is_closed()) {
+                break true;
+            }
+            let (now, link) = (self.clock.now(), connections.link(node));
+            let wait = self.drive(|ranking| ranking.liveness.handle_ping_timeout(now, node, link));
+            let Some(wait) = wait else { return };
+            let check_port = async {
+                if wait.checks_port && connections.is_port_closed(&self.map(), node).await {
+                    let now = self.clock.now();
+                    self.drive(|ranking| ranking.liveness.handle_refused(now, node));
+                }
+                pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                is_answered = &mut answer => break is_answered,
+                () = self.clock.sleep_until(wait.until) => {}
+                () = check_port => {}
+            }
+        };
+        let now = self.clock.now();
+        let has_failed = self.drive(|ranking| {
+            if is_answered {
+                ranking.liveness.handle_heard(now, node);
+            }
+            ranking.liveness.handle_ping_end(now, node)
+        });
+        if has_failed && self.check_open().is_ok() {
+            self.avoid(node);
+        }
+    }
+
+    async fn answers_ping(&self, connections: &Arc<Connections>, node: NodeId) -> bool {
+        // A failed ping makes all calls avoid the node, which must not cut a grace short.
+        let longest = self.profile.grace.saturating_add(ANSWER_TIMEOUT / 2);
+        let longest = longest.max(ANSWER_TIMEOUT);
+        let Ok(connection) = connections.connection(&self.map(), node, longest).await else {
+            return false;
+        };
+        // Nodes answer this request from memory. An older node refuses it, which is an answer too.
+        match fetch_within(&connection, &Request::Forming, longest).await {
+            Ok(_) => true,
+            Err(error) => matches!(error.cause, Cause::Failed(_) | Cause::Unreadable),
+        }
+    }
+}
