@@ -13,6 +13,9 @@
 //! A silent node may only be paused, and carry out its requests later. A write that needs one
 //! coordinator therefore gives it a *grace*. A node that is gone has no process, and gets none.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
