@@ -1,7 +1,9 @@
 //! Sends the polls of watches. They wait on purpose, so they have connections of their own, and
-//! bypass queues, hedges and the measurement of latencies.
+//! bypass queues, hedges and the measurement of latencies. A poll ends when its node falls silent
+//! and another owner answers.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -11,9 +13,9 @@ use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use ring::NodeId;
 use transport::{EndpointConfig, TransportError};
-use wire::call::{Access, AttemptTiming, Cause, policy, stamp};
+use wire::call::{Access, AttemptTiming, Cause, LONGEST_QUIET, Liveness, policy, stamp};
 use wire::trace::Envelope;
-use wire::{FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
+use wire::{FailureCode, FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
 
 /// All connections for polls.
 pub(super) struct PollPools {
@@ -27,9 +29,13 @@ pub(super) struct PollPools {
 pub(crate) struct PollPool {
     connections: Arc<Connections>,
     patience: Mutex<Patience>,
-    /// When followers have left. The nodes keep their last polls until the wait is over.
+    /// When polls were abandoned. The nodes keep them until their wait is over.
     abandoned: Mutex<VecDeque<Duration>>,
+    pingers: Mutex<BTreeMap<NodeId, Pinger>>,
 }
+
+/// Held by the one waiting poll that pings a node.
+type Pinger = Arc<tokio::sync::Mutex<()>>;
 
 /// How long a node may take for a poll beside its wait. It grows while polls are slow: a busy node
 /// would otherwise send each page several times, always too late.
@@ -64,19 +70,18 @@ impl PollPool {
 impl PollPools {
     pub(super) fn new(config: &EndpointConfig) -> Self {
         Self {
-            config: Mutex::new(for_polls(config)),
+            config: Mutex::new(config.clone()),
             pools: Mutex::new(Some(Vec::new())),
         }
     }
 
     /// Uses renewed certificates for new connections.
     pub(super) fn renew(&self, config: &EndpointConfig) -> Result<(), TransportError> {
-        let config = for_polls(config);
         let pools = lock(&self.pools);
         for pool in pools.iter().flatten().filter_map(Weak::upgrade) {
-            pool.connections.renew(&config)?;
+            pool.connections.renew(config)?;
         }
-        *lock(&self.config) = config;
+        lock(&self.config).clone_from(config);
         Ok(())
     }
 
@@ -86,14 +91,6 @@ impl PollPools {
             pool.connections.close().await;
         }
     }
-}
-
-fn for_polls(config: &EndpointConfig) -> EndpointConfig {
-    let mut config = config.clone();
-    // Only the loss of its connection tells a waiting poll that its node is gone.
-    config.limits.idle_timeout = Duration::from_secs(3);
-    config.limits.keep_alive = Duration::from_secs(1);
-    config
 }
 
 impl ClientCore {
@@ -113,6 +110,7 @@ impl ClientCore {
             connections: Arc::new(connections),
             patience: Mutex::new(Patience(LEAST_PATIENCE)),
             abandoned: Mutex::default(),
+            pingers: Mutex::default(),
         });
         pools.push(Arc::downgrade(&pool));
         Ok(pool)
@@ -127,8 +125,45 @@ impl ClientCore {
         owners
     }
 
-    /// Sends a poll to a node.
+    /// Sends a poll to one of its partition's `owners`.
     pub(crate) async fn poll(
+        self: &Arc<Self>,
+        pool: &PollPool,
+        node: NodeId,
+        owners: &[NodeId],
+        poll: WatchRequest,
+        insists: bool,
+    ) -> Result<WatchResponse, Error> {
+        let begun = self.clock.now();
+        let has_substitute = |liveness: &mut Liveness| {
+            let substitute = liveness.substitute(node, begun, owners.iter().copied());
+            substitute.is_some()
+        };
+        tokio::select! {
+            biased;
+            result = self.send_poll(pool, node, poll, insists) => result,
+            () = self.until(&pool.connections, has_substitute) => {
+                pool.handle_departure(self.clock.now());
+                let message = format!(
+                    "node {node} does not answer; the cursor still holds: check that it is running"
+                );
+                Err(self.poll_error(node, Cause::Silent, None, message))
+            }
+            never = self.keep_pinging(pool, node) => match never {},
+        }
+    }
+
+    /// Pings a node regularly, unless another poll does. Thousands of polls may wait for one node.
+    async fn keep_pinging(self: &Arc<Self>, pool: &PollPool, node: NodeId) -> Infallible {
+        let pinger = Arc::clone(lock(&pool.pingers).entry(node).or_default());
+        let _pinger = pinger.lock().await;
+        loop {
+            tokio::time::sleep(LONGEST_QUIET).await;
+            self.drive_over(&pool.connections, |ranking| ranking.liveness.ping(node));
+        }
+    }
+
+    async fn send_poll(
         self: &Arc<Self>,
         pool: &PollPool,
         node: NodeId,
@@ -145,6 +180,9 @@ impl ClientCore {
         // Hundreds of partitions would each wait for a node that is down. The handshake goes on.
         let is_avoided = self.ranking().is_avoided(node);
         let patience = if is_avoided { Duration::ZERO } else { CONNECT };
+        if !is_avoided && pool.connections.open(&map, node).is_none() {
+            self.drive_over(&pool.connections, |ranking| ranking.liveness.ping(node));
+        }
         let (cause, code, message) = match pool.connections.connection(&map, node, patience).await {
             Ok(connection) => {
                 let sent = self.transmit(
@@ -162,7 +200,11 @@ impl ClientCore {
                 let answer = sent.await;
                 lock(&pool.patience).observe(self.clock.uptime().saturating_sub(began + wait));
                 match answer {
-                    Ok(Response::Watch(response)) => return Ok(response),
+                    Ok(Response::Watch(response)) => {
+                        let now = self.clock.now();
+                        self.drive(|ranking| ranking.liveness.handle_heard(now, node));
+                        return Ok(response);
+                    }
                     Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
                     Err(error) => (error.report.cause, error.code, error.message),
                 }
@@ -176,12 +218,23 @@ impl ClientCore {
         } else if cause == Cause::Failed(FailureKind::NotOwner) {
             self.refresh_if_due(Some(node)).await;
         }
+        Err(self.poll_error(node, cause, code, message))
+    }
+
+    fn poll_error(
+        &self,
+        node: NodeId,
+        cause: Cause,
+        code: Option<FailureCode>,
+        message: String,
+    ) -> Error {
+        let map = self.map();
         let error = Error::local(cause.into(), message).with(|details| {
             details.code = code;
             details.node = Some(node);
             details.attempts = 1;
         });
-        Err(error.with_names(|node| map.unique_name_of(node)))
+        error.with_names(|node| map.unique_name_of(node))
     }
 }
 

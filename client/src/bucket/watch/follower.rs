@@ -127,11 +127,11 @@ impl Follower {
         let mut lagging = Vec::new();
         self.insistence
             .retain(|_, until| client.clock().now() < *until);
-        let mut step = machine.begin_round(client.clock().now(), owners);
+        let mut step = machine.begin_round(client.clock().now(), owners.clone());
         while let FollowerStep::Poll(owner) = step {
             let insists = self.insistence.contains_key(&owner);
             let result = client
-                .poll(&self.pool, owner, self.request(machine), insists)
+                .poll(&self.pool, owner, &owners, self.request(machine), insists)
                 .await;
             let result = result.map_err(|error| {
                 if error.code() == Some(&FailureCode::LAGGING) {
