@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind};
 use crate::notice::{Notice, NoticeListener};
 use crate::routing::ClusterMap;
 use ring::{FormingId, NodeId, Region};
-use transport::race::first_success;
+use transport::race::{first_success, first_success_after};
 use wire::call::Cause;
 use wire::{ForeignNode, Request, Response};
 
@@ -51,13 +51,23 @@ pub(super) async fn first_map(
     region: Option<&Region>,
     listener: &NoticeListener,
 ) -> Result<(ClusterMap, Vec<NodeId>), Error> {
-    let asked: Vec<_> = seeds.iter().map(|seed| ask(connections, seed)).collect();
-    let mut answer = first_success(asked).await.map_err(no_seed_accepts)?;
+    let ask_all = || Vec::from_iter(seeds.iter().map(|seed| ask(connections, seed)));
+    let answer = first_success_after(SHORT_HEAD_START, ask_all()).await;
+    let mut answer = answer.map_err(no_seed_accepts)?;
+    // The seed chooses the region then, so an earlier seed gets more time.
+    if region.is_none()
+        && has_regions(&answer.map)
+        && seeds.first().is_some_and(|first| first != answer.seed)
+    {
+        answer = first_success(ask_all()).await.unwrap_or(answer);
+    }
+    // An idle client should not keep connections to the seeds that were only a little slower.
+    connections.keep_only(answer.node);
     let mut others = seeds.to_vec();
     others.retain(|seed| seed != answer.seed);
     let foreign = ask_foreign(connections, &others, &answer.map, PATIENCE_AT_START).await;
     if answer.has_met_another_forming || !foreign.is_empty() {
-        let all = join_all(seeds.iter().map(|seed| ask(connections, seed))).await;
+        let all = join_all(ask_all()).await;
         let answers = all.into_iter().flatten().chain([answer]).collect();
         answer = of_majority(answers, listener)?;
     }
@@ -83,16 +93,38 @@ async fn ask_foreign<'a>(
     map: &ClusterMap,
     patience: Duration,
 ) -> Vec<SeedAnswer<'a>> {
-    // The other members notice if one of them has changed its forming.
-    let is_member = |seed: &String| map.nodes().any(|node| node.addresses.contains(seed));
+    let ask_stranger = |seed: &'a String| async move {
+        // The other members notice if one of them has changed its forming.
+        if is_member(connections, seed, map).await {
+            return None;
+        }
+        ask(connections, seed).await.ok()
+    };
     let mut asked = Vec::new();
-    for seed in seeds.iter().filter(|seed| !is_member(seed)) {
-        asked.push(tokio::time::timeout(patience, ask(connections, seed)));
+    for seed in seeds {
+        asked.push(tokio::time::timeout(patience, ask_stranger(seed)));
     }
     let answers = join_all(asked).await.into_iter().flatten().flatten();
     answers
         .filter(|answer| map.is_foreign(answer.map.forming()))
         .collect()
+}
+
+/// Returns whether a seed is the address of a member, or a name that stands only for such.
+async fn is_member(connections: &Connections, seed: &String, map: &ClusterMap) -> bool {
+    let is_known = |address: &String| map.nodes().any(|node| node.addresses.contains(address));
+    if is_known(seed) {
+        return true;
+    }
+    let behind_seed = connections.resolve(seed).await;
+    !behind_seed.is_empty()
+        && behind_seed
+            .iter()
+            .all(|address| is_known(&address.to_string()))
+}
+
+fn has_regions(map: &ClusterMap) -> bool {
+    map.all_regions().layout().regions().count() > 1
 }
 
 async fn ask<'a>(connections: &Connections, seed: &'a str) -> Result<SeedAnswer<'a>, NodeError> {
@@ -177,7 +209,7 @@ async fn leaves_region_open(
     answer: &SeedAnswer<'_>,
 ) -> bool {
     let ring = answer.map.all_regions();
-    if ring.layout().regions().count() < 2 {
+    if !has_regions(&answer.map) {
         return false;
     }
     if seeds.first().is_some_and(|first| first != answer.seed) {
@@ -240,6 +272,9 @@ fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Erro
     Error::local(ErrorKind::Setup, message)
 }
 
+/// How long a seed is asked alone. A healthy one nearby has answered by then, and every start pays
+/// this time for each dead seed before it.
+const SHORT_HEAD_START: Duration = Duration::from_millis(25);
 /// How long a search for foreign seeds waits for one that may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The same while a client connects. Every start pays it if the URL names a node that is gone.

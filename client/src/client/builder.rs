@@ -26,6 +26,7 @@ pub struct ClientBuilder {
     observer: OptionalObserver,
     listener: NoticeListener,
     limits: Limits,
+    connect_timeout: Option<Duration>,
 }
 
 /// The authorities to trust and the client's own certificate. TLS is always on.
@@ -54,6 +55,7 @@ impl ClientBuilder {
             observer: OptionalObserver::default(),
             listener: NoticeListener::default(),
             limits,
+            connect_timeout: None,
         }
     }
 
@@ -114,6 +116,19 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the [grace](Profile::grace) for an owner that hangs.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.profile = self.profile.grace(grace);
+        self
+    }
+
+    /// Limits how long [`connect`](Self::connect) may take in total. Otherwise each seed has two
+    /// seconds to accept a connection, and two for each answer.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.connect_timeout = Some(timeout);
+        self
+    }
+
     /// Sets the regions in which operations need their replicas by default.
     pub fn scope(mut self, scope: wire::Scope) -> Self {
         self.profile = self.profile.scope(scope);
@@ -146,7 +161,7 @@ impl ClientBuilder {
     }
 
     /// Connects to the first seed that answers, and fetches the cluster's map from it. Seeds are
-    /// tried in order, each 250 ms after the one before. Needs a tokio runtime with I/O and time;
+    /// tried in order, each 25 ms after the one before. Needs a tokio runtime with I/O and time;
     /// the client's background tasks run there.
     ///
     /// # Errors
@@ -154,8 +169,17 @@ impl ClientBuilder {
     /// lists what happened at each seed. Also if the cluster lacks the region that was named, or if
     /// the seeds are known to lead to several formings and none has most of them.
     pub async fn connect(self) -> Result<Client, Error> {
+        let (limit, seeds) = (self.connect_timeout, self.seeds.join(", "));
+        let limit = limit.unwrap_or(Duration::MAX);
         let client = self.build()?;
-        client.core.find_cluster().await?;
+        let found = tokio::time::timeout(limit, client.core.find_cluster()).await;
+        found.map_err(|_elapsed| {
+            let message = format!(
+                "cannot connect to any seed: no answer from {seeds} within {limit:?}; nothing was \
+                 sent: check that a node is listening on that UDP port, or allow more time"
+            );
+            Error::local(ErrorKind::Unreachable, message)
+        })??;
         client.core.start_background_task();
         Ok(client)
     }

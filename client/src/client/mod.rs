@@ -57,7 +57,8 @@ impl Client {
     /// Connects to the cluster that a URL names:
     /// `starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE`. The default port is 7401. The
     /// parameters `timeout` (such as `800ms`; or `timeout_ms=800`), `app`, `region`, `zone` and
-    /// `failover` are optional. Special characters are escaped with `%`.
+    /// `failover` are optional, and so is [`grace`](crate::Profile::grace).
+    /// Special characters are escaped with `%`.
     ///
     /// # Errors
     /// If the URL is malformed, a file is unusable, and as for [`ClientBuilder::connect`].

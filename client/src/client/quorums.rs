@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 
 use super::Client;
 use crate::routing::ClusterMap;
@@ -17,8 +18,8 @@ impl Client {
     /// Returns whether this client can read and write most keys of the buckets that `is_used`
     /// accepts, at the quorums and the scope that it uses by default.
     ///
-    /// The client asks each node which peers are reachable, and waits at most two seconds. The
-    /// check reads no key, and needs no right on a bucket.
+    /// The client asks each node which peers are reachable, and waits until the answers suffice, at
+    /// most two seconds. The check reads no key, and needs no right on a bucket.
     pub async fn has_quorums(&self, is_used: impl Fn(&str) -> bool) -> bool {
         let map = self.topology();
         let ring = match self.core.fails_over() {
@@ -31,15 +32,30 @@ impl Client {
             let asked = tokio::time::timeout(PATIENCE, self.core.unreachable_from(node));
             Some((node, asked.await.ok()??))
         };
-        let answers = join_all(nodes.map(ask)).await;
-        let unreachable: Unreachable = answers.into_iter().flatten().collect();
+        let mut answers = FuturesUnordered::from_iter(nodes.map(ask));
+        let mut unreachable = Unreachable::new();
+        while let Some(answer) = answers.next().await {
+            unreachable.extend(answer);
+            if self.are_most_keys_served(&map, &is_used, &unreachable) {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn are_most_keys_served(
+        &self,
+        map: &ClusterMap,
+        is_used: impl Fn(&str) -> bool,
+        unreachable: &Unreachable,
+    ) -> bool {
         let mut served = BTreeMap::new();
         let (mut all, mut good) = (0_u64, 0_u64);
         for bucket in map.buckets().filter(|bucket| is_used(&bucket.name)) {
             let count = served
                 .entry((bucket.n, bucket.r, bucket.w))
                 .or_insert_with(|| {
-                    let is_served = |&at: &u32| self.is_served(&map, bucket, at, &unreachable);
+                    let is_served = |&at: &u32| self.is_served(map, bucket, at, unreachable);
                     (0..map.partitions()).filter(is_served).count() as u64
                 });
             good += *count;

@@ -79,7 +79,7 @@ pub enum ScopeOption {
 #[command(next_help_heading = "Options of all commands")]
 pub struct RequestOptions {
     /// Time limit for one operation, all attempts together; 5s if neither this nor the URL sets
-    /// one.
+    /// one. It also limits the first connection.
     #[arg(
         long,
         global = true,
@@ -211,7 +211,7 @@ impl GlobalOptions {
 
     fn adjust(&self, builder: ClientBuilder) -> ClientBuilder {
         let builder = match self.request.timeout {
-            Some(timeout) => builder.timeout(timeout),
+            Some(timeout) => builder.timeout(timeout).connect_timeout(timeout),
             None => builder,
         };
         let builder = builder.scope(match self.scope {
