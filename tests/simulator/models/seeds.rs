@@ -2,7 +2,7 @@
 //!
 //! A seed soon stops reproducing its failure, so each cause also has a directed test.
 
-use simulator::sim::{self, World};
+use simulator::sim::{self, Feature, World};
 
 #[test]
 fn a_few_small_worlds_violate_no_invariant() {
@@ -12,6 +12,18 @@ fn a_few_small_worlds_violate_no_invariant() {
 #[test]
 fn seeds_that_have_failed_pass() {
     run_all(FAILED.iter().copied());
+}
+
+#[test]
+fn the_bounds_beside_a_dead_node_notice_a_wait_that_is_too_long() {
+    let are_bounds_kept = || {
+        let plans = (0..).map(|seed| World::Proposers.plan(seed));
+        let mut plans = plans.filter(|plan| plan.has(Feature::Deaths)).take(60);
+        plans.all(|plan| sim::run(plan, false).is_ok())
+    };
+    wire::mutants::assert_catches(wire::mutants::Mutant::RefusedPortIgnored, are_bounds_kept);
+    let mutant = protocol::mutants::Mutant::WaitHidesDeadProposer;
+    protocol::mutants::assert_catches(mutant, are_bounds_kept);
 }
 
 fn run_all(runs: impl Iterator<Item = (World, u64)>) {
@@ -46,6 +58,8 @@ const FAILED: &[(World, u64)] = &[
     // A shard without vnodes believed its wrong clock.
     (World::Large, 223_395_829_252_143),
     (World::Large, 223_395_829_252_146),
+    // A paused owner carried out a write of an interrupted restore after it had reported its clock.
+    (World::Jobs, 221_368_968_348_339),
     // The checks did not know two limits of late attempts: at disks without a reserve, and beside a
     // concurrent offer.
     (World::FullDisks, 51_015_628_107_537),

@@ -9,6 +9,8 @@
 //! Beside one sick node, requests succeed at some owner, watches show them, and the other owners
 //! remove expired keys or name the node that keeps them from doing so.
 //!
+//! After the death of one node, each kind of request is answered within its bound.
+//!
 //! After healing, every strong key answers, and every watcher, backup and restore comes to its end.
 
 use super::Observation;

@@ -191,7 +191,12 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
         probes::BUCKET.to_owned(),
         BucketProperties::new(probes::KIND, plan.n),
     );
-    let has_probes = plan.has(Feature::LastingFaults) || plan.has(Feature::SharedFaults);
+    let probing = [
+        Feature::LastingFaults,
+        Feature::SharedFaults,
+        Feature::Deaths,
+    ];
+    let has_probes = probing.into_iter().any(|feature| plan.has(feature));
     let copies = plan.buckets.iter().filter(|_| plan.has(Feature::Restores));
     let copies = copies.map(|&(kind, n)| (copy_of(kind), BucketProperties::new(kind, n)));
     let mut expiring = BucketProperties::new(Kind::Map, plan.n);

@@ -5,31 +5,35 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::queue::{Instant, MS};
+use super::pings::{OpenPoll, PingEvent};
+use super::queue::{Instant, MS, SECOND};
 use super::requests::{Caller, Reply};
 use super::simulation::{SimEvent, Simulation};
 use ring::NodeId;
 use ring::latency::SentRequest;
 use wire::call::{
-    Access, Answered, Attempt, AttemptReport, Budget, Call, CallSettings, Cause, Decision, Ranking,
-    as_write, measured_access, stamp,
+    Access, Answered, Attempt, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE,
+    Decision, Ranking, as_write, measured_access, stamp,
 };
-use wire::{Outcome, Request, Response};
+use wire::{Outcome, Request, Response, StrongAction};
 
 /// The calls in progress, and the clients that make them.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     /// Each caller makes one call at a time.
     open: BTreeMap<Caller, OpenCall>,
-    clients: BTreeMap<Caller, SimulatedClient>,
+    pub(super) clients: BTreeMap<Caller, SimulatedClient>,
+    pub(super) polls: BTreeMap<Caller, OpenPoll>,
     /// The attempts that have not ended, by ticket.
     attempts: BTreeMap<u64, OpenAttempt>,
 }
 
 /// The state that a client keeps from one call to the next.
 #[derive(Debug)]
-struct SimulatedClient {
-    ranking: Ranking,
+pub(super) struct SimulatedClient {
+    /// Tells this client from the earlier ones of its caller.
+    pub(super) number: u64,
+    pub(super) ranking: Ranking,
     budget: Budget,
 }
 
@@ -37,7 +41,7 @@ struct SimulatedClient {
 struct OpenCall {
     number: u64,
     machine: Call<(u64, Reply)>,
-    access: Access,
+    settings: CallSettings,
     request: Request,
     owners: Vec<NodeId>,
     /// The owners in the order of this round.
@@ -60,6 +64,9 @@ pub(crate) enum CallEvent {
     Hedge(Caller, u64),
     Retry(Caller, u64),
     Probe(Caller, usize),
+    /// The client has learned something about the liveness of a node.
+    News(Caller),
+    Ping(PingEvent),
 }
 
 /// The result of a call, as a program gets it.
@@ -72,6 +79,12 @@ pub(crate) struct CallEnd {
     pub(crate) attempts: u32,
     /// An attempt whose success the program was not told may have been applied, or may still be.
     pub(crate) has_unknown_attempt: bool,
+}
+
+impl Calls {
+    pub(super) fn is_open(&self, caller: Caller) -> bool {
+        self.open.contains_key(&caller)
+    }
 }
 
 impl CallEnd {
@@ -93,14 +106,25 @@ impl Simulation {
         owners: &[usize],
         timeout: Instant,
     ) {
-        let now = self.client_time();
         // A program has many processes, and those that have not met a fault yet run into it.
         if !self.client_calls.clients.contains_key(&caller) || self.chance(0.5) {
             let client = self.new_client();
             self.client_calls.clients.insert(caller, client);
         }
+        self.call_again(caller, request, owners, timeout);
+    }
+
+    /// Makes a call with the client of the caller's last call.
+    pub(super) fn call_again(
+        &mut self,
+        caller: Caller,
+        request: Request,
+        owners: &[usize],
+        timeout: Instant,
+    ) {
+        let now = self.client_time();
         let is_write = match &request {
-            Request::Strong(strong) => !strong.action.is_read(),
+            Request::Strong(strong) => matches!(strong.action, StrongAction::Write { .. }),
             other => as_write(other).is_some(),
         };
         let access = if is_write {
@@ -112,14 +136,18 @@ impl Simulation {
             access,
             timeout: Duration::from_micros(timeout),
             max_retries: 10,
-            grace: wire::call::DEFAULT_GRACE,
+            // The faults of small worlds are short.
+            grace: match self.has_faults() {
+                true => Duration::from_micros(self.plan.scaled(SECOND)),
+                false => DEFAULT_GRACE,
+            },
             may_hedge: true,
             is_large: false,
         };
         let call = OpenCall {
             number: self.next_number(),
             machine: Call::new(now, &request, settings, &mut self.client_of(caller).budget),
-            access,
+            settings,
             request,
             owners: owners.iter().map(|&owner| self.nodes[owner].id).collect(),
             nodes: Vec::new(),
@@ -142,7 +170,7 @@ impl Simulation {
     }
 
     /// Returns a client that has measured the usual latencies, unless it is young.
-    fn new_client(&mut self) -> SimulatedClient {
+    pub(super) fn new_client(&mut self) -> SimulatedClient {
         let mut ranking = Ranking::default();
         let usual = Duration::from_micros(MS + self.up_to(self.plan.delay + self.plan.slow_disk));
         let answers = if self.chance(0.9) { 32 } else { 0 };
@@ -152,11 +180,18 @@ impl Simulation {
             let sent = ranking.handle_sent(Duration::ZERO, node, access);
             ranking.latencies(access).handle_answer(usual, node, sent);
         }
+        for node in self.nodes.iter().filter(|_| answers > 0) {
+            ranking.liveness.handle_heard(Duration::ZERO, node.id);
+        }
         let budget = Budget::new(self.client_time());
-        SimulatedClient { ranking, budget }
+        SimulatedClient {
+            number: self.next_number(),
+            ranking,
+            budget,
+        }
     }
 
-    fn client_of(&mut self, caller: Caller) -> &mut SimulatedClient {
+    pub(super) fn client_of(&mut self, caller: Caller) -> &mut SimulatedClient {
         let client = self.client_calls.clients.get_mut(&caller);
         client.expect("a call has a client")
     }
@@ -168,7 +203,7 @@ impl Simulation {
         ranking.order_for(
             now,
             &call.request,
-            wire::call::DEFAULT_GRACE,
+            call.settings.grace,
             &[],
             &mut call.nodes,
         );
@@ -185,7 +220,7 @@ impl Simulation {
         self.client_calls.open.insert(caller, call);
     }
 
-    fn schedule_call(&mut self, at: Duration, event: CallEvent) {
+    pub(super) fn schedule_call(&mut self, at: Duration, event: CallEvent) {
         let at = u64::try_from(at.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
         self.queue.at(at, SimEvent::CallGoesOn(event));
     }
@@ -194,7 +229,9 @@ impl Simulation {
         let now = self.client_time();
         let Attempt { node, timing } = attempt;
         let index = self.index_of(node);
-        if call.access == Access::Write && call.machine.attempts() <= 2 {
+        let is_aimed_at =
+            call.settings.access == Access::Write || matches!(caller, Caller::Lease(_));
+        if is_aimed_at && call.machine.attempts() <= 2 {
             self.aim_at_attempt(index, self.next);
         }
         let timeout = stamp(&mut call.request, timing, now);
@@ -214,6 +251,7 @@ impl Simulation {
         match caller {
             Caller::Client(client) => self.note_operation_of(ticket, client),
             Caller::Turn(key) => self.note_key_of(ticket, key),
+            Caller::Lease(client) => self.note_acquisition_of(ticket, client),
             _ => {}
         }
         if is_unsent {
@@ -228,19 +266,29 @@ impl Simulation {
         let now = self.client_time();
         let (caller, number) = match event {
             CallEvent::Probe(caller, node) => return self.probe_for(caller, node),
-            CallEvent::Hedge(caller, number) | CallEvent::Retry(caller, number) => (caller, number),
+            CallEvent::Ping(event) => return self.continue_ping(event),
+            CallEvent::News(caller) => {
+                self.check_poll(caller);
+                (caller, None)
+            }
+            CallEvent::Hedge(caller, number) | CallEvent::Retry(caller, number) => {
+                (caller, Some(number))
+            }
         };
-        let Some(mut call) = self.take_call(caller, |call| call.number == number) else {
+        let is_it = |call: &OpenCall| number.is_none_or(|number| number == call.number);
+        let Some(mut call) = self.take_call(caller, is_it) else {
             return;
         };
         if matches!(event, CallEvent::Retry(..)) {
             return self.begin_round(caller, call);
         }
-        if call.machine.poll_timeout().is_none_or(|due| now < due) {
-            // The timer belongs to an earlier round.
+        let is_outdated = |due| now < due && number.is_some();
+        if call.machine.poll_timeout().is_none_or(is_outdated) {
             return drop(self.client_calls.open.insert(caller, call));
         }
-        let SimulatedClient { ranking, budget } = self.client_of(caller);
+        let SimulatedClient {
+            ranking, budget, ..
+        } = self.client_of(caller);
         if let Some(hedge) = call
             .machine
             .handle_timeout(now, &call.nodes, ranking, budget)
@@ -248,6 +296,7 @@ impl Simulation {
             self.coverage.count("a call was hedged");
             self.make_attempt(caller, &mut call, hedge);
         }
+        self.drive_liveness(caller);
         self.await_hedge(caller, call);
     }
 
@@ -269,6 +318,12 @@ impl Simulation {
             .ranking
             .handle_probe(now, id, answers);
         self.schedule_probe(caller, node, pause);
+        self.drive_liveness(caller);
+    }
+
+    pub(super) fn avoid(&mut self, caller: Caller, node: NodeId) {
+        let pause = self.client_of(caller).ranking.handle_failure(node);
+        self.schedule_probe(caller, self.index_of(node), pause);
     }
 
     fn schedule_probe(&mut self, caller: Caller, node: usize, pause: Option<Duration>) {
@@ -323,9 +378,9 @@ impl Simulation {
         }
         let access = attempt.sample.map_or(Access::Read, |(access, _)| access);
         if ranking.handle_attempt(now, node, access, failure) {
-            let pause = ranking.handle_failure(node);
-            self.schedule_probe(caller, self.index_of(node), pause);
+            self.avoid(caller, node);
         }
+        self.drive_liveness(caller);
     }
 
     fn answer_call(
@@ -353,7 +408,7 @@ impl Simulation {
                     attempts: call.machine.attempts(),
                     has_unknown_attempt: !call.machine.others_not_applied(),
                 };
-                self.end_client_call(caller, call.access, end);
+                self.end_client_call(caller, call.settings.access, end);
             }
         }
     }
@@ -366,16 +421,17 @@ impl Simulation {
         (ticket, reply): (u64, Option<Reply>),
     ) {
         let (now, fraction) = (self.client_time(), self.random.f64());
-        let SimulatedClient { ranking, budget } = self.client_of(caller);
-        let nodes = call.nodes.len();
-        match call.machine.handle_failure(
-            now,
-            &mut report,
-            nodes,
-            &ranking.liveness,
-            budget,
-            fraction,
-        ) {
+        let SimulatedClient {
+            ranking, budget, ..
+        } = self.client_of(caller);
+        let (nodes, liveness) = (call.nodes.len(), &ranking.liveness);
+        let decision =
+            (call.machine).handle_failure(now, &mut report, nodes, liveness, budget, fraction);
+        if decision.is_some() && !std::mem::take(&mut call.awaited).is_empty() {
+            self.coverage
+                .count("a call gave up an attempt at a silent node");
+        }
+        match decision {
             Some(Decision::Stop(_)) => {
                 let end = CallEnd {
                     reply,
@@ -383,7 +439,7 @@ impl Simulation {
                     attempts: call.machine.attempts(),
                     has_unknown_attempt: call.machine.outcome() != Outcome::NotApplied,
                 };
-                return self.end_client_call(caller, call.access, end);
+                return self.end_client_call(caller, call.settings.access, end);
             }
             Some(Decision::Retry { at, .. }) => {
                 self.schedule_call(at, CallEvent::Retry(caller, call.number));
@@ -405,6 +461,8 @@ impl Simulation {
             Caller::Expiring(client) => self.end_expiring_call(client, end),
             Caller::Turn(key) => self.end_turn_call(key, end),
             Caller::Rival(rival) => self.end_rival_call(rival, end),
+            Caller::Lease(client) => self.end_lease_call(client, end),
+            Caller::Timed(index) => self.end_timed_call(index, end.into_response()),
             other => unreachable!("{other:?} makes no calls"),
         }
     }

@@ -153,6 +153,8 @@ features! {
     LastingFaults 35 "a request succeeded beside a lasting fault",
     /// In the end, one node stays sick for longer than every timeout, and clients must not suffer.
     SickNode 25 "a request succeeded beside a sick node",
+    /// In the end, one node dies, and each kind of request must be answered within its bound.
+    Deaths 50 "requests were timed beside a dead node",
     /// Several owners of a key, or a whole region, get the same long fault at once.
     SharedFaults 30 "several owners had one fault",
     /// The cluster begins in the previous format, and an operator finishes the upgrade.

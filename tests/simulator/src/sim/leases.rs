@@ -1,8 +1,10 @@
 //! Clients that compete for one lease. The machines of the client library decide when they ask, and
 //! until when they rely on an answer. Their clocks are as slow as the guarantee allows.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::calls::CallEnd;
 use super::features::Feature;
 use super::queue::{Instant, SECOND};
 use super::requests::{Caller, milliseconds};
@@ -16,6 +18,14 @@ use wire::{
 pub(super) const BUCKET: &str = "leases";
 pub(super) const TTL: Duration = Duration::from_secs(2);
 const CONTENDERS: usize = 3;
+
+/// What is needed to notice an attempt that takes the lease after its own release.
+#[derive(Debug, Default)]
+pub(crate) struct Acquisitions {
+    by_ticket: BTreeMap<u64, u64>,
+    /// When the release of each acquisition was answered.
+    released: BTreeMap<u64, Instant>,
+}
 
 /// A client of the lease.
 #[derive(Debug, Default)]
@@ -72,14 +82,38 @@ impl Simulation {
             ContenderState::Idle | ContenderState::Releasing => (LeaseAction::Release, timeout),
         };
         let request = lease_request(self.contenders[client].acquisition, action, timeout);
-        let node = self.random.usize(..self.nodes.len());
-        self.request(Caller::Lease(client), node, &request, timeout);
+        let nodes = self.in_client_order((0..self.nodes.len()).collect(), true);
+        self.call_within(Caller::Lease(client), request, &nodes, timeout);
     }
 
-    /// Handles the response to a contender, or the end of the wait for it.
-    pub(crate) fn end_lease_request(&mut self, client: usize, response: Option<Response>) {
+    pub(super) fn note_acquisition_of(&mut self, ticket: u64, client: usize) {
+        let acquisition = self.contenders[client].acquisition;
+        self.acquisitions.by_ticket.insert(ticket, acquisition);
+    }
+
+    /// Checks a node's answer to an attempt that it has accepted at `began`. The attempt's client
+    /// may have stopped waiting.
+    pub(super) fn observe_lease_answer(
+        &mut self,
+        ticket: u64,
+        began: Instant,
+        response: &Response,
+    ) {
+        let acquisition = self.acquisitions.by_ticket.remove(&ticket);
+        let released = acquisition.and_then(|number| self.acquisitions.released.get(&number));
+        if released.is_some_and(|&at| at < began) {
+            self.coverage.count("an attempt arrived after its release");
+            if matches!(response, Response::Strong(lease) if lease.own_token().is_some()) {
+                let what = format!("attempt {ticket} has taken the lease after its release");
+                self.ledger.violate("leases", what);
+            }
+        }
+    }
+
+    /// Handles the end of a contender's call.
+    pub(crate) fn end_lease_call(&mut self, client: usize, end: CallEnd) {
         let now = self.slow_time();
-        let answer = match response {
+        let answer = match end.into_response() {
             Some(Response::Strong(response)) => Some(response.own_token()),
             _ => None,
         };
@@ -108,7 +142,9 @@ impl Simulation {
                 Some(pause) => (ContenderState::Waiting(waiter), true_time(pause)),
                 None => (ContenderState::Releasing, 0),
             },
-            (ContenderState::Idle | ContenderState::Releasing, _) => {
+            (ContenderState::Idle | ContenderState::Releasing, answer) => {
+                let release = (self.contenders[client].acquisition, self.queue.now());
+                self.acquisitions.released.extend(answer.map(|_| release));
                 (ContenderState::Idle, self.up_to(SECOND))
             }
         };

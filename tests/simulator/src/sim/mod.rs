@@ -26,6 +26,7 @@
 //! | `control`, `state_file`, `formings` | messages of control machines, their file, new clusters |
 //! | `network`, `wire` | messages, with loss, delay and cuts; the same over real connections |
 //! | `calls`, `requests` | the client's retries and hedges; each attempt's way through the API |
+//! | `pings`, `deaths` | how clients notice a dead node, and how long requests take beside one |
 //! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
@@ -62,6 +63,7 @@ mod convergence;
 mod coverage;
 mod damage;
 mod deadlines;
+mod deaths;
 pub mod disk;
 pub(crate) mod disk_space;
 pub(crate) mod expiring_clients;
@@ -79,6 +81,7 @@ mod node;
 mod observations;
 mod operators;
 mod owners;
+mod pings;
 mod plan;
 pub(crate) mod probes;
 pub(crate) mod queue;

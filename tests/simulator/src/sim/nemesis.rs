@@ -227,6 +227,8 @@ impl Simulation {
         }
         let before = self.nodes[node].engine.counters().batches_lost;
         self.stop(node);
+        self.nodes[node].is_unplugged = crash != Crash::Process;
+        self.nodes[node].has_said_goodbye = false;
         match crash {
             Crash::Process => {
                 self.nodes[node].engine.crash_process();

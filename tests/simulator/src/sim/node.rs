@@ -51,6 +51,10 @@ pub(crate) struct SimNode {
     pub(crate) full_until: Instant,
     /// It does not start before all faults are healed.
     pub(crate) is_held_down: bool,
+    /// Its machine went down with its last process, and refuses no packets.
+    pub(crate) is_unplugged: bool,
+    /// Its last process has stopped in order.
+    pub(crate) has_said_goodbye: bool,
     /// The last known state of the clock, which a real node stores on its disk.
     pub(crate) past: Past,
     /// Copies of the disk, oldest first.
@@ -135,6 +139,8 @@ impl SimNode {
             free_bytes: AMPLE,
             full_until: 0,
             is_held_down: false,
+            is_unplugged: false,
+            has_said_goodbye: false,
             past: Past::default(),
             copies: Vec::new(),
             flipped: None,

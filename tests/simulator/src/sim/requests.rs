@@ -36,6 +36,9 @@ pub(crate) enum Caller {
     Backup(Option<Asked>),
     Restore,
     Probe(usize),
+    /// A request beside a dead node.
+    Timed(usize),
+    TimedPoll(usize),
     /// The simulator itself, which handles events until the response has arrived.
     Blocking,
     Filler {
@@ -181,7 +184,7 @@ impl Simulation {
             Caller::DocumentWriter(_) => self.write_document(),
             Caller::Finder { .. } => self.wake_finder(),
             Caller::Filler { .. } => self.wake_filler(),
-            Caller::Probe(_) | Caller::Blocking => {}
+            Caller::Probe(_) | Caller::Timed(_) | Caller::TimedPoll(_) | Caller::Blocking => {}
         }
     }
 
@@ -348,6 +351,7 @@ impl Simulation {
                 shown = watched.and_then(|watched| self.shown_to_watcher(node, watched, result));
                 needs_majority = false;
             }
+            Caller::Lease(_) => self.observe_lease_answer(ticket, pending.began, response),
             Caller::Backup(Some((.., vnode))) => shown = self.shown_to_backup(node, vnode, result),
             _ => {}
         }
@@ -378,10 +382,10 @@ impl Simulation {
             | Caller::Strong(_)
             | Caller::Expiring(_)
             | Caller::Turn(_)
-            | Caller::Rival(_) => self.end_call_attempt(caller, ticket, reply),
-            Caller::Lease(client) => {
-                self.end_lease_request(client, reply.map(|reply| reply.response))
-            }
+            | Caller::Rival(_)
+            | Caller::Lease(_)
+            | Caller::Timed(_) => self.end_call_attempt(caller, ticket, reply),
+            Caller::TimedPoll(index) => self.end_timed_call(index, None),
             Caller::Watcher(watcher) => self.end_poll(watcher, reply),
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
             Caller::Probe(index) => self.end_probe(index, response),

@@ -47,6 +47,7 @@ impl Simulation {
         // If the sync fails, it is a crash like any other.
         self.nodes[node].engine.barrier(Durability::Synced).ok();
         self.crash(node, Crash::Process);
+        self.nodes[node].has_said_goodbye = true;
     }
 
     /// Returns what the other nodes have now, if the run checks that a starting node waits for it.

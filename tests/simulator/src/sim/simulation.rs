@@ -10,11 +10,12 @@ use super::calls::{CallEvent, Calls};
 use super::clients::{Attempt, Client};
 use super::control::ControlMessage;
 use super::coverage::{Coverage, FullSyncs};
+use super::deaths::Timed;
 use super::disk_space::AMPLE;
 use super::expiring_clients::ExpiringClients;
 use super::features::{Feature, random_for};
 use super::finds::Finds;
-use super::leases::Contender;
+use super::leases::{Acquisitions, Contender};
 use super::ledger::Ledger;
 use super::network::{Call, SimMessage};
 use super::node::{SimNode, wall_ms};
@@ -65,10 +66,12 @@ pub(crate) struct Simulation {
     pub(crate) rivals: Rivals,
     pub(crate) finds: Finds,
     pub(crate) contenders: Vec<Contender>,
+    pub(crate) acquisitions: Acquisitions,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) backups: Backups,
     pub(crate) restores: Restores,
     pub(crate) probes: Vec<Probe>,
+    pub(crate) timed: Vec<Timed>,
     /// The last response to [`Caller::Blocking`].
     pub(crate) response: Option<Response>,
     /// The number of active cuts of each link.
@@ -220,12 +223,14 @@ impl Simulation {
             rivals: Rivals::default(),
             finds: Finds::default(),
             contenders: Vec::new(),
+            acquisitions: Acquisitions::default(),
             watchers: Vec::new(),
             backups: Backups::default(),
             restores: Restores::default(),
             nodes: ids.map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             probes: Vec::new(),
+            timed: Vec::new(),
             response: None,
             cuts: BTreeMap::new(),
             noticed: BTreeMap::new(),
@@ -354,6 +359,8 @@ impl Simulation {
             self.serve_beside_sick_node()?;
         } else if self.plan.has(Feature::SharedFaults) {
             self.serve_at_sick_owners()?;
+        } else if self.plan.has(Feature::Deaths) {
+            self.serve_beside_dead_node()?;
         }
         self.ledger.take_violation()
     }

@@ -232,7 +232,10 @@ impl Simulation {
             timeout_ms: milliseconds(self.plan.call_timeout),
         });
         let patience = u64::from(wait_ms) * MS + self.plan.call_timeout + 2 * self.plan.delay;
-        self.request(Caller::Watcher(watcher), node, &request, patience);
+        let owners = self.nearest_owners(state.vnode, state.region);
+        let (caller, ticket) = (Caller::Watcher(watcher), self.next);
+        self.request(caller, node, &request, patience);
+        self.watch_poll(caller, ticket, node, &owners);
     }
 
     /// Lets the program apply a batch. Returns its pause.

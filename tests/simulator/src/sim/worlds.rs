@@ -198,6 +198,7 @@ const FULL_DISKS: Shares = &[
 const PROPOSERS: Shares = &[
     (Feature::StrongKeys, 100),
     (Feature::Leases, 40),
+    (Feature::Deaths, 60),
     (Feature::OtherN, 40),
     (Feature::Regions, 10),
     (Feature::LastingFaults, 50),
