@@ -3,19 +3,22 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use serde_bytes::ByteBuf;
 use tokio::sync::oneshot;
 
 use crate::api::authority::Authority;
+use crate::api::relay::Relay;
 use crate::api::sessions::{in_session, without_session};
 use ring::{
     ClusterId, FormingId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp,
     Roles, Zone,
 };
 use starling::transport::{
-    AcceptConfig, Connection, Endpoint, EndpointConfig, Identity, Incoming, Limits, TrustRoots,
+    AcceptConfig, CloseCode, Connection, Endpoint, EndpointConfig, Identity, Incoming, Limits,
+    TrustRoots,
 };
 use starling::wire::{
     Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, Markers, MemberAddress,
@@ -63,6 +66,8 @@ struct FakeState {
     topology: Topology,
     /// How many requests for the topology have arrived.
     topology_requests: usize,
+    /// How many requests for the forming have arrived, which serve as pings.
+    pings: usize,
     /// The nodes that this one reports as unreachable. `None` for an older node, which knows
     /// neither this request nor that for its forming.
     unreachable: Option<Vec<u64>>,
@@ -86,6 +91,19 @@ impl FakeCluster {
         let fake = Self { authority, nodes };
         fake.publish(&layout(count));
         fake
+    }
+
+    /// Lets new clients reach each node only through a relay. Returns the relays in the order of
+    /// the nodes.
+    pub(crate) fn add_relays(&mut self, round_trip: Duration) -> Vec<Relay> {
+        let mut relays = Vec::new();
+        for node in &mut self.nodes {
+            let relay = Relay::to(node.address, round_trip);
+            node.address = relay.address;
+            relays.push(relay);
+        }
+        self.publish(&layout(relays.len().try_into().expect("a few nodes")));
+        relays
     }
 
     /// Makes all nodes return this layout from now on.
@@ -228,6 +246,7 @@ impl FakeNode {
             script,
             topology,
             topology_requests: 0,
+            pings: 0,
             unreachable: Some(Vec::new()),
         };
         let state = Arc::new(Mutex::new(state));
@@ -254,6 +273,10 @@ impl FakeNode {
         self.lock().topology_requests
     }
 
+    pub(crate) fn pings(&self) -> usize {
+        self.lock().pings
+    }
+
     /// Sets the nodes that this one reports as unreachable. `None` makes it an older node without
     /// this request.
     pub(crate) fn set_unreachable(&self, nodes: Option<&[NodeId]>) {
@@ -266,9 +289,12 @@ impl FakeNode {
     }
 
     pub(crate) async fn stop(&self) {
-        self.endpoint
-            .close(transport::CloseCode::SHUTDOWN, "stopped by the test")
-            .await;
+        self.close(CloseCode::SHUTDOWN).await;
+    }
+
+    /// Closes all connections, and accepts no new ones.
+    pub(crate) async fn close(&self, code: CloseCode) {
+        self.endpoint.close(code, "stopped by the test").await;
     }
 
     fn lock(&self) -> MutexGuard<'_, FakeState> {
@@ -288,6 +314,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
     let (markers, message) = Markers::split(&incoming.body);
     let request: Request = decode(message).expect("the client sends good requests");
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    state.pings += usize::from(request == Request::Forming);
     let action = match request {
         Request::Topology => {
             state.topology_requests += 1;
@@ -338,7 +365,7 @@ fn act(connection: &Connection, action: Action, insists: bool, incoming: Incomin
         })),
         Action::Silence => std::mem::forget(incoming.reply),
         Action::Hangup => {
-            connection.close(transport::CloseCode::SHUTDOWN, "closed by the test");
+            connection.close(CloseCode::SHUTDOWN, "closed by the test");
         }
     }
 }

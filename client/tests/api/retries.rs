@@ -399,7 +399,7 @@ async fn a_new_client_does_not_wait_long_for_an_owner_that_is_down() {
 }
 
 #[tokio::test]
-async fn each_seed_that_is_down_delays_the_client_by_a_quarter_of_a_second() {
+async fn a_seed_that_is_down_hardly_delays_the_client() {
     let fake = troubled(0, |_| Action::Silence);
     fake.nodes[0].stop().await;
     let begun = Instant::now();

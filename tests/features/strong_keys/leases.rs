@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-use super::{BUCKET, start};
+use super::{BUCKET, start, wait_for_status};
 use starling::StrongBucket;
-use starling_tests::cluster::{PATIENCE, until};
+use starling_tests::cluster::{PATIENCE, Signal, until};
 
 async fn wait_for_waiters(jobs: &StrongBucket, count: u32) -> anyhow::Result<()> {
     until("the queue", async || {
@@ -50,6 +50,26 @@ async fn waiters_are_served_in_order_and_a_held_lease_keeps_its_bucket() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_node_does_not_acquire_a_lease_after_its_release() -> anyhow::Result<()> {
+    let (mut cluster, client) = start().await?;
+    let jobs = client.strong(BUCKET);
+    let first = client.owners(BUCKET, "nightly")[0].node;
+    let at = cluster.nodes().iter().position(|node| node.id() == first);
+    let paused = cluster.node(at.context("the first owner is no node")?);
+    jobs.holder("nightly").await?;
+    paused.signal(Signal::Stop)?;
+    let request = jobs.lease("nightly").ttl(Duration::from_secs(3_600));
+    let lease = request.wait_at_most(Duration::ZERO).await?;
+    lease.context("the lease was not free")?.release().await?;
+    paused.signal(Signal::Continue)?;
+    // The late attempt has arrived before this request, on the same connection.
+    client.vnodes().on_node(first).timeout(PATIENCE).await?;
+    wait_for_status(&cluster, 0, "").await?;
+    ensure!(jobs.holder("nightly").await?.is_none());
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_programs_take_turns_while_nodes_are_killed() -> anyhow::Result<()> {
     let (mut cluster, _client) = start().await?;
     let log = cluster.directory().join("turns");
@@ -63,7 +83,7 @@ async fn two_programs_take_turns_while_nodes_are_killed() -> anyhow::Result<()> 
         let (one, other) = tokio::try_join!(cluster.run_line(&line), cluster.run_line(&line))?;
         one.expect(0, &[]).and(other.expect(0, &[]))?;
         cluster.node(at).start()?;
-        super::wait_for_status(&cluster, 0, "").await?;
+        wait_for_status(&cluster, 0, "").await?;
     }
     let tokens: Vec<u64> = fs::read_to_string(log)?
         .lines()
