@@ -93,7 +93,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
 	unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
-	deny semver instructions vm fuzz fix reference bench drill bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
+	deny semver instructions vm fuzz fix reference bench drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
 unit simulate: export CARGO_INCREMENTAL = 1
@@ -278,9 +278,14 @@ reference: setup ## Generates docs/reference from the code; CI checks that it is
 bench: $(BINARY) ## Starts three nodes, and prints the first tables of docs/performance.md.
 	$(call step,bench,mkdir -p target && deploy/bench.sh $(BINARY) target/latency.svg)
 
-drill: ## Takes a cluster with KEYS=n keys through a lost node, ring changes and a restore.
+drill-build:
 	$(call step,release build,deploy/setup.sh optimised \
 		cargo build --release --locked --package starling-node --package starling-drill)
+
+deaths: drill-build ## Measures what the death of one node costs each kind of request.
+	$(call step,deaths,$(dir $(RELEASED))starling-drill $(BINARY) deaths $(dir $(SUMMARY))deaths.svg)
+
+drill: drill-build ## Takes a cluster with KEYS=n keys through a lost node, ring changes and a restore.
 	$(call step,drill,$(dir $(RELEASED))starling-drill $(BINARY) $(KEYS) $(dir $(SUMMARY))drill.svg)
 
 bench-help: $(DEMO) ## How to measure a cluster.

@@ -22,11 +22,17 @@ pub struct Cluster {
     recorder: Arc<Recorder>,
 }
 
+pub struct Shape {
+    pub nodes: u8,
+    pub partition_bits: u8,
+}
+
 impl Cluster {
-    /// Starts three nodes with four partitions.
+    /// Starts the nodes of a new cluster.
     pub async fn form(
         binary: &Path,
         directory: &Path,
+        shape: Shape,
         recorder: Arc<Recorder>,
     ) -> anyhow::Result<Self> {
         let mut cluster = Self {
@@ -38,8 +44,8 @@ impl Cluster {
         };
         cluster.run("cert ca -d certs").await?;
         cluster.run("cert client -d certs drill").await?;
-        let mut init = "init -c n1.toml --partition-bits 2".to_owned();
-        for node in 1..=3 {
+        let mut init = format!("init -c n1.toml --partition-bits {}", shape.partition_bits);
+        for node in 1..=shape.nodes {
             let address = cluster.add(node).await?;
             init += &format!(
                 " --member name=n{node},cert=certs/n{node}.pem,addr={address},zone=n{node}"
@@ -103,16 +109,20 @@ impl Cluster {
 
     /// Sends a signal to a node, and waits until the node has ended.
     pub async fn stop(&mut self, node: u8, signal: &str) -> anyhow::Result<()> {
-        let mut child = self
-            .running
-            .remove(&node)
-            .context("the node does not run")?;
+        self.signal(node, signal).await?;
+        if let Some(mut child) = self.running.remove(&node) {
+            child.wait().await?;
+        }
+        Ok(())
+    }
+
+    pub async fn signal(&self, node: u8, signal: &str) -> anyhow::Result<()> {
+        let process = self.running.get(&node).and_then(Child::id);
         let kill = format!(
             "kill -{signal} {}",
-            child.id().context("the node has ended")?
+            process.context("the node does not run")?
         );
         Command::new("sh").args(["-c", &kill]).status().await?;
-        child.wait().await?;
         Ok(())
     }
 

@@ -1,8 +1,10 @@
 //! `make drill`: takes a cluster with large partitions through the ordinary repairs of its life,
 //! while a steady client checks every answer. Prints a table of the phases, and draws a plot.
+//! `make deaths` measures what the death of one node costs each kind of request.
 
 mod cluster;
 mod data;
+mod deaths;
 mod plot;
 mod recorder;
 mod steady_client;
@@ -14,34 +16,33 @@ use std::{env, fs};
 
 use anyhow::{Context, bail, ensure};
 
-use cluster::Cluster;
+use cluster::{Cluster, Shape};
 use data::{BUCKETS, Data};
 use recorder::Recorder;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [binary, keys, plot] = &arguments[..] else {
-        bail!("Usage: starling-drill BINARY KEYS PLOT.svg");
+    let [binary, job, plot] = &arguments[..] else {
+        bail!("Usage: starling-drill BINARY KEYS|deaths PLOT.svg");
     };
-    let keys: usize = keys.parse().context("KEYS must be a number")?;
-    ensure!(
-        (1_000..=1_000_000_000).contains(&keys),
-        "KEYS must be from a thousand to a billion"
-    );
     let plot = std::path::absolute(plot)?;
     // Beside the plot, because /tmp may be in memory.
     let parent = plot.parent().context("the plot needs a file name")?;
     let directory = tempfile::Builder::new()
         .prefix("drill-")
         .tempdir_in(parent)?;
-    let recorder = Arc::new(Recorder::default());
+    let binary = Path::new(binary);
+    let run = async {
+        match job.as_str() {
+            "deaths" => deaths::run(binary, directory.path(), &plot).await,
+            keys => drill(binary, directory.path(), keys, &plot).await,
+        }
+    };
     let result = tokio::select! {
-        result = run(Path::new(binary), directory.path(), keys, &recorder) => result,
+        result = run => result,
         _ = tokio::signal::ctrl_c() => bail!("the drill was interrupted"),
     };
-    fs::write(&plot, plot::draw(&recorder.samples()))?;
-    println!("\nThe plot is in {}.", plot.display());
     result.with_context(|| {
         format!(
             "the drill failed; see the logs in {}",
@@ -50,13 +51,30 @@ async fn main() -> anyhow::Result<()> {
     })
 }
 
+async fn drill(binary: &Path, directory: &Path, keys: &str, plot: &Path) -> anyhow::Result<()> {
+    let keys: usize = keys.parse().context("KEYS must be a number")?;
+    ensure!(
+        (1_000..=1_000_000_000).contains(&keys),
+        "KEYS must be from a thousand to a billion"
+    );
+    let recorder = Arc::new(Recorder::default());
+    let result = run(binary, directory, keys, &recorder).await;
+    fs::write(plot, plot::draw(&recorder.samples()))?;
+    println!("\nThe plot is in {}.", plot.display());
+    result
+}
+
 async fn run(
     binary: &Path,
     directory: &Path,
     keys: usize,
     recorder: &Arc<Recorder>,
 ) -> anyhow::Result<()> {
-    let mut cluster = Cluster::form(binary, directory, Arc::clone(recorder)).await?;
+    let shape = Shape {
+        nodes: 3,
+        partition_bits: 2,
+    };
+    let mut cluster = Cluster::form(binary, directory, shape, Arc::clone(recorder)).await?;
     let data = Arc::new(Data::create(cluster.client().await?, keys).await?);
     let steady = steady_client::run(
         cluster.client().await?,
