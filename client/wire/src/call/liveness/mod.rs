@@ -63,6 +63,8 @@ struct Silence {
     /// When the node was found silent.
     since: Duration,
     is_gone: bool,
+    /// The client itself may have been cut off until just now, so the ping gets its time again.
+    is_doubted: bool,
 }
 
 /// The driver's connection to a node.
@@ -168,6 +170,9 @@ impl Liveness {
 
     /// Records that anything has arrived from a node.
     pub fn handle_heard(&mut self, now: Duration, node: NodeId) {
+        if self.is_silent(node) {
+            self.doubt_common_silence(now);
+        }
         let contact = self.nodes.entry(node).or_default();
         contact.heard = Some(now);
         self.has_news |= contact.silence.take().is_some();
@@ -199,7 +204,8 @@ impl Liveness {
         since: Duration,
         mut others: impl Iterator<Item = NodeId>,
     ) -> Option<NodeId> {
-        let since = self.silence(silent)?.pinged.max(since);
+        let silence = self.silence(silent).filter(|silence| !silence.is_doubted)?;
+        let since = silence.pinged.max(since);
         let other = others.find(|&other| !self.is_silent(other))?;
         mutant!(SubstituteUnheard => return Some(other));
         if self.heard(other) >= Some(since) {
@@ -224,6 +230,24 @@ impl Liveness {
         self.nodes.get(&node)?.heard
     }
 
+    /// When the client's own link returns, one node answers first. The others are not dead for that.
+    fn doubt_common_silence(&mut self, now: Duration) {
+        let last_heard = self
+            .nodes
+            .values()
+            .filter_map(|contact| contact.heard)
+            .max();
+        for contact in self.nodes.values_mut() {
+            if let (Some(silence), Some(ping)) = (&mut contact.silence, &mut contact.ping)
+                && !silence.is_gone
+                && last_heard <= Some(silence.pinged)
+            {
+                silence.is_doubted = true;
+                ping.sent = now;
+            }
+        }
+    }
+
     fn silence(&self, node: NodeId) -> Option<Silence> {
         self.nodes.get(&node)?.silence
     }
@@ -246,9 +270,10 @@ impl Contact {
             pinged: ping.sent,
             since: now,
             is_gone,
+            is_doubted: false,
         });
         silence.is_gone |= is_gone;
-        before != Some(silence.is_gone)
+        std::mem::take(&mut silence.is_doubted) || before != Some(silence.is_gone)
     }
 }
 

@@ -165,6 +165,18 @@ fn a_node_that_answers_within_its_grace_keeps_the_write() {
 }
 
 #[test]
+fn the_first_answer_after_the_clients_own_outage_condemns_no_other_node() {
+    for (fate, is_hedged) in [(Runs, false), (Hangs, true)] {
+        let mut client = Client::plain([Hangs; 3]);
+        assert_eq!(client.hedge_before(ms(500)), None);
+        client.fates = [Hangs, Runs, Runs];
+        assert_eq!(client.hedge_before(ms(510)), None);
+        client.fates[0] = fate;
+        assert_eq!(client.hedge_before(ms(700)).is_some(), is_hedged);
+    }
+}
+
+#[test]
 fn a_slow_answer_costs_few_pings_and_no_hedge_on_any_link() {
     for round_trip in [1, 150] {
         let mut client = Client::plain([Runs; 3]);
