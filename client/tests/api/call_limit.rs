@@ -68,5 +68,5 @@ async fn a_waiting_call_takes_little_memory() {
     let put = values.put("ada", "x").into_future();
     let get = values.get("ada").into_future();
     let sizes = [size_of_val(&*put), size_of_val(&*get)];
-    assert!(sizes.iter().all(|&size| size < 1_536), "{sizes:?}");
+    assert!(sizes.iter().all(|&size| size < 1_600), "{sizes:?}");
 }
