@@ -22,8 +22,6 @@ fn the_bounds_beside_a_dead_node_notice_a_wait_that_is_too_long() {
         plans.all(|plan| sim::run(plan, false).is_ok())
     };
     wire::mutants::assert_catches(wire::mutants::Mutant::RefusedPortIgnored, are_bounds_kept);
-    let mutant = protocol::mutants::Mutant::WaitHidesDeadProposer;
-    protocol::mutants::assert_catches(mutant, are_bounds_kept);
 }
 
 fn run_all(runs: impl Iterator<Item = (World, u64)>) {

@@ -168,3 +168,24 @@ fn a_key_can_live_for_a_year() {
     let left_ms = owners.get().1.unwrap();
     assert!(wire::MAX_LONG_STRONG_TTL_MS - left_ms < 1_000);
 }
+
+#[test]
+fn a_waiter_does_not_spend_its_wait_on_a_hung_proposer() {
+    assert_catches(Mutant::WaitHidesDeadProposer, || {
+        let mut owners = Owners::new();
+        owners.put(StrongTtl::Keep);
+        let [proposer, follower, _] = owners.cluster.nodes();
+        owners.cluster.freeze(proposer);
+        owners.first = follower;
+        let began = owners.cluster.now().time;
+        let acquire = LeaseAction::Acquire {
+            ttl_ms: 600_000,
+            note: String::new(),
+            wait_ms: Some(3_000),
+        };
+        let ticket =
+            (owners.cluster).send_strong(follower, "lease", 1, StrongAction::Lease(acquire));
+        drop(owners.cluster.await_strong(ticket));
+        owners.cluster.now().time.since(began) < Duration::from_secs(1)
+    });
+}
