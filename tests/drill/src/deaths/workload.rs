@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use self::RequestKind::{
+    Create, Find, Get, IdleWatch, Increment, Lease, Listing, Put, Refused, Scan, Strong, Update,
+    Watch,
+};
 use crate::cluster::Cluster;
 use starling::{Client, ErrorKind, Event, Key, Kind};
 
@@ -32,10 +36,6 @@ pub enum RequestKind {
     /// The same with the watch of a client that sends no requests.
     IdleWatch,
 }
-use RequestKind::{
-    Create, Find, Get, IdleWatch, Increment, Lease, Listing, Put, Refused, Scan, Strong, Update,
-    Watch,
-};
 
 /// The rows of the table.
 pub const ROWS: [(&str, &[RequestKind]); 8] = [

@@ -181,11 +181,11 @@ fn a_waiter_does_not_spend_its_wait_on_a_hung_proposer() {
         let acquire = LeaseAction::Acquire {
             ttl_ms: 600_000,
             note: String::new(),
-            wait_ms: Some(3_000),
+            wait_ms: Some(600),
         };
         let ticket =
             (owners.cluster).send_strong(follower, "lease", 1, StrongAction::Lease(acquire));
         drop(owners.cluster.await_strong(ticket));
-        owners.cluster.now().time.since(began) < Duration::from_secs(1)
+        owners.cluster.now().time.since(began) < Duration::from_millis(600)
     });
 }

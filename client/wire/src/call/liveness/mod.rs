@@ -230,7 +230,7 @@ impl Liveness {
         self.nodes.get(&node)?.heard
     }
 
-    /// When the client's own link returns, one node answers first. The others are not dead for that.
+    /// When the client's own link returns, one node answers first. The others may still follow.
     fn doubt_common_silence(&mut self, now: Duration) {
         let last_heard = self
             .nodes

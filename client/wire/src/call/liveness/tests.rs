@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::Fate::{Hangs, Killed, Runs, Stopped};
 use super::{Link, LinkState};
 use crate::call::tests::write;
 use crate::call::{
@@ -27,7 +28,6 @@ enum Fate {
     /// Has said goodbye, and its machine is off.
     Stopped,
 }
-use Fate::{Hangs, Killed, Runs, Stopped};
 
 /// A client with an empty retry budget, and one increment that was sent to A.
 struct Client {
