@@ -61,7 +61,8 @@ pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {
                 builder = builder.timeout(timeout);
             }
             "grace" => {
-                let grace = parse_duration(&value).map_err(|error| bad(&error.to_string()))?;
+                let grace =
+                    parse_duration(&value).map_err(|error| bad(&format!("its grace {error}")))?;
                 builder = builder.grace(grace);
             }
             other => return Err(bad(&format!("it has an unknown parameter, {other:?}"))),
