@@ -13,13 +13,13 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Scan;
 use protocol::field_index::is_in_index;
 use protocol::keys::successor;
-use protocol::storage::{KeyRange, SourceError, Table, Visit, WriteBatch};
+use protocol::storage::{KeyRange, Keys, SourceError, Table, Visit, WriteBatch};
 
 #[derive(Debug, Default)]
 pub(super) struct IndexCache(Mutex<Spans>);
@@ -49,7 +49,7 @@ struct Span {
 impl IndexCache {
     /// Returns whether a scan is the search of a find. The sweep must see the disk itself.
     pub(super) fn handles(table: Table, range: KeyRange<'_>) -> bool {
-        table == Table::Meta && !range.reverse && is_in_index(range.from) && is_in_index(range.to)
+        table == Table::Meta && is_in_index(range.from) && is_in_index(range.to)
     }
 
     /// Visits a range, and reads the unknown parts with `scan`. `visit` must not search an index.
@@ -59,35 +59,49 @@ impl IndexCache {
         visit: &mut Visit<'_>,
         scan: &Scan<'_>,
     ) -> Result<(), SourceError> {
-        let mut from = range.from.to_vec();
+        let reverse = range.reverse;
+        let mut rest = range.from.to_vec()..range.to.to_vec();
         loop {
             let mut spans = self.lock();
-            let Some(mut to) = spans.visit(&mut from, range.to, visit) else {
+            spans.clock += 1;
+            let unknown = match reverse {
+                true => spans.visit_backwards(&mut rest, visit),
+                false => spans.visit_forwards(&mut rest, visit),
+            };
+            let Some(mut unknown) = unknown else {
                 return Ok(());
             };
             let ticket = spans.clock;
             spans.scans.insert(ticket, Vec::new());
             drop(spans);
 
-            let mut entries = vec![(from.clone(), None)];
+            let mut entries = Vec::new();
             let mut stop = None;
             let scanned = scan(
                 KeyRange {
-                    from: &from,
-                    to: &to,
-                    reverse: false,
+                    from: &unknown.start,
+                    to: &unknown.end,
+                    reverse,
                 },
                 &mut |key, value| {
                     entries.push((key.to_vec(), Some(value.to_vec())));
-                    visit(key, value).map_break(|()| stop = Some(successor(key)))
+                    visit(key, value).map_break(|()| stop = Some(key.to_vec()))
                 },
             );
             let mut spans = self.lock();
             let missed = spans.scans.remove(&ticket).unwrap_or_default();
             scanned?;
             let has_stopped = stop.is_some();
-            to = stop.unwrap_or(to);
-            spans.fill(entries, to.clone());
+            if reverse {
+                entries.reverse();
+                unknown.start = stop.unwrap_or(unknown.start);
+                rest.end.clone_from(&unknown.start);
+            } else {
+                unknown.end = stop.map_or(unknown.end, |key| successor(&key));
+                rest.start.clone_from(&unknown.end);
+            }
+            entries.insert(0, (unknown.start, None));
+            spans.fill(entries, unknown.end);
             for (key, value) in missed {
                 spans.write(&key, value.as_deref());
             }
@@ -95,7 +109,6 @@ impl IndexCache {
             if has_stopped {
                 return Ok(());
             }
-            from = to;
         }
     }
 
@@ -124,18 +137,21 @@ impl IndexCache {
 }
 
 impl Spans {
-    /// Visits the known keys, and moves `from` to the first unknown range. Returns the end of that
-    /// range, or `None` if the scan is over.
-    fn visit(&mut self, from: &mut Vec<u8>, to: &[u8], visit: &mut Visit<'_>) -> Option<Vec<u8>> {
-        self.clock += 1;
+    /// Visits the known keys at the start of `rest`, and removes them from that range. Returns the
+    /// unknown range that follows, or `None` if the scan is over.
+    fn visit_forwards(&mut self, rest: &mut Keys, visit: &mut Visit<'_>) -> Option<Keys> {
+        let Range {
+            start: from,
+            end: to,
+        } = rest;
         let first = self.start_around(from).unwrap_or_else(|| from.clone());
         for (start, span) in self
             .by_start
             .range_mut(first..)
-            .take_while(|(start, _)| &start[..] < to)
+            .take_while(|(start, _)| *start < to)
         {
             if start > from {
-                return Some(start.clone());
+                return Some(from.clone()..start.clone());
             }
             span.last_used = self.clock;
             if let Some(value) = span.value.as_ref().filter(|_| start == from)
@@ -145,7 +161,29 @@ impl Spans {
             }
             from.clone_from(&span.end);
         }
-        (&from[..] < to).then(|| to.to_vec())
+        (from < to).then(|| from.clone()..to.clone())
+    }
+
+    /// Like [`Self::visit_forwards`], from the end of `rest`.
+    fn visit_backwards(&mut self, rest: &mut Keys, visit: &mut Visit<'_>) -> Option<Keys> {
+        let Range {
+            start: from,
+            end: to,
+        } = rest;
+        let spans = self.by_start.range_mut(..to.clone()).rev();
+        for (start, span) in spans.take_while(|(_, span)| span.end > *from) {
+            if span.end < *to {
+                return Some(span.end.clone()..to.clone());
+            }
+            span.last_used = self.clock;
+            if let Some(value) = span.value.as_ref().filter(|_| start >= from)
+                && visit(start, value) == ControlFlow::Break(())
+            {
+                return None;
+            }
+            to.clone_from(start);
+        }
+        (from < to).then(|| from.clone()..to.clone())
     }
 
     /// Adds the result of a scan, unless a concurrent scan has added a part of the same range.

@@ -14,6 +14,7 @@ struct Cached {
     /// Whether each key that was ever written exists.
     database: RefCell<BTreeMap<Vec<u8>, bool>>,
     passed: Cell<usize>,
+    reverse: Cell<bool>,
 }
 
 fn key(number: u32) -> Vec<u8> {
@@ -48,20 +49,23 @@ impl Cached {
                 KeyRange {
                     from,
                     to,
-                    reverse: false,
+                    reverse: self.reverse.get(),
                 },
                 &mut visit,
                 &|range, visit| {
-                    for (key, &exists) in self
-                        .database
-                        .borrow()
-                        .range(range.from.to_vec()..range.to.to_vec())
-                    {
+                    let database = self.database.borrow();
+                    let keys = range.from.to_vec()..range.to.to_vec();
+                    let mut entries = Vec::from_iter(database.range(keys));
+                    if range.reverse {
+                        entries.reverse();
+                    }
+                    for (key, &exists) in entries {
                         self.passed.update(|passed| passed + 1);
                         if exists && visit(key, &[]).is_break() {
                             break;
                         }
                     }
+                    drop(database);
                     meanwhile();
                     Ok(())
                 },
@@ -77,7 +81,10 @@ fn searches_equal_the_database_after_concurrent_writes_and_searches() {
     let number = || fastrand::u32(..24);
     for _ in 0..500 {
         let cached = Cached::default();
-        let write = || cached.write(key(number()), fastrand::bool());
+        let write = || {
+            cached.write(key(number()), fastrand::bool());
+            cached.reverse.set(fastrand::bool());
+        };
         for _ in 0..20 {
             write();
             cached.search(number()..number(), 2, &|| {
@@ -88,10 +95,11 @@ fn searches_equal_the_database_after_concurrent_writes_and_searches() {
             let stored = (from..to)
                 .map(key)
                 .filter(|key| cached.database.borrow().get(key) == Some(&true));
-            assert_eq!(
-                cached.search(from..to, 3, &|| ()),
-                Vec::from_iter(stored.take(3))
-            );
+            let expected: Vec<_> = match cached.reverse.get() {
+                true => stored.rev().take(3).collect(),
+                false => stored.take(3).collect(),
+            };
+            assert_eq!(cached.search(from..to, 3, &|| ()), expected);
         }
     }
 }
@@ -99,17 +107,20 @@ fn searches_equal_the_database_after_concurrent_writes_and_searches() {
 #[test]
 fn a_queue_passes_each_entry_at_most_once() {
     fastrand::seed(1);
-    let cached = Cached::default();
-    let add = || cached.write(key(fastrand::u32(..)), true);
-    (0..1_000).for_each(|_| add());
-    for _ in 0..500 {
-        for done in cached.search(0..u32::MAX, 20, &|| ()) {
-            cached.write(done, false);
-            add();
+    for reverse in [false, true] {
+        let cached = Cached::default();
+        cached.reverse.set(reverse);
+        let add = || cached.write(key(fastrand::u32(..)), true);
+        (0..1_000).for_each(|_| add());
+        for _ in 0..500 {
+            for done in cached.search(0..u32::MAX, 20, &|| ()) {
+                cached.write(done, false);
+                add();
+            }
         }
+        assert!(cached.passed.get() <= cached.database.borrow().len());
+        assert!(cached.cache.lock().by_start.len() <= 1_001);
     }
-    assert!(cached.passed.get() <= cached.database.borrow().len());
-    assert!(cached.cache.lock().by_start.len() <= 1_001);
 }
 
 #[test]
