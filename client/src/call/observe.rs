@@ -192,7 +192,7 @@ fn name(request: &Request) -> &'static str {
         Request::CreateBucket(_) | Request::CreateStrongBucket { .. } => "create_bucket",
         Request::ShowBucket { .. } => "show_bucket",
         Request::ChangeBucket { .. } => "change_bucket",
-        Request::Indexes { .. } => "list_indexes",
+        Request::Indexes { .. } | Request::IndexDefinitions { .. } => "list_indexes",
         Request::Find(_) => "find",
         Request::Sample(_) => "sample",
         Request::Status => "status",

@@ -83,6 +83,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
         | Request::Indexes { .. }
+        | Request::IndexDefinitions { .. }
         | Request::ChangeBucket { .. }
         | Request::Status
         | Request::NodeStatus
@@ -103,6 +104,7 @@ pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
     match request {
         Request::ShowBucket { name }
         | Request::Indexes { name }
+        | Request::IndexDefinitions { name }
         | Request::ChangeBucket { name, .. } => Some(name),
         _ => request.bucket(),
     }

@@ -5,15 +5,20 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
-use super::{BucketSetting, Content, Edit, Index, Key, KeyExpiry, Kind, WatchStart, WriteRequest};
+use super::{
+    BucketSetting, Content, Edit, Index, IndexDefinition, Key, KeyExpiry, Kind, WatchStart,
+    WriteRequest,
+};
 
 /// A request of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupRequest {
-    /// Returns all buckets.
+    /// Returns all buckets, with only their plain indexes.
     Buckets,
     /// Returns the next page of a partition.
     Read(BackupRead),
+    /// Returns all buckets with all indexes. Nodes before 0.6.0 do not know this request.
+    BucketsWithDefinitions,
 }
 
 /// Reads the changes in one ring partition, across all buckets with `n` replicas.
@@ -65,9 +70,20 @@ pub struct BackupBucket {
     /// The expiry policy, if the bucket's keys expire as a whole.
     #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
-    /// The definitions of its secondary indexes.
+    /// Its plain indexes.
     #[serde(default)]
     pub indexes: Vec<Index>,
+    /// Its other indexes.
+    #[serde(default)]
+    pub definitions: Vec<IndexDefinition>,
+}
+
+impl BackupBucket {
+    /// Returns all indexes of the bucket.
+    pub fn all_indexes(&self) -> impl Iterator<Item = IndexDefinition> {
+        let plain = self.indexes.iter().map(IndexDefinition::from);
+        plain.chain(self.definitions.iter().cloned())
+    }
 }
 
 /// Leaves out only the empty fields at the end, because a message identifies fields by position.
@@ -75,6 +91,7 @@ pub struct BackupBucket {
 impl Serialize for BackupBucket {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.key_expiry {
+            _ if !self.definitions.is_empty() => 9,
             _ if !self.indexes.is_empty() => 8,
             Some(_) => 7,
             None => 6,
@@ -91,6 +108,9 @@ impl Serialize for BackupBucket {
         }
         if length > 7 {
             fields.serialize_field("indexes", &self.indexes)?;
+        }
+        if length > 8 {
+            fields.serialize_field("definitions", &self.definitions)?;
         }
         fields.end()
     }
@@ -188,10 +208,15 @@ mod tests {
             order: IndexOrder::Numbers,
         };
         for key_expiry in [None, Some(KeyExpiry::Fixed)] {
-            for indexes in [Vec::new(), vec![index.clone()]] {
+            for (indexes, definitions) in [
+                (Vec::new(), Vec::new()),
+                (vec![index.clone()], Vec::new()),
+                (Vec::new(), vec![(&index).into()]),
+            ] {
                 let bucket = BackupBucket {
                     key_expiry,
                     indexes,
+                    definitions,
                     ..from_slice(WITHOUT_INDEXES).unwrap()
                 };
                 for bytes in [to_vec(&bucket), to_vec_named(&bucket)] {

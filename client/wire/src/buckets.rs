@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::duration::format_duration;
 use super::field_path::FieldPath;
 use super::find::Index;
+use super::index_definition::IndexDefinition;
 use super::requests::{Durability, OperationId};
 use super::responses::Bucket;
 use super::siblings::Siblings;
@@ -50,10 +51,12 @@ pub enum BucketChange {
     /// Like `Drop`, although owners that do not answer may go on serving the keys. Older nodes do
     /// not know this change.
     DropAcceptingMissingOwners(OperationId),
-    /// Declares an index, or confirms an equal index. Older nodes do not know this change.
+    /// Declares a plain index, or confirms an equal index. Older nodes do not know this change.
     CreateIndex(Index),
-    /// Removes the index of a field, if there is one. Older nodes do not know this change.
+    /// Removes the index of this name, if there is one. Older nodes do not know this change.
     DropIndex(FieldPath),
+    /// Like `CreateIndex`, for any index. Nodes before 0.6.0 do not know this change.
+    DefineIndex(IndexDefinition),
 }
 
 impl BucketChange {
@@ -65,7 +68,29 @@ impl BucketChange {
             | Self::Drop(id)
             | Self::EmptyAcceptingMissingOwners(id)
             | Self::DropAcceptingMissingOwners(id) => Some(id),
-            Self::Set(_) | Self::RaiseTerm(_) | Self::CreateIndex(_) | Self::DropIndex(_) => None,
+            Self::Set(_)
+            | Self::RaiseTerm(_)
+            | Self::CreateIndex(_)
+            | Self::DropIndex(_)
+            | Self::DefineIndex(_) => None,
+        }
+    }
+
+    /// Returns the change that declares an index, in the oldest form that can express it.
+    #[must_use]
+    pub fn declaring(index: IndexDefinition) -> Self {
+        index
+            .to_plain()
+            .map_or(Self::DefineIndex(index), Self::CreateIndex)
+    }
+
+    /// Returns the index that the change declares.
+    #[must_use]
+    pub fn declared_index(&self) -> Option<IndexDefinition> {
+        match self {
+            Self::CreateIndex(index) => Some(index.into()),
+            Self::DefineIndex(index) => Some(index.clone()),
+            _ => None,
         }
     }
 

@@ -5,10 +5,13 @@
 //! *candidates* of r owners of each partition, and confirms each candidate with an ordinary read. A
 //! surplus index entry costs one read, and only a missing entry could make an answer wrong.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::field_path::FieldPath;
+use crate::index_definition::IndexDefinition;
 use crate::index_order::{Condition, IndexOrder};
 use crate::requests::Key;
 use crate::responses::State;
@@ -22,8 +25,11 @@ pub const MAX_INDEXES: usize = 1_000;
 pub const MAX_INDEX_PATH: usize = 255;
 /// The most candidates that a node returns for one request.
 pub const MAX_CANDIDATES: u32 = 256;
+/// The greatest limit of a count, which keeps the keys of its hits in memory.
+pub const MAX_COUNT: u32 = 100_000;
 
-/// An index of the register, or of the set's elements, at one path in a bucket of maps.
+/// A plain index: one of text or numbers that is named after its field. [`IndexDefinition`] can
+/// describe every index.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Index {
     /// The indexed field.
@@ -37,7 +43,7 @@ pub struct Index {
 pub struct IndexBuild {
     /// The bucket's name.
     pub bucket: String,
-    /// The indexed field, as [`FieldPath`] prints it.
+    /// The name of the index, as [`FieldPath`] prints it.
     pub field: String,
     /// The progress, from 0 to 99.
     pub percent: u8,
@@ -48,11 +54,12 @@ pub struct IndexBuild {
 pub struct FindRequest {
     /// The bucket's name.
     pub bucket: String,
-    /// The indexed field.
+    /// The name of the index.
     pub field: FieldPath,
-    /// The wanted values.
+    /// The wanted values. In a compound index, those of the member behind the leading ones.
     pub condition: Condition,
-    /// Whether the condition is a range of numbers, which an index of text must refuse.
+    /// Whether the condition is a range of numbers, which an index of text must refuse. Only
+    /// clients before 0.6.0 leave that check to the node.
     pub needs_numbers: bool,
     /// Where to continue. `None` for the beginning.
     pub cursor: Option<FindCursor>,
@@ -62,6 +69,18 @@ pub struct FindRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
+    /// `None` if the client knows only plain indexes. Nodes before 0.6.0 refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extension: Option<FindExtension>,
+}
+
+/// The part of a [`FindRequest`] that 0.6.0 has added.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindExtension {
+    /// The values of the first members of a compound index. `None` for a missing member.
+    pub leading: Vec<Option<ByteBuf>>,
+    /// Whether the greatest position comes first.
+    pub is_descending: bool,
 }
 
 /// A position in an index, which is valid at every node.
@@ -69,7 +88,7 @@ pub struct FindRequest {
 pub struct FindCursor {
     /// See [`FindBasis::index`].
     pub index: u64,
-    /// The first position to return.
+    /// The first position to return. A descending find returns the positions before it.
     pub from: ByteBuf,
 }
 
@@ -93,18 +112,21 @@ pub struct FindBasis {
     pub region: String,
     /// A hash of the index and of the bucket's generation.
     pub index: u64,
-    /// The order of the index.
+    /// The order of a plain index.
     pub order: IndexOrder,
     /// The r of the request, or the bucket's default.
     pub r: u8,
+    /// The index, unless it is plain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub definition: Option<IndexDefinition>,
 }
 
 /// The candidates in a range of an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CandidatePage {
-    /// The candidates, in the order of their positions.
+    /// The candidates, in the direction of the find.
     pub candidates: Vec<Candidate>,
-    /// The first position that was not searched. `None` at the end of the range.
+    /// Where the search has stopped, for [`FindCursor::from`]. `None` at the end of the range.
     pub next: Option<ByteBuf>,
     /// The partitions whose candidates are complete, and count towards r.
     pub partitions: Partitions,
@@ -112,6 +134,9 @@ pub struct CandidatePage {
     pub is_building: bool,
     /// Whether a partition is left out because its vnode does not count for reads.
     pub is_catching_up: bool,
+    /// Whether the page belongs to a descending find.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_descending: bool,
 }
 
 /// A set of partitions, with one bit for each.
@@ -121,7 +146,7 @@ pub struct Partitions(ByteBuf);
 /// A key of which some replica stores a value that may match.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Candidate {
-    /// The [term](IndexOrder::term) of the value, followed by the key as nodes store it.
+    /// The [term](IndexDefinition::term) of the value, followed by the key as nodes store it.
     pub position: ByteBuf,
     /// The key.
     pub key: Key,
@@ -133,6 +158,16 @@ impl Candidate {
     pub fn end(&self) -> ByteBuf {
         [&self.position[..], &[u8::MAX]].concat().into()
     }
+
+    /// Returns the position from which a find continues after this candidate.
+    #[must_use]
+    pub fn passed(&self, is_descending: bool) -> ByteBuf {
+        if is_descending {
+            self.position.clone()
+        } else {
+            self.end()
+        }
+    }
 }
 
 impl CandidatePage {
@@ -141,21 +176,32 @@ impl CandidatePage {
         self.partitions.extend(other.partitions.iter());
         self.is_building |= other.is_building;
         self.is_catching_up |= other.is_catching_up;
+        self.is_descending |= other.is_descending;
+        let is_descending = self.is_descending;
         // Behind the earlier stop, the candidates of one of the two are missing.
-        self.next = earlier(self.next.take(), other.next);
+        self.next = earlier(self.next.take(), other.next, is_descending);
         self.candidates.extend(other.candidates);
         if let Some(next) = &self.next {
             self.candidates
-                .retain(|candidate| candidate.position < *next);
+                .retain(|candidate| (candidate.position < *next) != is_descending);
         }
         self.candidates.sort();
         self.candidates.dedup();
+        if is_descending {
+            self.candidates.reverse();
+        }
     }
 }
 
-fn earlier(one: Option<ByteBuf>, other: Option<ByteBuf>) -> Option<ByteBuf> {
+/// Returns the stop that a find in this direction reaches first.
+fn earlier(one: Option<ByteBuf>, other: Option<ByteBuf>, is_descending: bool) -> Option<ByteBuf> {
     mutant!(FindKeepsLongestPage => return one.max(other));
-    one.into_iter().chain(other).min()
+    let stops = one.into_iter().chain(other);
+    if is_descending {
+        stops.max()
+    } else {
+        stops.min()
+    }
 }
 
 impl Partitions {
@@ -190,20 +236,75 @@ impl Extend<u32> for Partitions {
 }
 
 impl FindRequest {
-    /// Returns whether a candidate is a hit. `document` is the result of reading its key.
+    /// Returns whether the greatest position comes first.
+    #[must_use]
+    pub fn is_descending(&self) -> bool {
+        self.extension
+            .as_ref()
+            .is_some_and(|extension| extension.is_descending)
+    }
+
+    /// Returns the wanted values of the first members of a compound index.
+    #[must_use]
+    pub fn leading(&self) -> &[Option<ByteBuf>] {
+        self.extension
+            .as_ref()
+            .map_or(&[], |extension| &extension.leading)
+    }
+
+    /// Returns the positions that remain to be searched, or `None` if the index cannot answer the
+    /// condition. The cursor only narrows the range, so an edited cursor shows nothing outside.
+    #[must_use]
+    pub fn positions(&self, index: &IndexDefinition) -> Option<Range<Vec<u8>>> {
+        let Range { start, end } = index.positions(self.leading(), &self.condition)?;
+        Some(
+            match self.cursor.as_ref().map(|cursor| cursor.from.to_vec()) {
+                Some(from) if self.is_descending() => start..end.min(from),
+                Some(from) => start.max(from)..end,
+                None => start..end,
+            },
+        )
+    }
+
+    /// Returns the index that a node has searched for this request.
+    #[must_use]
+    pub fn index_in(&self, basis: &FindBasis) -> IndexDefinition {
+        basis
+            .definition
+            .clone()
+            .unwrap_or_else(|| self.plain_index(basis.order))
+    }
+
+    /// Like [`confirms`](Self::confirms), for a plain index.
     #[must_use]
     pub fn is_hit(&self, order: IndexOrder, candidate: &Candidate, document: &State) -> bool {
+        self.confirms(&self.plain_index(order), candidate, document)
+    }
+
+    /// Returns whether a candidate is a hit. `document` is the result of reading its key.
+    #[must_use]
+    pub fn confirms(
+        &self,
+        index: &IndexDefinition,
+        candidate: &Candidate,
+        document: &State,
+    ) -> bool {
         mutant!(FindTrustsCandidates => return true);
         let mut values = Vec::new();
-        collect_values(document, self.field.names(), &mut values);
-        values.retain(|value| self.condition.matches(order, value));
+        collect_values(document, index.field.names(), &mut values);
+        values.retain(|value| index.matches(self.leading(), &self.condition, value));
         mutant!(FindMatchesAnyTerm => return !values.is_empty());
         mutant!(FindMatchesLeastElement => values.truncate(1));
         // A stale entry for another value in the range would otherwise repeat the document.
         values
             .iter()
-            .filter_map(|value| order.term(value))
+            .filter_map(|value| index.term(value))
             .any(|term| candidate.position.starts_with(&term))
+    }
+
+    fn plain_index(&self, order: IndexOrder) -> IndexDefinition {
+        let field = self.field.clone();
+        IndexDefinition::from(&Index { field, order })
     }
 }
 

@@ -85,6 +85,7 @@ mod tests {
             index: 0,
             order: Text,
             r: 2,
+            definition: None,
         };
         FindResponse { basis, page }
     }

@@ -38,6 +38,7 @@ mod fingerprint;
 mod finished;
 mod forming;
 mod identity;
+mod index_definition;
 mod index_order;
 mod key;
 mod kinds;
@@ -80,15 +81,17 @@ pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
 pub use field_path::{BadFieldPath, FieldPath};
 pub use find::{
-    Candidate, CandidatePage, FindBasis, FindCursor, FindRequest, FindResponse, Index, IndexBuild,
-    MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_INDEX_PATH, MAX_INDEXES, Partitions,
+    Candidate, CandidatePage, FindBasis, FindCursor, FindExtension, FindRequest, FindResponse,
+    Index, IndexBuild, MAX_BUCKET_INDEXES, MAX_CANDIDATES, MAX_COUNT, MAX_INDEX_PATH, MAX_INDEXES,
+    Partitions,
 };
 pub use find_round::FindRound;
 pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in, has_format_7};
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
-pub use index_order::{Condition, IndexOrder};
+pub use index_definition::{IndexDefinition, IndexMember, IndexedValue, MAX_INDEX_MEMBERS};
+pub use index_order::{Condition, IndexOrder, ValueOrder};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{

@@ -167,8 +167,13 @@ pub enum Request {
     Traffic,
     /// Returns this node's candidates for a find. Older nodes do not know this request.
     Find(Box<FindRequest>),
-    /// Returns the indexes of a bucket. Older nodes do not know this request.
+    /// Returns the plain indexes of a bucket. Older nodes do not know this request.
     Indexes {
+        /// The bucket's name.
+        name: String,
+    },
+    /// Returns all indexes of a bucket. Nodes before 0.6.0 do not know this request.
+    IndexDefinitions {
         /// The bucket's name.
         name: String,
     },
@@ -198,6 +203,7 @@ impl Request {
             | Self::CreateStrongBucket { .. }
             | Self::ShowBucket { .. }
             | Self::Indexes { .. }
+            | Self::IndexDefinitions { .. }
             | Self::ChangeBucket { .. }
             | Self::Status
             | Self::MemberInfo { .. }

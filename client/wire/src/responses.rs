@@ -7,6 +7,7 @@ use serde_bytes::ByteBuf;
 use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
 use super::find::{FindResponse, Index};
+use super::index_definition::IndexDefinition;
 use super::traffic::TrafficReport;
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
@@ -97,10 +98,12 @@ pub enum Response {
     ExpiringBucket(BucketDetails, KeyExpiry),
     /// The node's recent traffic.
     Traffic(TrafficReport),
-    /// The indexes of a bucket.
+    /// The plain indexes of a bucket.
     Indexes(Vec<Index>),
     /// The candidates for a find.
     Candidates(Box<FindResponse>),
+    /// All indexes of a bucket.
+    IndexDefinitions(Vec<IndexDefinition>),
 }
 
 /// The state of a key.

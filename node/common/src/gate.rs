@@ -82,11 +82,13 @@ pub enum Feature {
     FieldIndexes,
     /// A digest of the agreed state that covers its format.
     FormatInDigest,
+    /// Indexes that are not plain: named and compound ones, and those of decimals and times.
+    IndexDefinitions,
 }
 
 impl Gate {
     /// The newest format of this version.
-    pub const SUPPORTED: u8 = 7;
+    pub const SUPPORTED: u8 = 8;
     /// The gate of a cluster that an earlier release has created.
     pub const CLOSED: Self = Self::of_format(Formats::UNREPORTED.in_use);
 
@@ -141,6 +143,7 @@ impl Gate {
             | Feature::OmittedIncrements
             | Feature::FieldIndexes
             | Feature::FormatInDigest => 7,
+            Feature::IndexDefinitions => 8,
         };
         self.format >= since
     }

@@ -173,7 +173,7 @@ fn name(request: &Request) -> &'static str {
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
         Request::Find(_) => "find",
-        Request::Indexes { .. } => "`index list`: the definitions",
+        Request::Indexes { .. } | Request::IndexDefinitions { .. } => "`index list`: definitions",
         Request::Watch(_) => "watch",
         Request::Backup(_) => "`backup create`",
         Request::Load(_) => "`restore`: many keys at once",
@@ -227,7 +227,7 @@ fn name(request: &Request) -> &'static str {
 fn title_of_bucket_change(change: &BucketChange) -> &'static str {
     match change {
         BucketChange::Set(_) => "`bucket set`",
-        BucketChange::CreateIndex(_) => "`index create`",
+        BucketChange::CreateIndex(_) | BucketChange::DefineIndex(_) => "`index create`",
         BucketChange::DropIndex(_) => "`index drop`",
         BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
         BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",
@@ -414,6 +414,7 @@ fn index_requests() -> anyhow::Result<[Request; 4]> {
             field: index.field.clone(),
             condition: Condition::ANY,
             needs_numbers: false,
+            extension: None,
             cursor: None,
             limit: 1,
             r: None,

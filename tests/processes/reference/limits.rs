@@ -161,6 +161,12 @@ fn indexes() -> Vec<Row> {
             refused,
         ),
         (
+            "members of a compound index",
+            count(wire::MAX_INDEX_MEMBERS),
+            refused,
+        ),
+        ("limit of a count", count(wire::MAX_COUNT as usize), refused),
+        (
             "start of a text that an index stores",
             "128 bytes".to_owned(),
             "A find stays exact, but reads all documents whose texts share that start, and does \

@@ -90,6 +90,7 @@ impl<T: 'static> Find<T> {
                 limit: 0,
                 r: None,
                 timeout_ms: 0,
+                extension: None,
             });
         Self {
             r: target.client.profile().default_r(),

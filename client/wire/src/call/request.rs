@@ -135,11 +135,12 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         | Request::Forming
         | Request::Time
         | Request::Traffic
-        | Request::Backup(BackupRequest::Buckets)
+        | Request::Backup(BackupRequest::Buckets | BackupRequest::BucketsWithDefinitions)
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
         | Request::Indexes { .. }
+        | Request::IndexDefinitions { .. }
         | Request::ChangeBucket { .. }
         | Request::Status
         | Request::NodeStatus

@@ -6,8 +6,8 @@ use std::ops::{Bound, Range};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::IndexOrder;
 use super::terms::{TERM_BYTES, escaped_start};
+use super::{IndexOrder, ValueOrder};
 use ring::mutant;
 
 /// The values that a find wants, in their stored form.
@@ -32,11 +32,17 @@ impl Condition {
         )
     }
 
-    /// Returns the positions of all candidates. `None` if the condition needs an index of text.
+    /// Returns the positions of all candidates in a plain index. `None` if the condition needs an
+    /// index of text.
     #[must_use]
     pub fn positions(&self, order: IndexOrder) -> Option<Range<Vec<u8>>> {
+        self.terms(order.into())
+    }
+
+    /// Returns the range of the terms of all matching values, with any bytes behind those terms.
+    pub(crate) fn terms(&self, order: ValueOrder) -> Option<Range<Vec<u8>>> {
         let (start, end) = match self {
-            Self::Prefix(_) if order == IndexOrder::Numbers => return None,
+            Self::Prefix(_) if order != ValueOrder::Text => return None,
             Self::Prefix(prefix) => (escaped_start(prefix), escaped_start(prefix)),
             Self::Range(lower, upper) => {
                 // An excluded bound may share its term with a wanted value.
@@ -53,7 +59,7 @@ impl Condition {
         Some(start..end_of_prefix(end))
     }
 
-    pub(crate) fn matches(&self, order: IndexOrder, value: &[u8]) -> bool {
+    pub(crate) fn matches(&self, order: ValueOrder, value: &[u8]) -> bool {
         let is_within = |bound: &Bound<ByteBuf>, inside: Ordering| match bound {
             Bound::Included(bound) => order
                 .compare(value, bound)
@@ -71,7 +77,7 @@ impl Condition {
 }
 
 /// Returns a position behind all positions that begin with `prefix`, and before all later ones.
-fn end_of_prefix(mut prefix: Vec<u8>) -> Vec<u8> {
+pub(crate) fn end_of_prefix(mut prefix: Vec<u8>) -> Vec<u8> {
     while let Some(last) = prefix.pop() {
         if let Some(next) = last.checked_add(1) {
             prefix.push(next);

@@ -6,8 +6,8 @@ use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 use proptest::sample::select;
 
-use super::Condition;
-use super::IndexOrder::{Numbers, Text};
+use super::ValueOrder::{Decimals, Numbers, Text, Times};
+use super::{Condition, IndexOrder};
 
 /// Texts with bytes that need escaping, around the length at which terms end.
 fn text() -> impl Strategy<Value = Vec<u8>> {
@@ -20,11 +20,11 @@ proptest! {
     #[test]
     fn every_matching_text_is_a_candidate(value in text(), from in text(), to in text()) {
         let position = [Text.term(&value).unwrap(), vec![3, 0, 1]].concat();
-        prop_assert_eq!(Text.skip_term(&position), Some(&[3, 0, 1][..]));
+        prop_assert_eq!(IndexOrder::Text.skip_term(&position), Some(&[3, 0, 1][..]));
         let prefix = Condition::Prefix(from.clone().into());
         let range = Condition::Range(Excluded(from.into()), Excluded(to.into()));
         for condition in [prefix, range, Condition::equals(value.clone()), Condition::ANY] {
-            let is_candidate = condition.positions(Text).unwrap().contains(&position);
+            let is_candidate = condition.terms(Text).unwrap().contains(&position);
             prop_assert!(is_candidate || !condition.matches(Text, &value));
         }
     }
@@ -46,6 +46,8 @@ fn floats_and_integers_share_one_order() {
         "-0.5",
         "0",
         "1e-9",
+        "0.1",
+        "0.1000000000000000000000000001",
         "9",
         "10",
         "9007199254740992.0",
@@ -61,7 +63,52 @@ fn floats_and_integers_share_one_order() {
     }
     for other in ["", "NaN", "inf", "1e999", "old"] {
         let bound = || Included(other.as_bytes().to_vec().into());
-        assert_eq!(Condition::Range(bound(), bound()).positions(Numbers), None);
+        assert_eq!(Condition::Range(bound(), bound()).terms(Numbers), None);
+    }
+}
+
+#[test]
+fn only_decimals_may_be_quoted() {
+    assert_eq!(Numbers.term(br#""1.50""#), None);
+    assert!(Decimals.compare(br#""1.50""#, b"1.5").unwrap().is_eq());
+}
+
+#[test]
+fn all_forms_of_an_instant_have_one_term() {
+    for form in [
+        "2027-01-04t09:30:00.250+01:00",
+        "2027-01-04T03:00:00.25-0530",
+        "2027-01-04T08:30:00.2500000009",
+        r#""2027-01-04 09:30:00.25 +01:00:00""#,
+        "[2027,4,7,0,0,250000000,-1,-30,0]",
+        r#"{"nanos_since_epoch":250000000,"secs_since_epoch":1799051400}"#,
+    ] {
+        let term = Times.term(form.as_bytes()).expect(form);
+        assert_eq!(Some(term), Times.term(b"2027-01-04T08:30:00.25Z"), "{form}");
+    }
+    let ascending = [
+        "-0001-12-31",
+        "1969-12-31T23:59:59.9Z",
+        "1970-01-01",
+        "2016-12-31T23:59:60.5Z",
+        "[2017,1]",
+        "+10000-01-01",
+    ];
+    assert!(ascending.is_sorted_by(|one, next| {
+        Times
+            .compare(one.as_bytes(), next.as_bytes())
+            .unwrap()
+            .is_lt()
+    }));
+    for other in [
+        "",
+        "2027",
+        "01-02-03",
+        "2027-02-30",
+        "2027-01-04T09:30:00+1",
+        "[2027]",
+    ] {
+        assert_eq!(Times.term(other.as_bytes()), None, "{other}");
     }
 }
 
@@ -69,4 +116,6 @@ fn floats_and_integers_share_one_order() {
 fn terms_keep_their_stored_form() {
     assert_eq!(Text.term(b"a\0").unwrap(), b"a\0\xff\0\x01");
     assert_eq!(Numbers.term(b"1").unwrap(), [0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
+    let instant = Times.term(b"1970-01-01T00:00:01.000000002Z").unwrap();
+    assert_eq!(instant, [0x80, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 2]);
 }

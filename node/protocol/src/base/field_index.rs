@@ -10,7 +10,7 @@
 //! node, and `node/lifecycle/field_indexes` maintains them.
 
 use std::collections::BTreeSet;
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -22,14 +22,14 @@ use crate::mutants::mutant;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use ring::{BucketId, ReplicaCount, VnodeId};
-use wire::{Candidate, CandidatePage, Index, IndexOrder, Key, Partitions};
+use wire::{Candidate, CandidatePage, FieldPath, IndexDefinition, IndexOrder, Key, Partitions};
 
 /// Identifies an index in one generation of its bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IndexId {
     pub(crate) bucket: BucketId,
-    /// A hash of the generation and the path. The lowest bit is set for an index of numbers, so
-    /// that an entry can be decoded after its index is dropped.
+    /// A hash of the generation and the definition. The lowest bit is set for a plain index of
+    /// numbers, so that an entry can be decoded after its index is dropped.
     pub(crate) hash: u64,
 }
 
@@ -40,6 +40,9 @@ pub struct FieldIndex {
     pub(crate) n: ReplicaCount,
     /// The field's path as row keys contain it.
     path: ByteBuf,
+    /// `None` for a plain index, whose marker keeps the form of format 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    definition: Option<Box<IndexDefinition>>,
 }
 
 /// One node's part of a find.
@@ -48,6 +51,7 @@ pub struct IndexSearch {
     pub(crate) index: IndexId,
     pub(crate) n: ReplicaCount,
     pub(crate) positions: Range<Vec<u8>>,
+    pub(crate) is_descending: bool,
     /// The most entries to read.
     pub(crate) limit: usize,
     /// The partitions that the node owns in the layout that it reads by.
@@ -55,6 +59,7 @@ pub struct IndexSearch {
 }
 
 impl IndexId {
+    /// Returns the order of a plain index. The terms of other indexes end like those of texts.
     pub(crate) fn order(self) -> IndexOrder {
         if self.hash & 1 == 0 {
             IndexOrder::Text
@@ -79,16 +84,23 @@ impl IndexId {
 impl FieldIndex {
     /// Returns the index for one generation of a bucket.
     #[must_use]
-    pub fn new(bucket: BucketId, n: ReplicaCount, index: &Index) -> Self {
-        let names = index.field.names().iter().map(|name| name.to_vec().into());
-        // A `FieldPath` is within the limits of a `Path`.
-        let path = Path::new(names.collect()).unwrap_or_default().prefix();
-        let hash =
-            xxh3_64_with_seed(&path, bucket.0) << 1 | u64::from(index.order == IndexOrder::Numbers);
+    pub fn new(bucket: BucketId, n: ReplicaCount, index: impl Into<IndexDefinition>) -> Self {
+        let index = index.into();
+        let path = encode_path(&index.field);
+        let mut hash = xxh3_64_with_seed(&path, bucket.0);
+        let plain_order = index.to_plain().map(|plain| plain.order);
+        if plain_order.is_none() {
+            let members = index.members().iter().map(|member| &member.path);
+            let paths = members.chain([&index.name]).map(encode_path);
+            let orders = (0..).map_while(|part| Some(index.order_of(part)?.name().into()));
+            hash = (paths.chain(orders)).fold(hash, |hash, piece| xxh3_64_with_seed(&piece, hash));
+        }
+        let hash = hash << 1 | u64::from(plain_order == Some(IndexOrder::Numbers));
         Self {
             id: IndexId { bucket, hash },
             n,
             path: path.into(),
+            definition: plain_order.is_none().then(|| Box::new(index)),
         }
     }
 
@@ -108,7 +120,7 @@ impl FieldIndex {
         };
         let row = decode_row(key, stored)?;
         let entry = |version: &crdt::Version| {
-            let term = self.id.order().term(if leaf == Leaf::Register {
+            let term = self.term(if leaf == Leaf::Register {
                 &version.body
             } else {
                 element
@@ -123,6 +135,13 @@ impl FieldIndex {
         });
         // A losing version shows again when another replica has removed the winner.
         Ok(versions.filter_map(entry).collect())
+    }
+
+    fn term(&self, value: &[u8]) -> Option<Vec<u8>> {
+        match &self.definition {
+            Some(definition) => definition.term(value),
+            None => self.id.order().term(value),
+        }
     }
 
     /// Returns the type and the part of an indexed row.
@@ -145,27 +164,35 @@ impl IndexSearch {
             table: Table::Meta,
             keys: key(&self.positions.start)..key(&self.positions.end),
             entries: self.limit,
+            reverse: self.is_descending,
         }
     }
 
     /// Reads the candidates of all vnodes. The page claims no partition yet.
     pub(crate) fn run(&self, source: &dyn Source) -> Result<CandidatePage, SourceError> {
-        let Range { start, end } = self.range().keys;
-        let mut page = CandidatePage::default();
-        let mut budget = Budget::step(self.limit).within(PAGE_BYTES);
-        let stop = source.pass(Table::Meta, &start, &end, &mut budget, &mut |entry, _| {
-            page.candidates.push(
-                candidate_of(entry)
-                    .ok_or_else(|| SourceError::corrupt(entry, "not an index entry"))?,
-            );
-            Ok(ControlFlow::Continue(()))
+        let mut candidates = Vec::new();
+        let budget = Budget::step(self.limit).within(PAGE_BYTES);
+        let has_stopped = self.range().visit_keys(source, budget, |entry| {
+            let corrupt = || SourceError::corrupt(entry, "not an index entry");
+            candidates.push(candidate_of(entry).ok_or_else(corrupt));
         })?;
-        page.candidates.dedup();
-        page.next = stop
-            .and_then(|_| page.candidates.last())
-            .map(Candidate::end);
-        Ok(page)
+        let mut candidates: Vec<_> = candidates.into_iter().collect::<Result<_, _>>()?;
+        candidates.dedup();
+        let last = candidates.last().filter(|_| has_stopped);
+        Ok(CandidatePage {
+            next: last.map(|last| last.passed(self.is_descending)),
+            candidates,
+            is_descending: self.is_descending,
+            ..CandidatePage::default()
+        })
     }
+}
+
+/// Returns a path as row keys contain it.
+fn encode_path(path: &FieldPath) -> Vec<u8> {
+    let names = path.names().iter().map(|name| name.to_vec().into());
+    // A `FieldPath` is within the limits of a `Path`.
+    Path::new(names.collect()).unwrap_or_default().prefix()
 }
 
 fn candidate_of(entry: &[u8]) -> Option<Candidate> {

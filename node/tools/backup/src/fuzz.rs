@@ -101,6 +101,7 @@ fn manifest() -> Vec<u8> {
         settings: Vec::new(),
         key_expiry: None,
         indexes: Vec::new(),
+        definitions: Vec::new(),
     };
     let chunk = Chunk {
         name: NAME.to_owned(),

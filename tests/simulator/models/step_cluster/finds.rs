@@ -113,6 +113,7 @@ fn ask(cluster: &mut StepCluster, node: NodeId, element: u32) -> FindResponse {
         needs_numbers: false,
         cursor: None,
         limit: 10,
+        extension: None,
         r: None,
         timeout_ms: 1_000,
     };

@@ -209,6 +209,7 @@ impl Simulation {
                 Bound::Excluded(stored(wanted.end).into()),
             ),
             needs_numbers: false,
+            extension: None,
             cursor: None,
             limit: self.random.u32(2..12),
             r: None,

@@ -138,7 +138,12 @@ fn init_plan(run: &Plan, members: Vec<InitMember>, secret: [u8; 16]) -> InitPlan
         q_bits: run.bits,
         n: run.n,
         gate: Some(InitGate {
-            format: Gate::SUPPORTED - u8::from(run.has(Feature::Upgrade)),
+            // Format 7 has changed how nodes work together, and format 8 only adds indexes.
+            format: if run.has(Feature::Upgrade) {
+                6
+            } else {
+                Gate::SUPPORTED
+            },
             enforces_access: run.has(Feature::AccessRules),
         }),
     }

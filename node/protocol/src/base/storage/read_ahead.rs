@@ -4,11 +4,11 @@
 use std::ops::ControlFlow;
 
 use crate::base::keys::KeyPrefix;
-use crate::base::storage::Source;
 use crate::base::storage::budget::Budget;
 use crate::base::storage::error::SourceError;
 use crate::base::storage::table::Table;
 use crate::base::storage::write_batch::Keys;
+use crate::base::storage::{KeyRange, Source};
 
 /// A request to prefetch the first entries of a range.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct ReadAhead {
     pub(crate) keys: Keys,
     /// The maximum number of entries. The byte limit of [`Budget::step`] also applies.
     pub(crate) entries: usize,
+    /// Reads from the last key to the first.
+    pub(crate) reverse: bool,
 }
 
 impl ReadAhead {
@@ -26,6 +28,7 @@ impl ReadAhead {
             table: Table::Data,
             keys: key.as_bytes().to_vec()..key.end(),
             entries: ROWS_OF_KEY,
+            reverse: false,
         }
     }
 
@@ -40,12 +43,31 @@ impl ReadAhead {
     /// # Errors
     /// When the store cannot be read. The vnode manager will meet the same error.
     pub fn run(&self, source: &dyn Source) -> Result<(), SourceError> {
-        let Keys { start, end } = &self.keys;
-        let mut budget = Budget::step(self.entries);
-        let mut read = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
-        source
-            .pass(self.table, start, end, &mut budget, &mut read)
+        self.visit_keys(source, Budget::step(self.entries), |_| ())
             .map(drop)
+    }
+
+    /// Visits keys until the budget is spent, and returns whether it is.
+    pub(crate) fn visit_keys(
+        &self,
+        source: &dyn Source,
+        mut budget: Budget,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<bool, SourceError> {
+        let range = KeyRange {
+            from: &self.keys.start,
+            to: &self.keys.end,
+            reverse: self.reverse,
+        };
+        source.scan_range(self.table, range, &mut |key, value| {
+            budget.spend(key, value);
+            visit(key);
+            match budget.is_spent() {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        })?;
+        Ok(budget.is_spent())
     }
 }
 

@@ -81,6 +81,7 @@ impl Input {
                 table: Table::Data,
                 keys: examine.bounds.first()?.to_vec()..examine.bounds.last()?.to_vec(),
                 entries: usize::MAX,
+                reverse: false,
             })
         } else {
             None
@@ -100,6 +101,7 @@ pub(crate) fn rows_of_page(sync: &Sync, bits: QBits) -> Option<ReadAhead> {
         table: Table::Data,
         keys,
         entries: ROWS_OF_PAGE,
+        reverse: false,
     })
 }
 
@@ -221,6 +223,7 @@ mod tests {
                 table: Table::Data,
                 keys: Vec::new()..vec![1],
                 entries,
+                reverse: false,
             };
             assert_eq!(ahead.run(&source), Ok(()));
             assert_eq!(source.0.get(), read);

@@ -100,6 +100,7 @@ impl Verifier {
             table,
             keys,
             entries,
+            reverse: false,
         })
     }
 

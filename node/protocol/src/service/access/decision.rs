@@ -250,9 +250,13 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::CreateStrongBucket { name, .. } => ("create_bucket", manages(name)),
         Request::Strong(strong) => (strong.action.name(), need_of_strong(strong)),
         Request::ShowBucket { name } => ("show_bucket", Need::AnyRight(name)),
-        Request::Indexes { name } => ("list_indexes", Need::AnyRight(name)),
+        Request::Indexes { name } | Request::IndexDefinitions { name } => {
+            ("list_indexes", Need::AnyRight(name))
+        }
         Request::ChangeBucket { name, change } => match change {
-            BucketChange::CreateIndex(_) => ("create_index", manages(name)),
+            BucketChange::CreateIndex(_) | BucketChange::DefineIndex(_) => {
+                ("create_index", manages(name))
+            }
             BucketChange::DropIndex(_) => ("drop_index", manages(name)),
             BucketChange::Set(_) | BucketChange::RaiseTerm(_) => ("set_bucket", manages(name)),
             BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => {

@@ -110,6 +110,7 @@ impl ClientApi {
             | Response::Sample(_)
             | Response::Candidates(_)
             | Response::Indexes(_)
+            | Response::IndexDefinitions(_)
             | Response::Strong(_)
             | Response::Watch(_)
             | Response::Backup(_)

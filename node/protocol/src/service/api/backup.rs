@@ -48,8 +48,14 @@ impl ClientApi {
         }
         match request {
             BackupRequest::Read(read) => self.accept_backup_read(now, role, &read),
-            BackupRequest::Buckets => {
-                let buckets = cluster.buckets.iter().map(describe).collect();
+            BackupRequest::Buckets | BackupRequest::BucketsWithDefinitions => {
+                let mut buckets = Vec::from_iter(cluster.buckets.iter().map(describe));
+                if request == BackupRequest::Buckets {
+                    // An older client could not decode them.
+                    buckets
+                        .iter_mut()
+                        .for_each(|bucket| bucket.definitions.clear());
+                }
                 Ok(reply(BackupResponse::Buckets(buckets)))
             }
         }
@@ -185,6 +191,10 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         is_strong: bucket.is_strong(),
         key_expiry: defaults.key_expiry,
         indexes: bucket.indexes().to_vec(),
+        definitions: bucket
+            .index_definitions()
+            .filter(|index| index.to_plain().is_none())
+            .collect(),
         settings: settings
             .into_iter()
             .filter(|_| !bucket.is_strong())

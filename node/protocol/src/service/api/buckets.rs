@@ -54,11 +54,7 @@ impl ClientApi {
     /// exists already.
     pub(super) fn created_already(&self, request: &Request) -> Option<(String, Response)> {
         let cluster = self.cluster().ok()?;
-        if let Request::ChangeBucket {
-            name,
-            change: BucketChange::CreateIndex(index),
-        } = request
-        {
+        if let Request::ChangeBucket { name, change } = request {
             let unchanged = Response::Confirmed(Confirmation {
                 is_new: false,
                 unconfirmed: Vec::new(),
@@ -66,8 +62,7 @@ impl ClientApi {
             return cluster
                 .bucket(name)
                 .ok()?
-                .indexes()
-                .contains(index)
+                .has_index_of(change)
                 .then(|| (name.clone(), unchanged));
         }
         let accepted = if let Request::CreateBucket(create) = request {
@@ -96,6 +91,13 @@ impl ClientApi {
             && !self.cluster()?.gate.has(Feature::FieldIndexes)
         {
             return Err(failure::gate_closed("cannot have indexes"));
+        }
+        if matches!(change, BucketChange::DefineIndex(_))
+            && !self.cluster()?.gate.has(Feature::IndexDefinitions)
+        {
+            return Err(failure::gate_closed(
+                "cannot have named or compound indexes, nor indexes of decimals or times",
+            ));
         }
         if let BucketChange::Set(settings) = &change {
             self.check_size_limit(settings)?;

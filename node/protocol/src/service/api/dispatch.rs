@@ -103,6 +103,9 @@ impl ClientApi {
             Request::Indexes { name } => Ok(Accepted::Reply(Response::Indexes(
                 self.cluster()?.bucket(&name)?.indexes().to_vec(),
             ))),
+            Request::IndexDefinitions { name } => Ok(Accepted::Reply(Response::IndexDefinitions(
+                self.cluster()?.bucket(&name)?.index_definitions().collect(),
+            ))),
             Request::Find(find) => self.accept_find(now, &find),
             Request::Sample(request) => self.accept_sample(now, &request),
             Request::Access(request) => self.accept_access(request),

@@ -11,7 +11,8 @@ use crate::coordinator::OperationError;
 use common::time::Moment;
 use ring::ReplicaCount;
 use wire::{
-    Failure, FindBasis, FindRequest, IndexBuild, IndexOrder, MAX_CANDIDATES, MAX_KEY, Partitions,
+    Failure, FindBasis, FindRequest, IndexBuild, IndexOrder, MAX_CANDIDATES, MAX_INDEX_MEMBERS,
+    MAX_KEY, Partitions,
 };
 
 impl ClientApi {
@@ -19,20 +20,20 @@ impl ClientApi {
         let cluster = self.serving_replicas()?;
         let bucket = cluster.bucket(&find.bucket)?;
         let declared = bucket
-            .index_of(&find.field)
+            .index_named(&find.field)
             .ok_or_else(|| failure::unknown_index(find))?;
-        let (index, order) = (
-            FieldIndex::new(bucket.storage_id(), bucket.n, declared).id,
-            declared.order,
-        );
-        let is_suitable = order == IndexOrder::Numbers || !find.needs_numbers;
-        let positions = find.condition.positions(order).filter(|_| is_suitable);
-        let mut positions = positions.ok_or_else(|| failure::wrong_order(declared))?;
-        if let Some(cursor) = &find.cursor {
-            if cursor.index != index.hash || cursor.from.len() > MAX_CURSOR {
-                return Err(failure::bad_request(&FOREIGN_CURSOR));
-            }
-            positions.start = cursor.from.to_vec().max(positions.start);
+        let is_plain = declared.to_plain().is_some();
+        if !is_plain && find.extension.is_none() {
+            return Err(failure::index_of_later_release(&declared));
+        }
+        let index = FieldIndex::new(bucket.storage_id(), bucket.n, declared.clone()).id;
+        let is_suitable = index.order() == IndexOrder::Numbers || !find.needs_numbers;
+        let positions = find.positions(&declared).filter(|_| is_suitable);
+        let positions = positions.ok_or_else(|| failure::unsuitable_index(find, &declared))?;
+        if let Some(cursor) = &find.cursor
+            && (cursor.index != index.hash || cursor.from.len() > MAX_CURSOR)
+        {
+            return Err(failure::bad_request(&FOREIGN_CURSOR));
         }
         let r = quorum(cluster, bucket, "r", find.r.or(bucket.life.defaults.r))?;
         let layout = cluster.ring.layout();
@@ -67,13 +68,15 @@ impl ClientApi {
                 partitions: layout.q_bits().partition_count(),
                 region: home.to_string(),
                 index: index.hash,
-                order,
+                order: index.order(),
                 r,
+                definition: (!is_plain).then_some(declared),
             },
             search: IndexSearch {
                 index,
                 n: bucket.n,
                 positions,
+                is_descending: find.is_descending(),
                 limit: find.limit.clamp(1, MAX_CANDIDATES) as usize,
                 partitions,
             },
@@ -95,7 +98,7 @@ impl ClientApi {
         for bucket in cluster
             .buckets
             .iter()
-            .filter(|bucket| !bucket.indexes().is_empty())
+            .filter(|bucket| bucket.index_count() > 0)
         {
             // The vnodes of a starting node do not serve yet.
             let is_owner = cluster
@@ -105,12 +108,12 @@ impl ClientApi {
                 .next()
                 .is_some();
             let vnodes = vnodes(bucket.n).max(is_owner.into()) as u64;
-            for (declared, index) in bucket.indexes().iter().zip(bucket.field_indexes()) {
+            for (declared, index) in bucket.index_definitions().zip(bucket.field_indexes()) {
                 let mean = progress.get(&index.id).unwrap_or(&0).checked_div(vnodes);
                 if let Some(Ok(percent @ ..100)) = mean.map(u8::try_from) {
                     builds.push(IndexBuild {
                         bucket: bucket.name.clone(),
-                        field: declared.field.to_string(),
+                        field: declared.name.to_string(),
                         percent,
                     });
                 }
@@ -120,7 +123,7 @@ impl ClientApi {
     }
 }
 
-/// More than the longest position, whose sort key may double by escaping.
-const MAX_CURSOR: usize = 3 * MAX_KEY;
+/// More than the longest position. Escaping may double a sort key, and triple a member's 128 bytes.
+const MAX_CURSOR: usize = 3 * MAX_KEY + MAX_INDEX_MEMBERS * 512;
 const FOREIGN_CURSOR: &str = "the cursor belongs to another index, or the bucket was emptied; \
     nothing was read: start the find again";

@@ -86,6 +86,7 @@ impl RequestSummary {
             | Request::CreateStrongBucket { .. }
             | Request::ShowBucket { .. }
             | Request::Indexes { .. }
+            | Request::IndexDefinitions { .. }
             | Request::ChangeBucket { .. }
             | Request::Status
             | Request::MemberInfo { .. }
@@ -176,6 +177,12 @@ pub fn describe_change(request: &Request) -> String {
             BucketChange::RaiseTerm(term) => format!("{name} term>{term}"),
             BucketChange::CreateIndex(index) => {
                 format!("{name} field={} order={}", index.field, index.order)
+            }
+            BucketChange::DefineIndex(index) => {
+                format!(
+                    "{name} name={} field={} order={}",
+                    index.name, index.field, index.value
+                )
             }
             BucketChange::DropIndex(field) => format!("{name} field={field}"),
             BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),

@@ -126,10 +126,7 @@ impl Control {
         let record = self.state()?.buckets.find(name).ok()?;
         let exists = match task {
             BucketTask::Create(wanted) => record.differences(*wanted).is_empty(),
-            BucketTask::Change(BucketChange::CreateIndex(index)) => {
-                record.indexes().contains(index)
-            }
-            BucketTask::Change(_) => false,
+            BucketTask::Change(change) => record.has_index_of(change),
         };
         (record.is_decided && exists).then_some(record)
     }

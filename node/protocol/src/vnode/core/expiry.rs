@@ -210,6 +210,7 @@ impl Vnode {
             table: Table::Data,
             keys: self.state.rows.expiry.next.clone().max(start)..end,
             entries: limits.rows_at_once,
+            reverse: false,
         }
     }
 

@@ -34,6 +34,7 @@ fn outcome(
         settings: Vec::new(),
         key_expiry: None,
         indexes: Vec::new(),
+        definitions: Vec::new(),
     });
     let mut restore = KeyRestore::new(&bucket, saved, Vec::new(), rules, 0);
     loop {

@@ -237,7 +237,7 @@ fn feeds() -> Vec<Request> {
     ]
 }
 
-fn index_requests() -> [Request; 4] {
+fn index_requests() -> [Request; 6] {
     let name = || Kind::Map.name().to_owned();
     let change = |change| Request::ChangeBucket {
         name: name(),
@@ -248,6 +248,7 @@ fn index_requests() -> [Request; 4] {
         field: index().field,
         condition: wire::Condition::equals(b"v".to_vec()),
         needs_numbers: false,
+        extension: Some(wire::FindExtension::default()),
         cursor: None,
         limit: 1,
         r: None,
@@ -256,7 +257,9 @@ fn index_requests() -> [Request; 4] {
     [
         Request::Find(Box::new(find)),
         Request::Indexes { name: name() },
+        Request::IndexDefinitions { name: name() },
         change(BucketChange::CreateIndex(index())),
+        change(BucketChange::DefineIndex((&index()).into())),
         change(BucketChange::DropIndex(index().field)),
     ]
 }
@@ -340,6 +343,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::Sample(_)
             | Request::Find(_)
             | Request::Indexes { .. }
+            | Request::IndexDefinitions { .. }
             | Request::CreateStrongBucket { .. }
             | Request::Strong(_)
             | Request::Leases(_)
@@ -381,6 +385,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Sample(_)
             | Response::Candidates(_)
             | Response::Indexes(_)
+            | Response::IndexDefinitions(_)
             | Response::Strong(_)
             | Response::Watch(_)
             | Response::Backup(_)

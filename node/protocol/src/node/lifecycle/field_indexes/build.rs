@@ -108,6 +108,7 @@ impl Build {
             table: Table::Data,
             keys: self.next_row.as_ref()?.to_vec().max(start)..end,
             entries,
+            reverse: false,
         })
     }
 

@@ -87,6 +87,7 @@ impl Vnodes {
             table: Table::Meta,
             keys: sweep.position.clone()..end,
             entries,
+            reverse: false,
         });
         Ok(has_deleted)
     }

@@ -73,6 +73,7 @@ impl<'a> Digests<'a> {
             table: Table::Data,
             keys: from.to_vec()..self.vnode.rows().range().1,
             entries: limit,
+            reverse: false,
         }
     }
 

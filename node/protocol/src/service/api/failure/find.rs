@@ -3,25 +3,47 @@
 use super::operations::{Work, of_refusal};
 use super::{bad_request, with_code};
 use crate::base::messages::Refusal;
-use wire::{Failure, FailureCode, FindRequest, Index, IndexOrder};
+use wire::{Condition, Failure, FailureCode, FindRequest, IndexDefinition, ValueOrder};
 
 pub(crate) fn unknown_index(FindRequest { bucket, field, .. }: &FindRequest) -> Failure {
     let message = format!(
-        "field {field} of bucket {bucket} has no index; nothing was read: compare the spelling \
+        "bucket {bucket} has no index named {field}; nothing was read: compare the spelling \
          with `starling index list`, or create the index with `starling index create` \
          (`create_index` in a program)"
     );
     with_code(FailureCode::UNKNOWN_INDEX, bad_request(&message))
 }
 
-pub(crate) fn wrong_order(Index { field, order }: &Index) -> Failure {
-    let advice = match order {
-        IndexOrder::Text => "for a range of numbers, drop the index and create one of numbers",
-        IndexOrder::Numbers => "search for a number or a range of numbers",
-    };
+pub(crate) fn index_of_later_release(index: &IndexDefinition) -> Failure {
     bad_request(&format!(
-        "field {field} has an index of {order}; nothing was read: {advice}"
+        "{index}, which this client cannot use; nothing was read: upgrade the client to 0.6.0"
     ))
+}
+
+pub(crate) fn unsuitable_index(find: &FindRequest, index: &IndexDefinition) -> Failure {
+    let leading = find.leading();
+    let conditions = leading.len() + usize::from(find.condition != Condition::ANY);
+    let misfit = leading.iter().zip(index.members()).find(|(value, member)| {
+        value
+            .as_ref()
+            .is_some_and(|value| member.order.term(value).is_none())
+    });
+    let order = misfit.map_or_else(
+        || index.order_of(leading.len()),
+        |(_, member)| Some(member.order),
+    );
+    let advice = match order {
+        _ if index.members().is_empty() && leading.contains(&None) => {
+            "`None` is not stored, so search for a value, or create a compound index"
+        }
+        _ if conditions > index.members().len().max(1) => {
+            "give one condition, or one for each member of a compound index, and filter the hits"
+        }
+        Some(ValueOrder::Text) => "for a range of numbers, create an index of numbers",
+        Some(ValueOrder::Times) => "search for times such as 2027-01-04 or 2027-01-04T09:30:00Z",
+        _ => "search for a number or a range of numbers",
+    };
+    bad_request(&format!("{index}; nothing was read: {advice}"))
 }
 
 pub(crate) fn find_refused(refusal: Refusal) -> Failure {

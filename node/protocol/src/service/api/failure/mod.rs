@@ -17,7 +17,7 @@ pub(crate) use access::{
     upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
-pub(crate) use find::{find_refused, unknown_index, wrong_order};
+pub(crate) use find::{find_refused, index_of_later_release, unknown_index, unsuitable_index};
 pub(super) use operations::{Work, in_region, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};

@@ -140,13 +140,15 @@ impl Buckets {
             return Ok(());
         }
         let mut record = self.find(name)?.clone();
+        let index_count = || self.iter().map(BucketRecord::index_count).sum();
         match change {
             BucketChange::Set(settings) => record.set_defaults(record.properties().with(settings)?),
             BucketChange::RaiseTerm(term) => record.raise_term(term_above(*term, stamp.wall_ms)),
-            BucketChange::CreateIndex(index) => {
-                record.create_index(index, self.iter().map(|other| other.indexes().len()).sum())?;
+            BucketChange::CreateIndex(index) => record.create_index(index.into(), index_count())?,
+            BucketChange::DefineIndex(index) => {
+                record.create_index(index.clone(), index_count())?;
             }
-            BucketChange::DropIndex(field) => record.drop_index(field),
+            BucketChange::DropIndex(name) => record.drop_index(name),
             BucketChange::Empty(id) | BucketChange::EmptyAcceptingMissingOwners(id) => {
                 record.life.generation = next_generation(&record)?;
                 record.life.last_request = request_hash(*id);

@@ -125,10 +125,10 @@ fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
     cluster.node(2).supports = Gate::SUPPORTED;
     cluster.node(4).supports = 0;
     cluster.reconnect(3);
-    assert_eq!(cluster.unconfirmed(1, NodeTask::FinishUpgrade), []);
+    assert_eq!(cluster.unconfirmed(1, NodeTask::FinishUpgrade), [0_u64; 0]);
     assert_eq!(format(&mut cluster).unwrap()[0], Gate::SUPPORTED);
     let gate = cluster.state(1).gate;
-    assert_eq!(cluster.unconfirmed(2, NodeTask::FinishUpgrade), []);
+    assert_eq!(cluster.unconfirmed(2, NodeTask::FinishUpgrade), [0_u64; 0]);
     assert_eq!(cluster.state(3).gate, gate, "it opens once");
     let applied = cluster.apply(join(4));
     assert!(
@@ -256,7 +256,7 @@ fn a_key_is_not_revoked_by_mistake() {
     }
     assert!(cluster.state(1).access.revoked_keys().is_empty());
     let earlier_key = revoke_key(9, node(1), CLUSTER, false);
-    assert_eq!(cluster.unconfirmed(1, earlier_key), []);
+    assert_eq!(cluster.unconfirmed(1, earlier_key), [0_u64; 0]);
     cluster.node(2).is_silent = true;
     let ticket = cluster.ask(1, revoke_key(2, node(2), CLUSTER, false));
     cluster.pass(3);
@@ -264,7 +264,7 @@ fn a_key_is_not_revoked_by_mistake() {
     assert!(refusal.contains("node-2 does not answer"), "{refusal}");
     assert_eq!(
         cluster.unconfirmed(1, revoke_key(2, node(2), CLUSTER, true)),
-        []
+        [0_u64; 0]
     );
     assert_eq!(
         cluster.state(3).access.revoked_keys(),
