@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::{Observation, RestingNode};
-use crate::sim::finds::{BUCKET, DocumentChange, DocumentWrite, Find, index_of, stored};
+use crate::sim::finds::{BUCKET, DocumentChange, DocumentWrite, Find, indexes, stored};
 use crate::sim::ledger::Ledger;
 use crate::sim::queue::{Instant, MS};
 use crdt::kinds::Leaf;
@@ -56,9 +56,9 @@ fn check_hits(
         if kind != find.kind || !find.wanted.contains(&value) {
             continue;
         }
-        let term = index_of(kind)
-            .order
-            .term(&stored(value))
+        let term = find
+            .index
+            .term(&stored(kind, value))
             .expect("values are numbers");
         let is_its_hit = |hit: &Candidate| hit.key == put.key && hit.position.starts_with(&term);
         let (mut is_gone, mut is_required) = (false, precedes(put, find.began));
@@ -86,12 +86,20 @@ fn check_hits(
         }
         unexplained.retain(|hit| is_gone || !is_its_hit(hit));
     }
+    let is_descending = find.request.is_descending();
+    let is_before = |one: &Candidate, next: &Candidate| {
+        if is_descending {
+            one > next
+        } else {
+            one < next
+        }
+    };
     match unexplained.first() {
         Some(hit) => Err(format!(
             "a find from {} us in {:?} has returned {hit:?}",
             find.began, find.wanted
         )),
-        None if find.hits.is_sorted_by(|one, next| one < next) => Ok(()),
+        None if find.hits.is_sorted_by(is_before) => Ok(()),
         None => Err(format!(
             "the hits {:?} are repeated or out of order",
             find.hits
@@ -105,15 +113,21 @@ fn differing_entries(resting: &RestingNode<'_>) -> Result<usize, SourceError> {
         return Ok(0);
     };
     let store = Stage::new(resting.source);
+    let mut declared = Vec::from(indexes());
+    declared.retain(|(_, index)| bucket.index_definitions().any(|known| known == *index));
     let mut wanted = BTreeSet::new();
     for (key, stored) in store.range(Table::Data, &[0], &[u8::MAX], usize::MAX)? {
         let keyed = decode_keyed(&key, &stored)?;
-        let index = match keyed.key.leaf() {
-            Leaf::Register => index_of(Kind::Register),
-            Leaf::Element => index_of(Kind::Set),
+        let kind = match keyed.key.leaf() {
+            Leaf::Register => Kind::Register,
+            Leaf::Element => Kind::Set,
             _ => continue,
         };
-        if keyed.key.bucket() == Some(bucket.storage_id()) && bucket.indexes().contains(&index) {
+        let is_of_bucket = keyed.key.bucket() == Some(bucket.storage_id());
+        for (_, index) in declared
+            .iter()
+            .filter(|(indexed, _)| is_of_bucket && *indexed == kind)
+        {
             // A register has no part, and an element has no body.
             let values = keyed
                 .row
@@ -121,7 +135,7 @@ fn differing_entries(resting: &RestingNode<'_>) -> Result<usize, SourceError> {
                 .values()
                 .map(|version| [keyed.key.part(), &version.body].concat());
             wanted.extend(
-                values.filter_map(|value| Some([index.order.term(&value)?, key.clone()].concat())),
+                values.filter_map(|value| Some([index.term(&value)?, key.clone()].concat())),
             );
         }
     }

@@ -14,9 +14,9 @@ use super::requests::{Caller, milliseconds};
 use super::simulation::{RunPhase, Simulation};
 use crate::invariants::{Observation, Violation};
 use wire::{
-    BucketChange, Candidate, Condition, Durability, Edit, FindCursor, FindRequest, FindRound,
-    Index, IndexOrder, Key, Kind, Mutation, OperationId, Outcome, Part, ReadRequest, Request,
-    Response, Scope,
+    BucketChange, Candidate, Condition, Durability, Edit, FindCursor, FindExtension, FindRequest,
+    FindRound, IndexDefinition, IndexMember, IndexedValue, Key, Kind, Mutation, OperationId,
+    Outcome, Part, ReadRequest, Request, Response, Scope, ValueOrder,
 };
 
 pub(crate) const BUCKET: &str = "documents";
@@ -52,32 +52,62 @@ pub(crate) enum DocumentChange {
 #[derive(Debug)]
 pub(crate) struct Find {
     pub(crate) kind: Kind,
-    pub(crate) wanted: Range<u64>,
+    pub(crate) index: IndexDefinition,
+    pub(crate) wanted: Vec<u64>,
     pub(crate) began: Instant,
     pub(crate) hits: Vec<Candidate>,
-    request: FindRequest,
+    pub(crate) request: FindRequest,
     round: FindRound,
     unread: VecDeque<Candidate>,
     /// The requests of the current step that have not ended.
     awaited: usize,
 }
 
-/// Returns the stored form of a value. In an index of numbers, eight values share each term.
-pub(crate) fn stored(value: u64) -> Vec<u8> {
-    ((1_u64 << 55) + value).to_string().into_bytes()
+/// Returns a value as a number. In an index of numbers, eight values share each term.
+fn number(value: u64) -> String {
+    ((1_u64 << 55) + value).to_string()
 }
 
-/// Returns the index of the register or of the set. Each field has the name of its kind.
-pub(crate) fn index_of(kind: Kind) -> Index {
-    let order = if kind == Kind::Set {
-        IndexOrder::Numbers
+/// Returns the stored form of a value. A register holds an object, whose text sorts like the value.
+pub(crate) fn stored(kind: Kind, value: u64) -> Vec<u8> {
+    let parity = if value.is_multiple_of(2) {
+        "null"
     } else {
-        IndexOrder::Text
+        "\"odd\""
     };
-    Index {
-        field: kind.name().parse().expect("a valid path"),
-        order,
+    match kind {
+        Kind::Set => number(value),
+        _ => format!(r#"{{"number":{},"parity":{parity}}}"#, number(value)),
     }
+    .into_bytes()
+}
+
+/// Returns the indexes with the kinds of their fields. Each field has the name of its kind.
+pub(crate) fn indexes() -> [(Kind, IndexDefinition); 3] {
+    let path = |text: &str| text.parse().expect("a valid path");
+    let members = [
+        ("parity", ValueOrder::Text),
+        ("number", ValueOrder::Numbers),
+    ]
+    .map(|(name, order)| IndexMember {
+        path: path(name),
+        order,
+    });
+    [
+        (Kind::Register, None, IndexedValue::Whole(ValueOrder::Text)),
+        (Kind::Set, None, IndexedValue::Whole(ValueOrder::Numbers)),
+        (
+            Kind::Register,
+            Some("compound"),
+            IndexedValue::Members(members.into()),
+        ),
+    ]
+    .map(|(kind, name, value)| {
+        (
+            kind,
+            IndexDefinition::new(name.map(path), path(kind.name()), value),
+        )
+    })
 }
 
 impl Simulation {
@@ -91,10 +121,10 @@ impl Simulation {
 
     /// An operator or a starting program declares the indexes. Now and then one is dropped.
     pub(crate) fn change_indexes(&mut self, node: usize) {
-        for index in KINDS.map(index_of) {
+        for (_, index) in indexes() {
             let change = match self.chance(0.1) {
-                true => BucketChange::DropIndex(index.field),
-                false => BucketChange::CreateIndex(index),
+                true => BucketChange::DropIndex(index.name),
+                false => BucketChange::declaring(index),
             };
             let name = BUCKET.to_owned();
             self.command(node, &Request::ChangeBucket { name, change }, |_| {
@@ -124,8 +154,8 @@ impl Simulation {
                 _ => None,
             });
         let value = self.random.u64(..VALUES);
-        let edit = |kind, mutation| Edit {
-            path: index_of(kind).field.names().to_vec(),
+        let edit = |kind: Kind, mutation| Edit {
+            path: vec![kind.name().as_bytes().to_vec().into()],
             kind,
             mutation,
         };
@@ -136,15 +166,24 @@ impl Simulation {
             ),
             (1..3, Some(value)) => (
                 DocumentChange::RemoveElement(value),
-                edit(Kind::Set, Mutation::Remove(vec![stored(value).into()])),
+                edit(
+                    Kind::Set,
+                    Mutation::Remove(vec![stored(Kind::Set, value).into()]),
+                ),
             ),
             (..8, _) => (
                 DocumentChange::Put(Kind::Set, value),
-                edit(Kind::Set, Mutation::Add(vec![stored(value).into()])),
+                edit(
+                    Kind::Set,
+                    Mutation::Add(vec![stored(Kind::Set, value).into()]),
+                ),
             ),
             _ => (
                 DocumentChange::Put(Kind::Register, value),
-                edit(Kind::Register, Mutation::Put(stored(value).into())),
+                edit(
+                    Kind::Register,
+                    Mutation::Put(stored(Kind::Register, value).into()),
+                ),
             ),
         };
         let number = self.finds.writes.len();
@@ -194,22 +233,37 @@ impl Simulation {
         if self.finds.current.is_some() {
             self.continue_find();
         } else if self.has_faults() {
-            let (kind, start) = (KINDS[self.random.usize(..2)], self.random.u64(..VALUES));
+            let (kind, index) = indexes()[self.random.usize(..3)].clone();
+            let start = self.random.u64(..VALUES);
             let length = self.random.u64(1..VALUES / 2);
-            self.begin_find(kind, start..start + length);
+            self.begin_find(kind, index, start..start + length);
         }
     }
 
-    fn begin_find(&mut self, kind: Kind, wanted: Range<u64>) {
+    fn begin_find(&mut self, kind: Kind, index: IndexDefinition, range: Range<u64>) {
+        // A compound index gets the parity of the first value, and a range of its second member.
+        let is_compound = !index.members().is_empty();
+        let parity = (range.start % 2 == 1).then(|| b"odd".to_vec().into());
+        let bound = |value| match is_compound {
+            true => number(value).into_bytes().into(),
+            false => stored(kind, value).into(),
+        };
+        let wanted = range
+            .clone()
+            .step_by(1 + usize::from(is_compound))
+            .collect();
         let request = FindRequest {
             bucket: BUCKET.to_owned(),
-            field: index_of(kind).field,
+            field: index.name.clone(),
             condition: Condition::Range(
-                Bound::Included(stored(wanted.start).into()),
-                Bound::Excluded(stored(wanted.end).into()),
+                Bound::Included(bound(range.start)),
+                Bound::Excluded(bound(range.end)),
             ),
+            extension: Some(FindExtension {
+                leading: Vec::from_iter(is_compound.then_some(parity)),
+                is_descending: self.random.bool(),
+            }),
             needs_numbers: false,
-            extension: None,
             cursor: None,
             limit: self.random.u32(2..12),
             r: None,
@@ -218,6 +272,7 @@ impl Simulation {
         self.finds.step += 1;
         self.finds.current = Some(Find {
             kind,
+            index,
             wanted,
             began: self.queue.now(),
             hits: Vec::new(),
@@ -293,9 +348,7 @@ impl Simulation {
                     self.finds.rounds += 1;
                 }),
             Some(Response::Read(read)) => find.unread.pop_front().map(|candidate| {
-                let is_hit =
-                    find.request
-                        .is_hit(index_of(find.kind).order, &candidate, &read.state);
+                let is_hit = find.request.confirms(&find.index, &candidate, &read.state);
                 self.coverage
                     .add("a candidate did not match", (!is_hit).into());
                 find.hits.extend(is_hit.then_some(candidate));
@@ -347,20 +400,19 @@ impl Simulation {
     /// Requires that a find gets its candidates, and checks its hits.
     pub(crate) fn find_without_new_faults(&mut self) -> Result<(), Violation> {
         let staying = self.nodes_for_documents();
-        let is_declared = |kind: &Kind| {
+        let is_declared = |(_, index): &(Kind, IndexDefinition)| {
             staying
                 .iter()
                 .filter_map(|&node| self.state_of(node))
                 .all(|state| {
-                    state
-                        .buckets
-                        .of_name(BUCKET)
-                        .is_some_and(|bucket| bucket.indexes().contains(&index_of(*kind)))
+                    state.buckets.of_name(BUCKET).is_some_and(|bucket| {
+                        bucket.index_definitions().any(|known| known == *index)
+                    })
                 })
         };
-        for kind in Vec::from_iter(KINDS.into_iter().filter(is_declared)) {
+        for (kind, index) in Vec::from_iter(indexes().into_iter().filter(is_declared)) {
             let rounds = self.finds.rounds;
-            self.begin_find(kind, 0..VALUES);
+            self.begin_find(kind, index, 0..VALUES);
             self.run_until_done(GIVES_UP_AFTER, |simulation| {
                 simulation.finds.current.is_none()
             })?;
@@ -394,7 +446,6 @@ impl Simulation {
 }
 
 const FINDER: Caller = Caller::Finder { step: 0, node: 0 };
-const KINDS: [Kind; 2] = [Kind::Register, Kind::Set];
 const VALUES: u64 = 40;
 const PATIENCE: Instant = 2 * SECOND;
 const GIVES_UP_AFTER: Instant = 10 * SECOND;
