@@ -30,7 +30,7 @@ pub(crate) struct CallOptions {
 }
 
 /// Which nodes may be asked.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Route {
     /// The owners of the request's key.
     Owners,

@@ -241,9 +241,9 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
             finish,
         } = self;
         Box::pin(async move {
-            let options = CallOptions {
+            let options = || CallOptions {
                 access,
-                ..CallOptions::read(route, timeout)
+                ..CallOptions::read(route.clone(), timeout)
             };
             let request = request?;
             if let Request::ChangeBucket { name, change } = &request
@@ -256,7 +256,19 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 Request::ChangeBucket { name, change } if change.is_drop() => Some(name.clone()),
                 _ => None,
             };
-            let reply = client.core.call(options, request).await?;
+            // A node that does not know this request has only plain indexes.
+            let older_form = match &request {
+                Request::IndexDefinitions { name } => Some(Request::Indexes { name: name.clone() }),
+                _ => None,
+            };
+            let reply = match (client.core.call(options(), request).await, older_form) {
+                (Err(error), Some(request))
+                    if error.code() == Some(&wire::FailureCode::UNKNOWN_REQUEST) =>
+                {
+                    client.core.call(options(), request).await?
+                }
+                (reply, _) => reply?,
+            };
             if let Some(name) = dropped {
                 client.core.forget_bucket(&name);
             }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::{AdminRequest, Client};
 use crate::call::Route;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::key_target::OperationFuture;
 use wire::{
-    BadFieldPath, BucketChange, Confirmation, FieldPath, Index, IndexOrder, Request, Response,
+    BadFieldPath, BucketChange, Confirmation, Index, IndexDefinition, IndexMember, IndexOrder,
+    IndexedValue, Request, Response, ValueOrder,
 };
 
 /// An index to create. Await it to declare the index.
@@ -16,8 +17,10 @@ use wire::{
 pub struct NewIndex {
     client: Client,
     bucket: String,
-    field: Result<FieldPath, BadFieldPath>,
-    order: IndexOrder,
+    field: String,
+    name: Option<String>,
+    order: Option<ValueOrder>,
+    members: Vec<(String, ValueOrder)>,
     timeout: Option<Duration>,
 }
 
@@ -35,14 +38,22 @@ impl Client {
         NewIndex {
             client: self.clone(),
             bucket: bucket.to_owned(),
-            field: field.parse(),
-            order: IndexOrder::Text,
+            field: field.to_owned(),
+            name: None,
+            order: None,
+            members: Vec::new(),
             timeout: None,
         }
     }
 
-    /// Drops the index of a field, and keeps the documents. If there is no such index, the
-    /// confirmation says that nothing [is new](Confirmation::is_new).
+    /// Declares an index from its definition, as [`create_index`](Self::create_index) does.
+    pub fn define_index(&self, bucket: &str, index: IndexDefinition) -> AdminRequest<Confirmation> {
+        self.change_bucket(bucket, BucketChange::declaring(index))
+    }
+
+    /// Drops an index, and keeps the documents. `field` is the [name](NewIndex::named) of the
+    /// index. If there is no such index, the confirmation says that nothing [is
+    /// new](Confirmation::is_new).
     pub fn drop_index(&self, bucket: &str, field: &str) -> AdminRequest<Confirmation> {
         let request =
             field
@@ -55,7 +66,19 @@ impl Client {
         AdminRequest::change(self, request)
     }
 
-    /// Lists the indexes of a bucket. Any right on the bucket is enough.
+    /// Lists all indexes of a bucket. Any right on the bucket is enough.
+    pub fn index_definitions(&self, bucket: &str) -> AdminRequest<Vec<IndexDefinition>> {
+        let name = bucket.to_owned();
+        let finish = |response| match response {
+            Response::IndexDefinitions(indexes) => Some(indexes),
+            Response::Indexes(indexes) => Some(indexes.iter().map(Into::into).collect()),
+            _ => None,
+        };
+        AdminRequest::new(self, Request::IndexDefinitions { name }, Route::Any, finish)
+    }
+
+    /// Lists only the [plain](Index) indexes of a bucket, unlike
+    /// [`index_definitions`](Self::index_definitions).
     pub fn indexes(&self, bucket: &str) -> AdminRequest<Vec<Index>> {
         let name = bucket.to_owned();
         AdminRequest::new(
@@ -76,15 +99,57 @@ impl NewIndex {
         self.order(IndexOrder::Numbers)
     }
 
+    /// Compares the values as numbers, also if they are JSON strings, as a `Whole<Decimal>` is.
+    pub fn decimals(self) -> Self {
+        self.ordered(ValueOrder::Decimals)
+    }
+
+    /// Compares the values as [instants](ValueOrder::Times). Other values are not indexed.
+    pub fn times(self) -> Self {
+        self.ordered(ValueOrder::Times)
+    }
+
     /// Sets how the values are compared. The default is [`IndexOrder::Text`].
     pub fn order(self, order: IndexOrder) -> Self {
-        Self { order, ..self }
+        self.ordered(order.into())
+    }
+
+    /// Sets the name by which finds choose the index, so that one field can have several indexes.
+    /// The default is the path of the field.
+    pub fn named(mut self, name: &str) -> Self {
+        self.name = Some(name.to_owned());
+        self
+    }
+
+    /// Adds a member of a [`Whole`](crate::field::Whole) struct to a compound index, which has up
+    /// to four. A find gives values for the first members, and may give a range for the next one.
+    pub fn member(mut self, path: &str, order: ValueOrder) -> Self {
+        self.members.push((path.to_owned(), order));
+        self
     }
 
     /// Sets how long the request may take, all attempts together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
+    }
+
+    fn ordered(mut self, order: ValueOrder) -> Self {
+        self.order = Some(order);
+        self
+    }
+
+    fn definition(&self) -> Result<IndexDefinition, BadFieldPath> {
+        let members = self.members.iter().map(|(path, order)| {
+            let order = *order;
+            path.parse().map(|path| IndexMember { path, order })
+        });
+        let value = match self.members.is_empty() {
+            true => IndexedValue::Whole(self.order.unwrap_or(ValueOrder::Text)),
+            false => IndexedValue::Members(members.collect::<Result<_, _>>()?),
+        };
+        let name = self.name.as_deref().map(str::parse).transpose()?;
+        Ok(IndexDefinition::new(name, self.field.parse()?, value))
     }
 }
 
@@ -94,13 +159,11 @@ impl IntoFuture for NewIndex {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let index = Index {
-                field: self.field.map_err(Error::of_field_path)?,
-                order: self.order,
-            };
-            let request = self
-                .client
-                .change_bucket(&self.bucket, BucketChange::CreateIndex(index));
+            if self.order.is_some() && !self.members.is_empty() {
+                return Err(Error::local(ErrorKind::BadRequest, ORDER_OF_COMPOUND));
+            }
+            let index = self.definition().map_err(Error::of_field_path)?;
+            let request = self.client.define_index(&self.bucket, index);
             self.timeout
                 .into_iter()
                 .fold(request, AdminRequest::timeout)
@@ -108,3 +171,6 @@ impl IntoFuture for NewIndex {
         })
     }
 }
+
+const ORDER_OF_COMPOUND: &str = "a compound index has no order of its own; no index was created: \
+    give each member its order";
