@@ -2,6 +2,9 @@
 //!
 //! The call ends as soon as the replies suffice. So a node that is down or slow needs no hedge, and
 //! uses up no retry budget.
+//!
+//! A find waits in the queue of one node, as other reads do, and keeps that permit while it waits
+//! for healthy nodes. Its requests use the permits of retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,15 +17,17 @@ use futures_util::stream::FuturesUnordered;
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
 use super::run::{CallReply, OutgoingCall};
+use crate::admission::CallPermit;
 use crate::error::{Error, ErrorKind};
 use ring::{NodeId, NodeRole};
 use wire::call::{AttemptTiming, StopReason};
-use wire::{FailureCode, FindRound, Outcome, Response};
+use wire::{FailureCode, FindExtension, FindRound, Outcome, Request, Response};
 
 impl ClientCore {
     pub(super) async fn collect_candidates(
         self: &Arc<Self>,
         call: OutgoingCall,
+        mut permit: Option<CallPermit>,
         attempts: &AtomicU32,
     ) -> Result<CallReply, Error> {
         let OutgoingCall { options, request } = &call;
@@ -47,10 +52,8 @@ impl ClientCore {
                 if has_rested && round.needs_reply(node) && awaited.insert(node) {
                     attempts.fetch_add(1, Ordering::Relaxed);
                     let timing = AttemptTiming::of_read(self.clock.now(), left);
-                    let mut request = request.clone();
-                    replies.push(async move {
-                        (node, self.attempt(node, &mut request, timing, None).await)
-                    });
+                    replies
+                        .push(async move { (node, self.search_at(node, request, timing).await) });
                 }
             }
             let until = self.clock.now().saturating_add(pause.min(left));
@@ -92,6 +95,7 @@ impl ClientCore {
                     }
                 }
             }
+            permit.take_if(|_| awaited.iter().all(|&node| self.is_in_trouble(node)));
             if awaited.is_empty() || pause == LONGEST_PAUSE {
                 let client = Arc::clone(self);
                 self.runtime
@@ -108,6 +112,28 @@ impl ClientCore {
                 .too_few_owners(&round)
                 .with(|details| details.attempts = attempts.load(Ordering::Relaxed)),
         })
+    }
+
+    /// Asks one node. A node before 0.6.0 is asked again without the extension, if that is empty.
+    async fn search_at(
+        self: &Arc<Self>,
+        node: NodeId,
+        request: &Request,
+        timing: AttemptTiming,
+    ) -> Result<Response, AttemptError> {
+        let mut request = request.clone();
+        loop {
+            let reply = self.attempt(node, &mut request, timing, None).await;
+            match (&reply, &mut request) {
+                (Err(error), Request::Find(find))
+                    if error.code == Some(FailureCode::UNKNOWN_REQUEST)
+                        && find.extension == Some(FindExtension::default()) =>
+                {
+                    find.extension = None;
+                }
+                _ => return reply,
+            }
+        }
     }
 
     /// Returns the owners in the client's region. Once a find `is_late`, adds the nodes that may

@@ -86,10 +86,10 @@ impl ClientCore {
         attempts: &AtomicU32,
     ) -> Result<CallReply, Error> {
         call.options.timeout = self.wait_until_connected(call.options.timeout).await?;
-        if let Request::Find(_) = call.request {
-            return Box::pin(self.collect_candidates(*call, attempts)).await;
-        }
         let admitted = self.wait_for_permit(&call.options, &call.request).await?;
+        if let Request::Find(_) = call.request {
+            return Box::pin(self.collect_candidates(*call, admitted.permit, attempts)).await;
+        }
         // Boxed, so that a waiting call does not take the memory of this much larger future.
         Box::pin(self.try_until_deadline(*call, admitted, attempts)).await
     }
