@@ -193,7 +193,7 @@ async fn change_a_bucket(cluster: &Cluster, name: &str, format: u64) -> anyhow::
     Ok(())
 }
 
-/// An edit works in every format. Defaults and `update` begin with format 7.
+/// An edit works in every format. Defaults, `update` and plain indexes begin with format 7.
 async fn use_a_document(client: &starling::Client, key: &str, format: u64) -> anyhow::Result<()> {
     #[derive(Default, serde::Serialize, serde::Deserialize)]
     #[serde(default)]
@@ -209,6 +209,19 @@ async fn use_a_document(client: &starling::Client, key: &str, format: u64) -> an
     let refusal = accounts.update(key, |account| account.age += 1).await.err();
     let expected = (format < 7).then_some(Some(FailureCode::UPGRADE_NOT_FINISHED));
     ensure!(refusal.map(|error| error.code().cloned()) == expected);
+    if format >= 7 {
+        client.create_index("accounts", "age").numbers().await?;
+        let find = accounts
+            .find("age")
+            .eq(37)
+            .r(3)
+            .timeout(Duration::from_secs(60));
+        ensure!(
+            find.count(1).await? == 1 && !client.index_definitions("accounts").await?.is_empty()
+        );
+        let named = client.create_index("accounts", "age").named("years").await;
+        ensure!(named.is_ok() == (format >= 8), "{named:?}");
+    }
     Ok(())
 }
 

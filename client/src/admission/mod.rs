@@ -21,6 +21,7 @@ mod queue;
 mod throttle;
 mod window;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,6 +38,18 @@ use wire::FailureKind;
 use wire::call::{Access, AttemptReport, Cause, NextStep, policy};
 
 pub(crate) use queue::{CallPermit, ROOM};
+
+tokio::task_local! {
+    /// The longest wait in a queue among the calls of [`with_queue_wait`].
+    static LONGEST_WAIT: Cell<Duration>;
+}
+
+/// Runs concurrent calls, and also returns how long they have waited in queues. An operation of
+/// several steps needs that, because the wait does not count towards its timeout.
+pub(crate) async fn with_queue_wait<F: Future>(calls: F) -> (F::Output, Duration) {
+    let measured = async { (calls.await, LONGEST_WAIT.with(Cell::get)) };
+    LONGEST_WAIT.scope(Cell::default(), measured).await
+}
 
 /// The load that this client puts on each node.
 #[derive(Debug)]
@@ -122,6 +135,10 @@ impl Admission {
                 .min(limit);
             let left = until.saturating_sub(now);
             if let Ok(permit) = tokio::time::timeout(left, &mut acquired).await {
+                let waited = self.clock.now().saturating_sub(begun);
+                LONGEST_WAIT
+                    .try_with(|longest| longest.set(longest.get().max(waited)))
+                    .ok();
                 return Ok(permit);
             }
         }

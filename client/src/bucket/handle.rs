@@ -226,7 +226,7 @@ impl Bucket {
         Keys::new(self.target(Key::new("", "")))
     }
 
-    /// Finds maps by a field that has an [index](crate::Client::create_index).
+    /// Finds maps by an [index](crate::Client::create_index). `field` is the name of the index.
     pub fn find(&self, field: &str) -> Find<Found<State>> {
         Find::new(self.target(""), field, ReadAnswer::any)
     }

@@ -1,6 +1,8 @@
 //! Finds documents by a field.
 
 mod commands;
+mod screens;
+mod types;
 
 use std::time::{Duration, SystemTime};
 
@@ -71,11 +73,8 @@ async fn finds_match_exactly_and_continue_from_cursors() -> anyhow::Result<()> {
 
     let (mut cursor, mut found) = (Some(String::new()), Vec::new());
     while let Some(position) = cursor {
-        let foreign = ages().resume(&position).eq(1).first().await;
-        ensure!(
-            foreign.is_ok() == position.is_empty(),
-            "the cursor has another condition"
-        );
+        let clamped = keys(ages().resume(&position).eq(1)).await?;
+        ensure!(clamped.len() == usize::from(position.is_empty()));
         let mut find = ages().range(2..).page_size(7).resume(&position);
         for (_, hit) in find.next_page().await? {
             found.push(hit?.age);
@@ -148,6 +147,7 @@ async fn finds_and_indexes_that_cannot_work_are_refused() -> anyhow::Result<()> 
     .await?;
     let client = cluster.client().await?;
     let customers = customers(&client, 0).await?;
+    client.create_index("customers", "nicknames").await?;
     let ages = || customers.find("age");
     for (find, cause) in [
         (customers.find("visits").eq(1), "is a counter"),
@@ -156,7 +156,7 @@ async fn finds_and_indexes_that_cannot_work_are_refused() -> anyhow::Result<()> 
         (customers.find("emails").range(18..), "index of text"),
         (customers.find("a..b"), "field path"),
         (ages().prefix("1"), "index of numbers"),
-        (ages().range(SystemTime::UNIX_EPOCH..), "have an order"),
+        (ages().range(SystemTime::UNIX_EPOCH..), "index of numbers"),
         (ages().eq(None::<u64>), "`None`"),
         (ages().eq(1).eq(2), "one condition"),
         (ages().r(2), "out of range"),

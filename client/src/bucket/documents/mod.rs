@@ -145,10 +145,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         Listing::new(self.clone())
     }
 
-    /// Finds documents by a field that has an [index](crate::Client::create_index).
+    /// Finds documents by an [index](crate::Client::create_index). `field` is the name of the
+    /// index, which by default is the path of its field.
     pub fn find(&self, field: &str) -> Find<Document<T>> {
         Find::new(self.bucket.target(""), field, Document::new)
-            .checked_by(mapping::check_search::<T>)
+            .of_type(std::any::type_name::<T>(), mapping::field_type::<T>)
     }
 
     /// Converts a map to a struct, for instance a map from the [raw](Self::raw) bucket.

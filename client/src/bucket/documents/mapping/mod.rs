@@ -33,7 +33,7 @@ pub(super) use encode::{Fields, encode};
 pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
-pub(super) use search::{check_search, search_value};
+pub(super) use search::{Criterion, FieldTyper, SearchValue, Selection, field_type, select};
 pub(super) use size::check_size;
 
 /// The names on the way to a field, outermost first.

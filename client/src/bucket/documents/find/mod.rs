@@ -1,0 +1,327 @@
+//! Finds documents by an indexed field: fetches candidates, and confirms each with a read.
+
+mod cursors;
+mod steps;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
+use std::ops::{Bound, RangeBounds};
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream};
+use serde::Serialize;
+use serde_bytes::ByteBuf;
+
+use super::mapping::{Criterion, FieldTyper, SearchValue};
+use crate::answers::ReadAnswer;
+use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
+use crate::operations::{Entry, MultiGetItem};
+use wire::{
+    Candidate, Condition, FieldPath, FindCursor, FindRequest, IndexDefinition, Key, MAX_COUNT,
+    MAX_PAGE,
+};
+
+/// The documents whose [indexed](crate::Client::create_index) field meets a condition, in the order
+/// of their values. Without a condition, every indexed value matches. A compound index takes one
+/// condition for each of its first members: values, and then perhaps a range or a prefix.
+///
+/// ```no_run
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Customer { name: String }
+/// # async fn run(customers: starling::Documents<Customer>) -> Result<(), starling::Error> {
+/// let ada = customers.find("emails").eq("ada@example.org").first().await?;
+///
+/// let mut adults = customers.find("age").range(18..).r(3);
+/// while let Some(hit) = adults.try_next().await? {
+///     if let Some(id) = hit.key.partition_text() {
+///         println!("{id}: {}", hit.read.name);
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Every hit comes from an ordinary read with the find's r, and matches. With r + w > n, a find
+/// returns every document whose matching value was acknowledged before the find and stays
+/// unchanged. A find is not a snapshot: a document whose value changes may appear twice, or not at
+/// all. A range can return a document once for each matching element of a set.
+///
+/// A find selects the documents that the same comparison selects in Rust. If the index cannot do
+/// that for the field's type, the find fails with [`BadRequest`](ErrorKind::BadRequest).
+///
+/// A page costs one request to each node of the region, and one read for each candidate. A find
+/// works neither in a session nor with [`Scope::Each`](crate::Scope::Each).
+#[must_use = "nothing is read until `first`, `try_next` or `next_page` is called"]
+pub struct Find<T> {
+    target: KeyTarget,
+    /// The name of the index, or the first invalid argument.
+    name: Result<FieldPath, Error>,
+    criteria: Vec<Criterion>,
+    is_descending: bool,
+    /// The name of the program's struct, and the types of its fields. `None` for raw maps.
+    document_type: Option<(&'static str, FieldTyper)>,
+    decode: fn(ReadAnswer) -> Result<T, Error>,
+    r: Option<u8>,
+    timeout: Option<Duration>,
+    page_size: usize,
+    /// Known after the first reply.
+    search: Option<Search>,
+    unread: VecDeque<Candidate>,
+    has_all_candidates: bool,
+    ready: VecDeque<(MultiGetItem<T>, FindCursor)>,
+    /// The keys of the hits, if the find only counts them.
+    counted: Option<BTreeSet<Key>>,
+    /// Every hit before this position was returned.
+    position: Option<FindCursor>,
+    /// The cursor to continue from. The first read decodes it, when the direction is known.
+    resumed: Option<String>,
+}
+
+/// A find that is encoded for its index, and checked.
+struct Search {
+    index: IndexDefinition,
+    /// See [`FindCursor::index`].
+    index_hash: u64,
+    /// The request for the next candidates.
+    request: FindRequest,
+}
+
+impl<T: 'static> Find<T> {
+    pub(crate) fn new(
+        target: KeyTarget,
+        name: &str,
+        decode: fn(ReadAnswer) -> Result<T, Error>,
+    ) -> Self {
+        Self {
+            r: target.client.profile().default_r(),
+            target,
+            name: name.parse().map_err(Error::of_field_path),
+            criteria: Vec::new(),
+            is_descending: false,
+            document_type: None,
+            decode,
+            timeout: None,
+            page_size: DEFAULT_PAGE,
+            search: None,
+            unread: VecDeque::new(),
+            has_all_candidates: false,
+            ready: VecDeque::new(),
+            counted: None,
+            position: None,
+            resumed: None,
+        }
+    }
+
+    pub(super) fn of_type(mut self, type_name: &'static str, typer: FieldTyper) -> Self {
+        self.document_type = Some((type_name, typer));
+        self
+    }
+
+    /// Finds the documents whose register has this value, or whose set has this element. For a
+    /// member of a compound index, `None` finds the documents without a value.
+    pub fn eq(self, value: impl Serialize) -> Self {
+        match SearchValue::new(&value) {
+            Ok(value) => self.and(value.map_or(Criterion::Missing, Criterion::Equal)),
+            Err(mismatch) => self.failing(refusal(mismatch)),
+        }
+    }
+
+    /// Finds the documents with a text, a number or a time in this range. Numbers and times need an
+    /// index with their [order](crate::ValueOrder).
+    pub fn range<V: Serialize>(self, range: impl RangeBounds<V>) -> Self {
+        let encode = |bound: Bound<&V>| {
+            let (Bound::Included(value) | Bound::Excluded(value)) = bound else {
+                return Ok(Bound::Unbounded);
+            };
+            let value = SearchValue::new(value).map_err(refusal)?;
+            let value = value.ok_or_else(|| refusal("`None` cannot bound a range; use a value"))?;
+            Ok(bound.map(|_| value))
+        };
+        match (encode(range.start_bound()), encode(range.end_bound())) {
+            (Ok(lower), Ok(upper)) => self.and(Criterion::Range(lower, upper)),
+            (Err(error), _) | (_, Err(error)) => self.failing(error),
+        }
+    }
+
+    /// Finds the documents with a text that begins with this prefix.
+    pub fn prefix(self, prefix: impl AsRef<[u8]>) -> Self {
+        self.matching(Condition::Prefix(ByteBuf::from(prefix.as_ref())))
+    }
+
+    /// Sets a condition on the stored bytes, for tools that do not know the field's type.
+    pub fn matching(self, condition: Condition) -> Self {
+        if condition == Condition::ANY {
+            return self;
+        }
+        self.and(Criterion::Stored(condition))
+    }
+
+    /// Returns the greatest values first. Nodes before 0.6.0 refuse this.
+    pub fn descending(mut self) -> Self {
+        if self.search.is_some() {
+            return self.failing(refusal(HAS_BEGUN));
+        }
+        self.is_descending = true;
+        self
+    }
+
+    /// Sets the regions in which each request needs its replicas.
+    pub fn scope(mut self, scope: wire::Scope) -> Self {
+        self.target.scope = scope;
+        self
+    }
+
+    /// Sets how many replicas must answer each request.
+    pub fn r(mut self, r: u8) -> Self {
+        self.r = Some(r);
+        self
+    }
+
+    /// Sets how long the next hit, the next page or a count may take, all requests together.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets how many documents are read and kept in memory at a time, 1 to 10,000. The default is
+    /// 100.
+    pub fn page_size(mut self, size: u32) -> Self {
+        self.page_size = size.clamp(1, MAX_PAGE) as usize;
+        self
+    }
+
+    /// Continues from a [`cursor`](Self::cursor) of the same index and direction. The condition may
+    /// differ, and no cursor leads outside of it. An empty cursor stands for the beginning. The
+    /// first read reports an invalid cursor.
+    pub fn resume(mut self, text: &str) -> Self {
+        self.resumed = (!text.is_empty()).then(|| text.to_owned());
+        self
+    }
+
+    /// Returns the position behind the last returned hit as text, or `None` at the end. Any process
+    /// can continue from there, until the bucket is emptied.
+    pub fn cursor(&self) -> Option<String> {
+        if self.resumed.is_some() {
+            return self.resumed.clone();
+        }
+        let has_ended = self.has_all_candidates && self.unread.is_empty() && self.ready.is_empty();
+        let encode = |position| cursors::encode(position, self.is_descending);
+        (!has_ended).then(|| self.position.as_ref().map_or_else(String::new, encode))
+    }
+
+    /// Returns the first hit.
+    ///
+    /// # Errors
+    /// As for [`try_next`](Self::try_next).
+    pub async fn first(self) -> Result<Option<Entry<T>>, Error> {
+        self.page_size(1).try_next().await
+    }
+
+    /// Returns the next hit, or `None` after the last one. If the future is dropped before it is
+    /// ready, no hit is lost.
+    ///
+    /// # Errors
+    /// If the error has a [key](Error::key), that document is unreadable, and the next call
+    /// continues behind it. After any other error, such as a timeout in a long run of expired
+    /// documents, the next call continues where this one has stopped.
+    pub async fn try_next(&mut self) -> Result<Option<Entry<T>>, Error> {
+        self.fill(1).await?;
+        self.pop()
+            .map(|(key, read)| Ok(Entry { key, read: read? }))
+            .transpose()
+    }
+
+    /// Returns the next page: each key with its document, or with the reason why the document is
+    /// unreadable. Only the last page is shorter than the [page size](Self::page_size), and it may
+    /// be empty.
+    ///
+    /// # Errors
+    /// If a partition has fewer than r owners that answer, or the page takes too long. The next
+    /// call continues with the same page.
+    pub async fn next_page(&mut self) -> Result<Vec<MultiGetItem<T>>, Error> {
+        self.fill(self.page_size).await?;
+        Ok((0..self.page_size).map_while(|_| self.pop()).collect())
+    }
+
+    /// Counts the documents that match, and stops at `limit`, which is at most 100,000. Each key
+    /// counts once, and costs a read of only the indexed field.
+    ///
+    /// # Errors
+    /// As for [`next_page`](Self::next_page), and if a field is too large for one message.
+    pub async fn count(mut self, limit: u32) -> Result<u32, Error> {
+        if limit > MAX_COUNT {
+            return Err(refusal(format_args!(
+                "a count stops at {MAX_COUNT} or earlier; lower its limit"
+            )));
+        }
+        self.counted = Some(self.ready.drain(..).map(|((key, _), _)| key).collect());
+        self.page_size = limit as usize;
+        self.fill(self.page_size).await?;
+        Ok(u32::try_from(self.hits()).map_or(limit, |hits| hits.min(limit)))
+    }
+
+    /// Collects all remaining hits in memory.
+    ///
+    /// # Errors
+    /// As for [`try_next`](Self::try_next). The hits before the error are lost.
+    pub async fn collect(mut self) -> Result<Vec<Entry<T>>, Error> {
+        let mut hits = Vec::new();
+        while let Some(hit) = self.try_next().await? {
+            hits.push(hit);
+        }
+        Ok(hits)
+    }
+
+    /// Returns the hits as a [`Stream`](futures_util::Stream), which ends after an error without a
+    /// [key](Error::key).
+    pub fn stream(self) -> BoxStream<'static, Result<Entry<T>, Error>>
+    where
+        T: Send,
+    {
+        Box::pin(stream::unfold(Some(self), async |find| {
+            let mut find = find?;
+            let next = find.try_next().await.transpose()?;
+            let has_ended = next.as_ref().is_err_and(|error| error.key().is_none());
+            Some((next, (!has_ended).then_some(find)))
+        }))
+    }
+
+    fn and(mut self, criterion: Criterion) -> Self {
+        if self.search.is_some() {
+            return self.failing(refusal(HAS_BEGUN));
+        }
+        self.criteria.push(criterion);
+        self
+    }
+
+    fn failing(mut self, error: Error) -> Self {
+        self.name = self.name.and(Err(error));
+        self
+    }
+
+    fn pop(&mut self) -> Option<MultiGetItem<T>> {
+        let (hit, position) = self.ready.pop_front()?;
+        self.position = Some(position);
+        Some(hit)
+    }
+}
+
+impl<T> fmt::Debug for Find<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Find")
+            .field("index", &self.name)
+            .field("criteria", &self.criteria)
+            .finish_non_exhaustive()
+    }
+}
+
+fn refusal(reason: impl fmt::Display) -> Error {
+    Error::local(
+        ErrorKind::BadRequest,
+        format!("the find is refused, and nothing was read: {reason}"),
+    )
+}
+
+const HAS_BEGUN: &str = "it has already returned hits; set its condition and direction first";
+const DEFAULT_PAGE: usize = 100;

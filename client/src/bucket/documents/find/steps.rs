@@ -1,0 +1,279 @@
+//! The steps of a find: fetching candidates, and confirming them with reads.
+//!
+//! The client learns the definition of an index from the first reply. Only then can it check the
+//! find, and for a few types it has to encode the values differently and ask again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::super::mapping::{Selection, select};
+use super::super::warnings::report_unknown_field;
+use super::{Find, Search, cursors, refusal};
+use crate::admission::with_queue_wait;
+use crate::call::{CallOptions, Route};
+use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
+use crate::operations::Query;
+use wire::{
+    Candidate, Condition, FailureCode, FindCursor, FindExtension, FindRequest, FindResponse,
+    IndexDefinition, Kind, MAX_CANDIDATES, Outcome, Part, Pick, Request, Response,
+};
+
+impl<T: 'static> Find<T> {
+    /// Returns how many hits are ready or counted.
+    pub(super) fn hits(&self) -> usize {
+        self.counted
+            .as_ref()
+            .map_or(self.ready.len(), BTreeSet::len)
+    }
+
+    /// Goes on until there are `wanted` hits, no candidate is left, or the time is up.
+    pub(super) async fn fill(&mut self, wanted: usize) -> Result<(), Error> {
+        self.name.as_ref().map_err(Error::clone)?;
+        let clock = self.target.client.clock();
+        let timeout = self
+            .timeout
+            .unwrap_or_else(|| self.target.client.profile().default_timeout());
+        let mut left = timeout;
+        let mut rejected = 0;
+        while self.hits() < wanted && !(self.has_all_candidates && self.unread.is_empty()) {
+            // With less time, a request could fail at a healthy node, and count against that node.
+            if left < timeout / 10 {
+                return Err(timed_out(timeout, rejected));
+            }
+            // The steps grow while candidates fail, as in a run of expired documents.
+            let count = self.page_size.saturating_sub(self.hits()).max(rejected);
+            let begun = clock.now();
+            let (stepped, waited) = with_queue_wait(async {
+                match self.unread.is_empty() {
+                    true => self.fetch(count + SPARE_CANDIDATES, left).await.map(|()| 0),
+                    false => self.confirm(count.min(READS_AT_ONCE), left).await,
+                }
+            })
+            .await;
+            rejected += stepped?;
+            left = left.saturating_sub(clock.now().saturating_sub(begun).saturating_sub(waited));
+        }
+        Ok(())
+    }
+
+    async fn fetch(&mut self, count: usize, timeout: Duration) -> Result<(), Error> {
+        if self.target.session.is_some() || !self.target.scope.is_local() {
+            return Err(refusal(
+                "it works neither in a session nor with the scope `each`",
+            ));
+        }
+        wire::validate_bucket_name(&self.target.bucket)?;
+        let mut request = match &self.search {
+            Some(search) => search.request.clone(),
+            None => self.request_for(&self.select(None)?)?,
+        };
+        if let Some(text) = &self.resumed {
+            self.position = Some(cursors::decode(text, self.is_descending)?);
+            request.cursor.clone_from(&self.position);
+            self.resumed = None;
+        }
+        request.r = self.r;
+        request.limit = u32::try_from(count).unwrap_or(u32::MAX).min(MAX_CANDIDATES);
+        let found = ask(&self.target, &request, timeout).await;
+        let FindResponse { basis, page } = found.map_err(|error| self.explain(error))?;
+        let index = request.index_in(&basis);
+        if self
+            .search
+            .as_ref()
+            .is_none_or(|search| search.index != index)
+        {
+            let selection = self.select(Some(&index))?;
+            if selection.needs_short_years {
+                check_years(&self.target, &request, &index, timeout).await?;
+            }
+            if let Some(((type_name, _), path)) =
+                self.document_type.zip(selection.unknown_field.clone())
+            {
+                report_unknown_field(&self.target.client, type_name, path);
+            }
+            let is_as_sent =
+                selection.condition == request.condition && selection.leading == request.leading();
+            let request = self.request_for(&selection)?;
+            self.search = Some(Search {
+                index,
+                index_hash: basis.index,
+                request,
+            });
+            if !is_as_sent {
+                return Ok(());
+            }
+        }
+        if let Some(search) = &mut self.search {
+            search.index_hash = basis.index;
+            search.request.cursor = page.next.map(|from| FindCursor {
+                index: basis.index,
+                from,
+            });
+            self.has_all_candidates = search.request.cursor.is_none();
+            self.unread = page.candidates.into();
+        }
+        Ok(())
+    }
+
+    fn select(&self, index: Option<&IndexDefinition>) -> Result<Selection, Error> {
+        let typer = self.document_type.map(|(_, typer)| typer);
+        select(&self.criteria, index, typer).map_err(refusal)
+    }
+
+    fn request_for(&self, selection: &Selection) -> Result<FindRequest, Error> {
+        Ok(FindRequest {
+            bucket: self.target.bucket.clone(),
+            field: self.name.clone()?,
+            condition: selection.condition.clone(),
+            needs_numbers: false,
+            cursor: self.position.clone(),
+            limit: 0,
+            r: None,
+            timeout_ms: 0,
+            extension: Some(FindExtension {
+                leading: selection.leading.clone(),
+                is_descending: self.is_descending,
+            }),
+        })
+    }
+
+    /// Replaces the refusal of a node where the client knows the cause better.
+    fn explain(&self, error: Error) -> Error {
+        if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) {
+            return error.reworded_as(refusal(OLDER_NODES));
+        }
+        // Creating the missing index would not help if no index can hold the field.
+        let problem = match (self.document_type, &self.name) {
+            (Some((_, typer)), Ok(name)) if error.code() == Some(&FailureCode::UNKNOWN_INDEX) => {
+                typer(name.names(), &[]).err()
+            }
+            _ => None,
+        };
+        match problem {
+            Some(problem) => error.reworded_as(refusal(problem)),
+            None => error,
+        }
+    }
+
+    /// Reads the next candidates. Returns how many of them do not match.
+    async fn confirm(&mut self, count: usize, timeout: Duration) -> Result<usize, Error> {
+        let Some(Search {
+            index,
+            index_hash,
+            request,
+        }) = &self.search
+        else {
+            return Ok(0);
+        };
+        let mut reads = Vec::with_capacity(count);
+        for Candidate { key, .. } in self.unread.iter().take(count) {
+            let target = KeyTarget {
+                key: key.clone(),
+                ..self.target.clone()
+            };
+            let read = match (&self.counted, self.document_type) {
+                (Some(_), _) => {
+                    let field = Pick::Field(index.field.names().to_vec());
+                    Query::new(target, Kind::Map, Part::Excerpt(vec![field]), Ok)
+                }
+                // As with gets, only typed documents are read in slices when they exceed a message.
+                (None, Some(_)) => Query::of_document(&target, Ok),
+                (None, None) => Query::whole(&target, Kind::Map, Ok),
+            };
+            reads.push(read.with_options(self.r, Some(timeout)).into_future());
+        }
+        let mut rejected = 0;
+        for read in join_all(reads).await {
+            let read = match read {
+                Err(error) if !error.is_about_content() || self.counted.is_some() => {
+                    return Err(error);
+                }
+                read => read,
+            };
+            let Some(candidate) = self.unread.pop_front() else {
+                break;
+            };
+            let position = FindCursor {
+                index: *index_hash,
+                from: candidate.passed(self.is_descending),
+            };
+            // Matching comes first, so that only a hit can fail to decode.
+            if read
+                .as_ref()
+                .is_ok_and(|read| !request.confirms(index, &candidate, &read.response.state))
+            {
+                rejected += 1;
+                match self.ready.back_mut() {
+                    Some((_, behind_hit)) => *behind_hit = position,
+                    None => self.position = Some(position),
+                }
+            } else if let Some(counted) = &mut self.counted {
+                counted.insert(candidate.key);
+            } else {
+                let hit = read
+                    .and_then(self.decode)
+                    .map_err(|error| error.of_key(&candidate.key));
+                self.ready.push_back(((candidate.key, hit), position));
+            }
+        }
+        Ok(rejected)
+    }
+}
+
+async fn ask(
+    target: &KeyTarget,
+    request: &FindRequest,
+    timeout: Duration,
+) -> Result<FindResponse, Error> {
+    let options = CallOptions::read(Route::Any, Some(timeout));
+    let reply = target
+        .client
+        .call(options, Request::Find(Box::new(request.clone())))
+        .await?;
+    match reply.response {
+        Response::Candidates(found) => Ok(*found),
+        _ => Err(Error::unexpected(reply.node, Outcome::NotApplied)),
+    }
+}
+
+/// Fails if an index of text holds a date after the year 9999, such as `NaiveDate::MAX`.
+async fn check_years(
+    target: &KeyTarget,
+    request: &FindRequest,
+    index: &IndexDefinition,
+    timeout: Duration,
+) -> Result<(), Error> {
+    let signed = FindRequest {
+        condition: Condition::Prefix(b"+".to_vec().into()),
+        cursor: None,
+        limit: 1,
+        ..request.clone()
+    };
+    match ask(target, &signed, timeout).await?.page.candidates.first() {
+        Some(Candidate { key, .. }) => Err(refusal(format_args!(
+            "field `{}` of document {key} has a year above 9999, which is sorted wrongly in an \
+             index of text; create an index of times",
+            index.field
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn timed_out(timeout: Duration, rejected: usize) -> Error {
+    let message = format!(
+        "the find has used up its timeout of {} ms, and has passed {rejected} candidates that do \
+         not match, such as expired documents; no hit was skipped: call it again to continue, or \
+         raise the timeout",
+        timeout.as_millis()
+    );
+    Error::local(ErrorKind::Timeout, message)
+}
+
+const OLDER_NODES: &str = "nodes before 0.6.0 know neither descending finds nor several \
+    conditions; upgrade the nodes that `starling upgrade status` names";
+const READS_AT_ONCE: usize = 32;
+/// A few stale candidates then cost no second request, and the last page is known as such.
+const SPARE_CANDIDATES: usize = 4;
