@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::feed::{Feed, FeedError, FeedMap, FeedStep};
 use super::survey::{Silent, Survey, TIMEOUT, note_result};
 use crate::clock;
-use crate::error::Error;
+use crate::error::{Error, is_of_older_node};
 use ring::{NodeId, Region};
 use starling::wire::{
     BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, WatchStart,
@@ -52,7 +52,17 @@ impl<'a> Nodes<'a> {
         };
         let nodes = map.nodes().map(|node| node.node);
         let nodes: Vec<_> = nodes.filter(|node| !is_omitted(*node)).collect();
-        let ask = |&node| self.ask(0, node, BackupRequest::Buckets);
+        let ask = |&node| async move {
+            match self
+                .ask(0, node, BackupRequest::BucketsWithDefinitions)
+                .await
+            {
+                (_, Err(error)) if is_of_older_node(&error) => {
+                    self.ask(0, node, BackupRequest::Buckets).await
+                }
+                asked => asked,
+            }
+        };
         let mut pending: FuturesUnordered<_> = nodes.iter().map(ask).collect();
         let mut survey = Survey::new(self.now(), vec![nodes]);
         let mut lists = Vec::new();
@@ -74,7 +84,7 @@ impl<'a> Nodes<'a> {
         }
         let mut all = lists.concat();
         // A node may not have heard of a new index. The second sort is stable.
-        all.sort_by_key(|bucket| Reverse(bucket.indexes.len()));
+        all.sort_by_key(|bucket| Reverse(bucket.all_indexes().count()));
         all.sort_by(|a, b| a.name.cmp(&b.name).then(b.id.cmp(&a.id)));
         all.dedup_by(|a, b| a.name == b.name);
         Ok(all)

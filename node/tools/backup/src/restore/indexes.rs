@@ -4,14 +4,14 @@
 use super::targets::Target;
 use super::{Event, Restore, RestoreOptions};
 use crate::error::{Error, is_of_older_node, persist};
-use starling::{Client, ErrorKind, Index};
+use starling::{Client, ErrorKind, IndexDefinition};
 
 /// The saved indexes that a live bucket lacks.
 #[derive(Debug, Default)]
 pub(super) struct MissingIndexes {
-    to_declare: Vec<Index>,
-    /// The live bucket indexes these fields in another order.
-    conflicting: Vec<Index>,
+    to_declare: Vec<IndexDefinition>,
+    /// The live bucket has other indexes of the same names.
+    conflicting: Vec<IndexDefinition>,
 }
 
 impl MissingIndexes {
@@ -20,10 +20,10 @@ impl MissingIndexes {
         target: &Target,
         options: &RestoreOptions,
     ) -> Result<Self, Error> {
-        let mut wanted = target.saved.indexes.clone();
+        let mut wanted = Vec::from_iter(target.saved.all_indexes());
         let mut live = Vec::new();
         if target.exists() && !wanted.is_empty() {
-            live = match persist(|_| client.indexes(&target.name)).await {
+            live = match persist(|_| client.index_definitions(&target.name)).await {
                 Err(Error::Cluster(error)) if is_of_older_node(&error) => Vec::new(),
                 live => live?,
             };
@@ -31,13 +31,14 @@ impl MissingIndexes {
                 .mode
                 .other()
                 .and_then(|backup| backup.bucket(&target.saved.name));
-            let has_changed =
-                |index: &Index| other.is_none_or(|other| !other.indexes.contains(index));
+            let has_changed = |index: &IndexDefinition| {
+                other.is_none_or(|other| other.all_indexes().all(|other| other != *index))
+            };
             wanted.retain(|index| {
                 options.has_whole_buckets() && has_changed(index) && !live.contains(index)
             });
         }
-        let is_taken = |index: &Index| live.iter().any(|live| live.field == index.field);
+        let is_taken = |index: &IndexDefinition| live.iter().any(|live| live.name == index.name);
         let (conflicting, to_declare) = wanted.into_iter().partition(is_taken);
         Ok(Self {
             to_declare,
@@ -49,16 +50,17 @@ impl MissingIndexes {
 impl Restore<'_> {
     pub(super) fn describe_indexes(&self, target: &Target) {
         let name = &target.name;
-        for Index { field, order } in &target.indexes.to_declare {
+        for index in &target.indexes.to_declare {
             (self.observer)(Event::Bucket(&format!(
-                "create an index of {order} for field {field} of bucket {name}"
+                "create an {}",
+                describe(name, index)
             )));
         }
         for index in &target.indexes.conflicting {
             self.mention_omitted_index(
                 name,
                 index,
-                "the field has an index with another order; drop that index first",
+                "another index has its name; drop that index first",
             );
         }
     }
@@ -68,8 +70,7 @@ impl Restore<'_> {
     pub(super) async fn declare_indexes(&self, target: &Target) -> Result<(), Error> {
         let name = &target.name;
         for index in &target.indexes.to_declare {
-            let field = index.field.to_string();
-            match persist(|_| self.client.create_index(name, &field).order(index.order)).await {
+            match persist(|_| self.client.define_index(name, index.clone())).await {
                 Err(Error::Cluster(error)) if is_of_older_node(&error) => {
                     self.mention_omitted_index(name, index, "a node runs an earlier release");
                 }
@@ -82,10 +83,23 @@ impl Restore<'_> {
         Ok(())
     }
 
-    fn mention_omitted_index(&self, bucket: &str, Index { field, order }: &Index, reason: &str) {
+    fn mention_omitted_index(&self, bucket: &str, index: &IndexDefinition, reason: &str) {
         (self.observer)(Event::Notice(&format!(
-            "the index of {order} for field {field} of bucket {bucket} is not restored ({reason}); \
-             the keys do not depend on it: add it later with `starling index create`"
+            "the {} is not restored ({reason}); the keys do not depend on it: add it later with \
+             `starling index create`",
+            describe(bucket, index)
         )));
     }
+}
+
+fn describe(bucket: &str, index: &IndexDefinition) -> String {
+    let IndexDefinition {
+        name, field, value, ..
+    } = index;
+    let named = if name == field {
+        String::new()
+    } else {
+        format!(" named {name}")
+    };
+    format!("index of {value}{named} for field {field} of bucket {bucket}")
 }
