@@ -311,11 +311,14 @@ pub const GROUPS: &[Group] = &[
         examples: &[
             "index create customers address.city",
             "index create customers age --numbers",
+            "index create tickets queue --name inbox --member team:text --member opened:times",
             "index list customers",
             "index drop customers age",
             "find customers address.city Paris",
             "find customers address.city --prefix Par --limit 20",
             "find customers age --from 18 --to 65 -r 3",
+            "find customers age --descending --limit 20",
+            "find customers age --from 65 --count 1000",
         ],
     },
     Group {

@@ -14,6 +14,8 @@ async fn commands_create_search_list_and_drop_indexes() -> anyhow::Result<()> {
     let mut cluster = cluster_with_users(Options::default()).await?;
     check_conditions(&cluster).await?;
     check_cursors(&cluster).await?;
+    check_compound_index(&cluster).await?;
+    run_steps(&cluster, &[("index drop users trips", 0, "is dropped")]).await?;
     let steps: &[Step<'_>] = &[
         ("bucket show users", 0, "age (numbers)"),
         ("index list", 0, "home.city"),
@@ -49,6 +51,8 @@ async fn backups_access_rules_and_quotas_cover_indexes() -> anyhow::Result<()> {
         ..Options::default()
     })
     .await?;
+    let named = "index create users age --name years --decimals";
+    run_steps(&cluster, &[(named, 0, "")]).await?;
     let repository = format!("'{}'", cluster.directory().join("repository").display());
     run_steps(&cluster, &[(&format!("backup create {repository}"), 0, "")]).await?;
     let restore = format!("restore {repository} --bucket users --into");
@@ -65,6 +69,7 @@ async fn check_conditions(cluster: &Cluster) -> anyhow::Result<()> {
         ("home.city --prefix Par", "bob eve"),
         ("age", "bob ada eve"),
         ("age -1", ""),
+        ("age --to 100 --descending", "ada bob"),
         ("age --from 9 --to 100 -r 3", "bob ada"),
         ("age --from -5 --to 10", "bob"),
         ("age --from 100 --to 9", ""),
@@ -77,6 +82,43 @@ async fn check_conditions(cluster: &Cluster) -> anyhow::Result<()> {
         &[("find users age 36", 0, "ada\t  city  register  London\n")],
     )
     .await
+}
+
+async fn check_compound_index(cluster: &Cluster) -> anyhow::Result<()> {
+    let users = cluster.client().await?.bucket("users");
+    for (key, trip) in [
+        (
+            "ada",
+            r#"{"to": "Rome", "on": "2027-01-04T00:30:00+01:00"}"#,
+        ),
+        ("bob", r#"{"to": "Rome", "on": "2027-01-04"}"#),
+        ("eve", r#"{"on": "2027-01-05"}"#),
+    ] {
+        users.map(key).register("trip").set(trip).await?;
+    }
+    let create = "index create users trip --name trips --member to:text --member on";
+    let steps: &[Step<'_>] = &[
+        (create, 64, ":times"),
+        (
+            &format!("{create}:times"),
+            0,
+            "to:text, on:times named trips",
+        ),
+        (&format!("{create}:text"), 1, "another name"),
+        ("index list users", 0, "trips"),
+        ("find users trips Rome --count 10 --json", 0, r#""count":2"#),
+        ("find users trips --members Rome", 64, "--members"),
+    ];
+    run_steps(cluster, steps).await?;
+    for (condition, keys) in [
+        ("Rome --descending", "bob ada"),
+        (r#"--members '["Rome"]' --to 2027-01-04"#, "ada"),
+        ("--members '[null]'", "eve"),
+    ] {
+        let hits = found(cluster, &format!("users trips {condition}")).await?;
+        ensure!(hits == keys, "{condition}: {hits}");
+    }
+    Ok(())
 }
 
 async fn check_cursors(cluster: &Cluster) -> anyhow::Result<()> {
@@ -117,7 +159,9 @@ async fn check_new_buckets(cluster: &Cluster, restore: &str) -> anyhow::Result<(
     ];
     run_steps(cluster, steps).await?;
     for bucket in ["copy", "parts"] {
-        ensure!(found(cluster, &format!("{bucket} age")).await? == "bob ada eve");
+        for index in ["age", "years"] {
+            ensure!(found(cluster, &format!("{bucket} {index}")).await? == "bob ada eve");
+        }
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::index::indexes_of;
 use crate::output::{Output, TableCell};
-use starling::{BucketSize, Client, Index};
+use starling::{BucketSize, Client, IndexDefinition};
 use views::bucket::BucketView;
 use views::clock::wall;
 use views::text::{format_age, quantity};
@@ -30,9 +30,9 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
         value["keys"] = json!(size.map(|size| size.keys));
         value["bytes"] = json!(size.map(|size| size.bytes));
         value["exact"] = json!(size.is_some_and(|size| size.is_exact));
-        let to_json = |index: Index| {
-            let (field, order) = (index.field.to_string(), index.order.to_string());
-            json!({ "field": field, "order": order })
+        let to_json = |index: IndexDefinition| {
+            let (field, order) = (index.field.to_string(), index.value.to_string());
+            json!({ "name": index.name.to_string(), "field": field, "order": order })
         };
         value["indexes"] = indexes.into_iter().map(to_json).collect();
         output.json(&value)?;
@@ -56,7 +56,8 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
                 format!("{}{}", ByteSize(bytes), used.unwrap_or_default()),
             )
         });
-        let index_line = |Index { field, order }| ("index", format!("{field} ({order})"));
+        let index_line =
+            |index: IndexDefinition| ("index", format!("{} ({})", index.name, index.value));
         for (what, text) in HEADINGS
             .into_iter()
             .zip(cells(bucket))

@@ -10,16 +10,16 @@ use super::scan::{entry_json, key_text, labelled_lines, print_cursor};
 use crate::exit::Exit;
 use crate::terminal::Content;
 use starling::wire::{Condition, FieldPath, MAX_CANDIDATES};
-use starling::{Find, Found, State};
+use starling::{ErrorKind, Find, Found, State};
 
 /// The options of `find`.
 #[derive(Debug, Clone, Args)]
 pub struct FindOptions {
     /// The bucket, of kind map.
     bucket: String,
-    /// The path of the indexed field, such as address.city.
+    /// The name of the index, which by default is the path of its field, such as address.city.
     field: FieldPath,
-    /// The value of the register, or an element of the set.
+    /// The value of the register, an element of the set, or the member behind --members.
     #[arg(allow_negative_numbers = true, conflicts_with_all = ["prefix", "from", "to"])]
     value: Option<String>,
     /// Only values that start with this text. Not for an index of numbers.
@@ -31,10 +31,19 @@ pub struct FindOptions {
     /// Stop before this value.
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     to: Option<String>,
+    /// The values of the first members of a compound index, such as '["billing", null]'.
+    #[arg(long, value_name = "JSON", value_parser = parse_members)]
+    members: Option<Members>,
+    /// Return the greatest values first.
+    #[arg(long)]
+    descending: bool,
+    /// Print only the number of matching maps, up to this limit.
+    #[arg(long, value_name = "LIMIT", conflicts_with = "limit")]
+    count: Option<u32>,
     /// Stop after this many hits, and print a cursor.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Continue where an earlier find with the same condition stopped.
+    /// Continue where an earlier find in the same index and direction stopped.
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
     /// Owners of each partition that must answer.
@@ -42,10 +51,25 @@ pub struct FindOptions {
     r: Option<u8>,
 }
 
+type Members = Box<[serde_json::Value]>;
+
+fn parse_members(json: &str) -> serde_json::Result<Members> {
+    serde_json::from_str(json)
+}
+
 impl FindOptions {
     pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
         let output = env.output;
         let mut find = self.find(env);
+        if let Some(limit) = self.count {
+            let count = find.count(limit).await?;
+            if output.is_json() {
+                output.json(&serde_json::json!({ "v": 1, "count": count }))?;
+            } else {
+                output.line(count)?;
+            }
+            return Ok(Exit::Done);
+        }
         let mut exit = Exit::Done;
         for _ in 0..self.limit.unwrap_or(u64::MAX) {
             match find.try_next().await {
@@ -61,7 +85,16 @@ impl FindOptions {
                     output.note(format_args!("warning: a map is left out: {error}"));
                     exit = Exit::Failed;
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    // A timeout among expired maps has made progress, which the cursor keeps.
+                    let has_timed_out = error.kind() == ErrorKind::Timeout;
+                    print_cursor(
+                        env,
+                        find.cursor()
+                            .filter(|cursor| has_timed_out && !cursor.is_empty()),
+                    )?;
+                    return Err(error.into());
+                }
             }
         }
         print_cursor(env, find.cursor())?;
@@ -70,7 +103,11 @@ impl FindOptions {
 
     fn find(&self, env: &CommandEnv) -> Find<Found<State>> {
         let find = env.bucket(&self.bucket).find(&self.field.to_string());
+        let find = self.members.iter().flatten().fold(find, Find::eq);
         let mut find = find.matching(self.condition());
+        if self.descending {
+            find = find.descending();
+        }
         if let Some(limit) = self.limit {
             find = find.page_size(u32::try_from(limit).unwrap_or(u32::MAX).min(MAX_CANDIDATES));
         }

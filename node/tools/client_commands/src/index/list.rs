@@ -9,7 +9,7 @@ use serde_json::json;
 use super::indexes_of;
 use crate::output::{Output, TableCell};
 use ring::NodeId;
-use starling::{Client, Error, ErrorKind, Index, Kind};
+use starling::{Client, Error, ErrorKind, IndexDefinition, Kind};
 use views::fan_out::ask_all_nodes;
 use views::report::ClusterReport;
 use views::status::index_builds_of;
@@ -18,7 +18,7 @@ use views::status::index_builds_of;
 /// although they have not begun.
 struct Declaration {
     bucket: String,
-    index: Index,
+    index: IndexDefinition,
     known_at: Vec<String>,
 }
 
@@ -26,6 +26,7 @@ struct Declaration {
 #[derive(Serialize)]
 struct IndexRow {
     bucket: String,
+    name: String,
     field: String,
     order: String,
     state: &'static str,
@@ -58,7 +59,7 @@ pub(super) async fn run(
     } else if rows.is_empty() {
         output.note("there are no indexes to show; create one: starling index create BUCKET FIELD");
     } else {
-        let headings = ["BUCKET", "FIELD", "ORDER", "STATE", "PROGRESS"];
+        let headings = ["BUCKET", "NAME", "FIELD", "ORDER", "STATE", "PROGRESS"];
         output.table(&headings, rows.into_iter().map(IndexRow::cells).collect())?;
     }
     Ok(())
@@ -84,7 +85,7 @@ async fn declarations(client: &Client, bucket: &str) -> Result<Vec<Declaration>,
     if indexes.is_empty() {
         return Ok(Vec::new());
     }
-    let answers = ask_all_nodes(client, |client| client.indexes(bucket)).await;
+    let answers = ask_all_nodes(client, |client| client.index_definitions(bucket)).await;
     let declaration = |index| {
         let informed = answers
             .iter()
@@ -102,8 +103,9 @@ impl IndexRow {
     fn of(declared: Declaration, cluster: Option<&ClusterReport>) -> Self {
         let mut row = Self {
             bucket: declared.bucket,
+            name: declared.index.name.to_string(),
             field: declared.index.field.to_string(),
-            order: declared.index.order.to_string(),
+            order: declared.index.value.to_string(),
             state: "unknown",
             builds: BTreeMap::new(),
             unconfirmed: Vec::new(),
@@ -115,7 +117,7 @@ impl IndexRow {
         for owner in members.filter(|member| cluster.owns_data(NodeId(member.node))) {
             let reported = index_builds_of(cluster, owner.node);
             let mut builds = reported.into_iter().flatten();
-            let build = builds.find(|build| build.bucket == row.bucket && build.field == row.field);
+            let build = builds.find(|build| build.bucket == row.bucket && build.field == row.name);
             if let Some(build) = build {
                 row.builds.insert(owner.name.clone(), build.percent);
             } else if reported.is_none() || !declared.known_at.contains(&owner.name) {
@@ -143,6 +145,7 @@ impl IndexRow {
         let progress = Vec::from_iter(builds.chain(unconfirmed)).join(", ");
         let cells = [
             self.bucket,
+            self.name,
             self.field,
             self.order,
             self.state.to_owned(),

@@ -2,13 +2,15 @@
 
 mod list;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 
 use super::confirmation::{explain_older_node, report_change};
 use super::exit::Exit;
 use super::output::Output;
 use starling::wire::FieldPath;
-use starling::{Client, Error, FailureCode, Index, IndexOrder};
+use starling::{
+    Client, Error, FailureCode, IndexDefinition, IndexMember, IndexedValue, ValueOrder,
+};
 
 /// Create, list and drop the indexes that `find` uses.
 #[derive(Debug, Clone, Subcommand)]
@@ -21,9 +23,12 @@ pub enum IndexCommand {
         bucket: String,
         /// The path of the field, NAME.NAME.., in which `\.` is a dot and `\xNN` any byte.
         field: FieldPath,
-        /// Compare the values as numbers, so that 9 comes before 10. Other values are not indexed.
+        /// The name by which `find` chooses the index; the path of the field if omitted.
         #[arg(long)]
-        numbers: bool,
+        name: Option<FieldPath>,
+        /// What the index compares.
+        #[command(flatten)]
+        value: ValueOptions,
     },
     /// List indexes, and the progress of their builds.
     ///
@@ -35,13 +40,55 @@ pub enum IndexCommand {
         /// Only the indexes of this bucket.
         bucket: Option<String>,
     },
-    /// Drop an index, and keep the maps. Does nothing if the field has no index.
+    /// Drop an index, and keep the maps. Does nothing if there is no such index.
     Drop {
         /// The bucket.
         bucket: String,
-        /// The path of the indexed field.
+        /// The name of the index, which by default is the path of its field.
         field: FieldPath,
     },
+}
+
+/// What a new index compares. The default is text.
+#[derive(Debug, Clone, Args)]
+#[group(multiple = false)]
+pub struct ValueOptions {
+    /// Compare the values as numbers, so that 9 comes before 10. Other values are not indexed.
+    #[arg(long)]
+    numbers: bool,
+    /// Like --numbers, also for numbers in JSON strings, such as "19.90".
+    #[arg(long)]
+    decimals: bool,
+    /// Compare the values as instants, such as 2027-01-04 or 2027-01-04T09:30:00+01:00.
+    #[arg(long)]
+    times: bool,
+    /// Compare this member of a JSON object. Give up to four, for a compound index. ORDER is text,
+    /// numbers, decimals or times.
+    #[arg(long, value_name = "PATH:ORDER", value_parser = parse_member)]
+    member: Vec<IndexMember>,
+}
+
+impl From<ValueOptions> for IndexedValue {
+    fn from(options: ValueOptions) -> Self {
+        match options {
+            ValueOptions { numbers: true, .. } => Self::Whole(ValueOrder::Numbers),
+            ValueOptions { decimals: true, .. } => Self::Whole(ValueOrder::Decimals),
+            ValueOptions { times: true, .. } => Self::Whole(ValueOrder::Times),
+            ValueOptions { member, .. } if member.is_empty() => Self::Whole(ValueOrder::Text),
+            ValueOptions { member, .. } => Self::Members(member),
+        }
+    }
+}
+
+fn parse_member(text: &str) -> anyhow::Result<IndexMember> {
+    let member = text.rsplit_once(':');
+    match member.and_then(|(path, order)| Some((path, ValueOrder::named(order)?))) {
+        Some((path, order)) => Ok(IndexMember {
+            path: path.parse()?,
+            order,
+        }),
+        None => anyhow::bail!("end the path with :text, :numbers, :decimals or :times"),
+    }
 }
 
 impl IndexCommand {
@@ -56,18 +103,12 @@ impl IndexCommand {
             Self::Create {
                 bucket,
                 field,
-                numbers,
+                name,
+                value,
             } => {
-                let order = if numbers {
-                    IndexOrder::Numbers
-                } else {
-                    IndexOrder::Text
-                };
-                let done = client
-                    .create_index(&bucket, &field.to_string())
-                    .order(order)
-                    .await?;
-                let what = format!("field {field} of bucket {bucket} has an index of {order}");
+                let index = IndexDefinition::new(name, field, value.into());
+                let what = format!("in bucket {bucket}, {index}");
+                let done = client.define_index(&bucket, index).await?;
                 report_change(client, &done, &what, output)?;
                 if done.is_new {
                     output.note(format_args!(
@@ -80,9 +121,9 @@ impl IndexCommand {
             Self::Drop { bucket, field } => {
                 let done = client.drop_index(&bucket, &field.to_string()).await?;
                 let what = if done.is_new {
-                    format!("the index of field {field} in bucket {bucket} is dropped")
+                    format!("the index {field} of bucket {bucket} is dropped")
                 } else {
-                    format!("field {field} of bucket {bucket} has no index")
+                    format!("bucket {bucket} has no index named {field}")
                 };
                 report_change(client, &done, &what, output)
             }
@@ -91,8 +132,11 @@ impl IndexCommand {
 }
 
 /// Returns the indexes of a bucket. A cluster with nodes of an earlier release has none.
-pub(crate) async fn indexes_of(client: &Client, bucket: &str) -> Result<Vec<Index>, Error> {
-    match client.indexes(bucket).await {
+pub(crate) async fn indexes_of(
+    client: &Client,
+    bucket: &str,
+) -> Result<Vec<IndexDefinition>, Error> {
+    match client.index_definitions(bucket).await {
         Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Ok(Vec::new()),
         indexes => indexes,
     }
