@@ -31,7 +31,9 @@ async fn an_index_finds_values_ranges_and_prefixes_until_it_is_dropped() -> anyh
             .json
             == city
     );
-    ensure!(create_index(&api, "address.city", "{}").await? == city);
+    for body in ["{}", "null"] {
+        ensure!(create_index(&api, "address.city", body).await? == city);
+    }
     ensure!(create_index(&api, "age", NUMBERS).await? == age);
     ensure!(api.get("b/indexes").await? == json!({ "indexes": [city, age] }));
 
@@ -44,6 +46,7 @@ async fn an_index_finds_values_ranges_and_prefixes_until_it_is_dropped() -> anyh
         ("age&from=9&to=100", json!(["bob", "ada"])),
         ("age&from=10&r=1", json!(["ada", "cy"])),
         ("age", json!(["bob", "ada", "cy"])),
+        ("age&to=100&descending=true", json!(["ada", "bob"])),
     ] {
         let pages = pages(&api, &format!("field={query}&limit=1")).await?;
         ensure!(keys_in(&pages, "entries") == keys, "{query}: {pages:?}");
@@ -69,6 +72,33 @@ async fn an_index_finds_values_ranges_and_prefixes_until_it_is_dropped() -> anyh
     ensure!(api.get("b/indexes").await? == json!({ "indexes": [city] }));
     let refusal = api.send("GET b/find?field=age", &[], "", 400).await?;
     ensure!(refusal.json["code"] == "unknown_index", "{refusal:?}");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_compound_index_finds_and_counts_by_members() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("b", "map").await?;
+    put(&api, "ada", "queue", r#"{"team": "a", "on": "2027-01-04"}"#).await?;
+    put(&api, "bob", "queue", r#"{"team": "a", "on": "2027-01-05"}"#).await?;
+    let members = json!([{ "path": "team", "order": "text" }, { "path": "on", "order": "times" }]);
+    let body = json!({ "field": "queue", "members": members });
+    let index =
+        json!({ "name": "inbox", "field": "queue", "order": "members", "members": members });
+    ensure!(create_index(&api, "inbox", &body.to_string()).await? == index);
+    ensure!(api.get("b/indexes").await? == json!({ "indexes": [index] }));
+
+    let later = pages(
+        &api,
+        "field=inbox&members=[%22a%22]&from=2027-01-04T00:00:01Z",
+    )
+    .await?;
+    ensure!(keys_in(&later, "entries") == json!(["bob"]));
+    ensure!(api.get("b/find?field=inbox&value=a&count=9").await?["count"] == 2);
+    api.send("GET b/find?field=inbox&members=a", &[], "", 400)
+        .await?;
+    api.send("PUT b/indexes/none", &[], r#"{"members": []}"#, 400)
+        .await?;
     cluster.finish()
 }
 

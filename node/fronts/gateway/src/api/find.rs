@@ -18,16 +18,19 @@ use crate::problem::Problem;
 use crate::state::Shared;
 use listener::Account;
 use starling::wire::Condition;
-use starling::{Bucket, Found, Key};
+use starling::{Bucket, ErrorKind, Find, Found, Key};
 use views::bytes::JsonBytes;
 
 #[derive(Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FindOptions {
-    /// The indexed field. Dots separate the names of nested fields.
+    /// The name of the index, which by default is the path of its field.
     #[param(example = "address.city")]
     pub(crate) field: String,
+    /// The values of the first members of a compound index, as a JSON array. The other conditions
+    /// apply to the next member.
+    pub(crate) members: Option<String>,
     /// The value of the register, or an element of the set.
     pub(crate) value: Option<String>,
     /// The beginning of the value, for an index of text.
@@ -38,7 +41,12 @@ pub(crate) struct FindOptions {
     pub(crate) to: Option<String>,
     /// The encoding of `value`, `prefix`, `from` and `to`.
     pub(crate) encoding: Option<Encoding>,
-    /// `next` of the page before, which had the same field and condition.
+    /// Whether the greatest values come first.
+    pub(crate) descending: Option<bool>,
+    /// Returns only the number of matching documents, up to this limit.
+    #[param(minimum = 0, maximum = 100_000)]
+    pub(crate) count: Option<u32>,
+    /// `next` of the page before, which had the same index and direction.
     pub(crate) cursor: Option<String>,
     /// The most documents that the page may have; 100 by default.
     #[param(minimum = 1, maximum = 1_000)]
@@ -55,6 +63,9 @@ pub(super) struct FindPage {
     unreadable: Vec<UnreadableDocument>,
     /// The cursor of the next page; null at the end.
     next: Option<String>,
+    /// The number of matching documents, if the request has asked for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u32>,
 }
 
 /// A document that may match, but cannot be returned.
@@ -86,6 +97,10 @@ pub(super) async fn find(
 ) -> Result<Json<FindPage>, Problem> {
     let bucket = client_of(&gateway).bucket(path.bucket);
     let mut page = FindPage::default();
+    if let Some(limit) = options.count {
+        page.count = Some(options.find(&bucket)?.count(limit).await?);
+        return Ok(Json(page));
+    }
     let mut bytes = 0;
     let mut held = account.map(|account| account.hold(0));
     let add = |key, hit| {
@@ -108,14 +123,7 @@ impl FindOptions {
         let limit = limit(self.limit)?;
         // The client keeps this many documents in memory, whatever their size.
         let at_once = u32::try_from(limit.min(READS_AT_ONCE)).unwrap_or(1);
-        let mut hits = bucket
-            .find(&self.field)
-            .matching(self.condition()?)
-            .page_size(at_once)
-            .resume(self.cursor.as_deref().unwrap_or_default());
-        if let Some(r) = self.r {
-            hits = hits.r(r);
-        }
+        let mut hits = self.find(bucket)?.page_size(at_once);
         let start = hits.cursor();
         let fill = async {
             for _ in 0..limit {
@@ -135,14 +143,30 @@ impl FindOptions {
         };
         // A long run of candidates that do not match, such as expired documents, ends a page early.
         match tokio::time::timeout(LISTING_TIME, fill).await {
-            Ok(Err(error)) => Err(error.into()),
+            Ok(Err(error)) if error.kind() != ErrorKind::Timeout || hits.cursor() == start => {
+                Err(error.into())
+            }
             Err(_) if hits.cursor() == start => Err(Problem::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "timeout",
                 NO_PROGRESS,
             )),
-            Ok(Ok(())) | Err(_) => Ok(hits.cursor()),
+            Ok(_) | Err(_) => Ok(hits.cursor()),
         }
+    }
+
+    fn find(&self, bucket: &Bucket) -> Result<Find<Found<starling::State>>, Problem> {
+        let members: Vec<serde_json::Value> =
+            serde_json::from_str(self.members.as_deref().unwrap_or("[]")).map_err(|error| {
+                Problem::bad_request(format_args!("members is not a JSON array: {error}"))
+            })?;
+        let mut find = (members.iter().fold(bucket.find(&self.field), Find::eq))
+            .matching(self.condition()?)
+            .resume(self.cursor.as_deref().unwrap_or_default());
+        if self.descending == Some(true) {
+            find = find.descending();
+        }
+        Ok(self.r.into_iter().fold(find, Find::r))
     }
 
     fn condition(&self) -> Result<Condition, Problem> {

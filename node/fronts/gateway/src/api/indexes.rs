@@ -11,38 +11,68 @@ use super::schema::Valid;
 use crate::problem::Problem;
 use crate::state::Shared;
 use starling::wire::FieldPath;
+use starling::{IndexDefinition, IndexMember, IndexedValue, ValueOrder};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(super) struct IndexPath {
     #[param(example = "customers")]
     bucket: String,
-    /// A register or a set. Dots separate the names of nested fields.
+    /// The name of the index. By default it is also the path of the indexed register or set, in
+    /// which dots separate the names of nested fields.
     #[param(example = "address.city")]
     field: String,
 }
 
-/// How an index compares values: byte by byte, or as decimal numbers.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
+/// How an index compares values: byte by byte, as numbers, as numbers that may be JSON strings, or
+/// as instants.
+#[derive(Debug, Clone, Copy, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum IndexOrder {
     #[default]
     Text,
     Numbers,
+    Decimals,
+    Times,
 }
 
 /// An index to create. The default order is `text`.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewIndex {
+    /// The indexed field, if the index has another name.
+    field: Option<String>,
+    order: Option<IndexOrder>,
+    /// One to four members of a JSON object, for a compound index. It has no `order` of its own.
+    members: Option<Vec<NewMember>>,
+}
+
+/// A member of a new compound index. The default order is `text`.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct NewMember {
+    path: String,
     order: Option<IndexOrder>,
 }
 
-/// The index of one field.
+/// An index.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Index {
+    /// Missing if the index is named after its field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     field: String,
-    order: IndexOrder,
+    /// `text`, `numbers`, `decimals` or `times`, or `members` for a compound index.
+    order: &'static str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    members: Vec<Member>,
+}
+
+/// A member of a compound index.
+#[derive(Debug, Serialize, ToSchema)]
+struct Member {
+    path: String,
+    order: &'static str,
 }
 
 /// The indexes of a bucket, including those that are still being built.
@@ -62,20 +92,13 @@ pub(super) async fn list_indexes(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
 ) -> Result<Json<Indexes>, Problem> {
-    let declared = gateway.client.indexes(&path.bucket).await?;
-    let indexes = declared.iter().map(|index| Index {
-        field: index.field.to_string(),
-        order: match index.order {
-            starling::IndexOrder::Text => IndexOrder::Text,
-            starling::IndexOrder::Numbers => IndexOrder::Numbers,
-        },
-    });
+    let declared = gateway.client.index_definitions(&path.bucket).await?;
     Ok(Json(Indexes {
-        indexes: indexes.collect(),
+        indexes: declared.iter().map(Index::of).collect(),
     }))
 }
 
-/// Creates an index in a bucket of maps, or confirms one with the same order.
+/// Creates an index in a bucket of maps, or confirms an equal one.
 ///
 /// The nodes index the existing documents in the background.
 #[utoipa::path(
@@ -90,18 +113,11 @@ pub(super) async fn create_index(
     Path(path): Path<IndexPath>,
     wanted: Option<Valid<NewIndex>>,
 ) -> Result<Json<Index>, Problem> {
-    // The response spells the path as the list of indexes does.
-    let field: FieldPath = path.field.parse().map_err(Problem::bad_request)?;
-    let field = field.to_string();
-    let order = wanted
-        .and_then(|Valid(wanted)| wanted.order)
-        .unwrap_or_default();
-    let new = gateway.client.create_index(&path.bucket, &field);
-    match order {
-        IndexOrder::Text => new.await?,
-        IndexOrder::Numbers => new.numbers().await?,
-    };
-    Ok(Json(Index { field, order }))
+    let wanted = wanted.map(|Valid(wanted)| wanted).unwrap_or_default();
+    let index = wanted.named(&path.field)?;
+    let response = Index::of(&index);
+    gateway.client.define_index(&path.bucket, index).await?;
+    Ok(Json(response))
 }
 
 /// Drops an index, and keeps the documents.
@@ -111,7 +127,7 @@ pub(super) async fn create_index(
     delete,
     path = "/v1/buckets/{bucket}/indexes/{field}",
     params(IndexPath),
-    responses((status = 204, description = "The field has no index now.")),
+    responses((status = 204, description = "No index has this name now.")),
 )]
 pub(super) async fn drop_index(
     State(gateway): Shared,
@@ -119,4 +135,56 @@ pub(super) async fn drop_index(
 ) -> Result<StatusCode, Problem> {
     gateway.client.drop_index(&path.bucket, &path.field).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+impl NewIndex {
+    fn named(self, name: &str) -> Result<IndexDefinition, Problem> {
+        let parse = |path: &str| path.parse::<FieldPath>().map_err(Problem::bad_request);
+        let member = |NewMember { path, order }| {
+            let order = order.unwrap_or_default().into();
+            parse(&path).map(|path| IndexMember { path, order })
+        };
+        let value = match (self.order, self.members) {
+            (order, None) => IndexedValue::Whole(order.unwrap_or_default().into()),
+            (None, Some(members)) => {
+                IndexedValue::Members(members.into_iter().map(member).collect::<Result<_, _>>()?)
+            }
+            (Some(_), Some(_)) => {
+                return Err(Problem::bad_request(
+                    "give either order or members, each with its order",
+                ));
+            }
+        };
+        let field = parse(self.field.as_deref().unwrap_or(name))?;
+        Ok(IndexDefinition::new(Some(parse(name)?), field, value))
+    }
+}
+
+impl Index {
+    fn of(index: &IndexDefinition) -> Self {
+        let member = |member: &IndexMember| Member {
+            path: member.path.to_string(),
+            order: member.order.name(),
+        };
+        Self {
+            name: (index.name != index.field).then(|| index.name.to_string()),
+            field: index.field.to_string(),
+            order: match index.value {
+                IndexedValue::Whole(order) => order.name(),
+                IndexedValue::Members(_) => "members",
+            },
+            members: index.members().iter().map(member).collect(),
+        }
+    }
+}
+
+impl From<IndexOrder> for ValueOrder {
+    fn from(order: IndexOrder) -> Self {
+        match order {
+            IndexOrder::Text => Self::Text,
+            IndexOrder::Numbers => Self::Numbers,
+            IndexOrder::Decimals => Self::Decimals,
+            IndexOrder::Times => Self::Times,
+        }
+    }
 }

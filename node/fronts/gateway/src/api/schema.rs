@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::Json;
-use axum::body::{Bytes, HttpBody};
+use axum::body::Bytes;
 use axum::extract::{FromRequest, MatchedPath, Request};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -50,17 +50,21 @@ impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> FromRequest<S> for V
     }
 }
 
-/// An empty body needs no content type.
+/// An empty body and `null` stand for no value, and need no content type.
 impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> axum::extract::OptionalFromRequest<S>
     for Valid<T>
 {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Option<Self>, Response> {
-        // The guard has read the body, so its size is known.
-        if request.body().size_hint().exact() == Some(0) {
+        let (head, body) = request.into_parts();
+        let bytes = Bytes::from_request(Request::new(body), state)
+            .await
+            .map_err(IntoResponse::into_response)?;
+        if bytes.is_empty() || bytes.trim_ascii() == b"null" {
             return Ok(None);
         }
+        let request = Request::from_parts(head, bytes.into());
         <Self as FromRequest<S>>::from_request(request, state)
             .await
             .map(Some)

@@ -26,7 +26,7 @@ pub(super) async fn form(gateway: &Gateway, bucket: &str, search: &Search) -> Op
     if gateway.bucket(bucket).await.ok()?.kind != Kind::Map {
         return None;
     }
-    let indexes = gateway.client.indexes(bucket).await.ok()?;
+    let indexes = gateway.client.index_definitions(bucket).await.ok()?;
     if indexes.is_empty() {
         return None;
     }
@@ -37,9 +37,9 @@ pub(super) async fn form(gateway: &Gateway, bucket: &str, search: &Search) -> Op
                 "Indexed field"
                 select name="field" {
                     @for index in &indexes {
-                        @let field = index.field.to_string();
+                        @let field = index.name.to_string();
                         option value=(field) selected[field == search.field] {
-                            (field) " (" (index.order) ")"
+                            (field) " (" (index.value) ")"
                         }
                     }
                 }
