@@ -8,6 +8,7 @@
 //! $ curl localhost:3000/carts/ada -H 'Shop-Session: ...'
 //! $ curl localhost:3000/orders/17 --json '{"address": "Paris"}'
 //! $ curl localhost:3000/orders
+//! $ curl localhost:3000/customers/ada/open-orders
 //! ```
 //!
 //! Only its tests need `starling-testing`.
@@ -45,7 +46,7 @@ async fn shop(client: Client) -> Result<Router, Error> {
         .create_bucket("shop-stock")
         .kind(Kind::BoundedCounter)
         .await?;
-    client.create_bucket(orders::BUCKET).kind(Kind::Map).await?;
+    orders::prepare(&client).await?;
     Ok(Router::new()
         .merge(orders::routes(&client))
         .route("/stock/{item}/{count}", post(deliver))

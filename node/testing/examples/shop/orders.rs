@@ -1,4 +1,4 @@
-//! Orders: placing one, editing it in a form, and listing all.
+//! Orders: placing one, editing it in a form, listing all, and listing a customer's open orders.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
-use starling::field::List;
-use starling::{Client, Context, Documents};
+use starling::field::{List, Whole};
+use starling::{Client, Context, Documents, Error, Kind, ValueOrder};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -19,6 +19,16 @@ pub(super) struct Order {
     address: String,
     is_gift: bool,
     notes: List<String>,
+    status: Whole<Status>,
+}
+
+/// One register, so that a compound index can cover all three members.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Status {
+    customer: String,
+    is_open: bool,
+    /// The time in the form of RFC 3339.
+    placed: String,
 }
 
 /// The fields that a customer may change, and two hidden fields that come back as they were sent.
@@ -40,8 +50,21 @@ struct Page {
 
 type Orders = State<Documents<Order>>;
 
+pub(super) async fn prepare(client: &Client) -> Result<(), Error> {
+    client.create_bucket(BUCKET).kind(Kind::Map).await?;
+    client
+        .create_index(BUCKET, "status")
+        .named("by-customer")
+        .member("customer", ValueOrder::Text)
+        .member("is_open", ValueOrder::Text)
+        .member("placed", ValueOrder::Times)
+        .await?;
+    Ok(())
+}
+
 pub(super) fn routes(client: &Client) -> Router {
     Router::new()
+        .route("/customers/{customer}/open-orders", get(list_open))
         .route("/orders", get(list))
         .route("/order-pages/{cursor}", get(list))
         .route("/orders/{id}", get(show_form).post(place))
@@ -106,4 +129,15 @@ async fn list(orders: Orders, cursor: Option<Path<String>>) -> Result<Json<Page>
     }))
 }
 
-pub(super) const BUCKET: &str = "shop-orders";
+/// Returns the ids of the newest twenty open orders.
+async fn list_open(
+    orders: Orders,
+    Path(customer): Path<String>,
+) -> Result<Json<Vec<String>>, Failure> {
+    let open = orders.find("by-customer").eq(customer).eq(true);
+    let page = open.descending().page_size(20).next_page().await?;
+    let ids = page.iter().filter_map(|(key, _)| key.partition_text());
+    Ok(Json(ids.map(str::to_owned).collect()))
+}
+
+const BUCKET: &str = "shop-orders";

@@ -73,7 +73,8 @@ async fn two_browsers_edit_one_order_and_the_listing_shows_both_changes() {
             .unwrap()
             .status()
     };
-    let order = json!({"address": "London"});
+    let status = |is_open, placed| json!({"customer": "ada", "is_open": is_open, "placed": placed});
+    let order = json!({"address": "London", "status": status(true, "2027-01-04T09:30:00Z")});
     assert_eq!(post("/orders/17", &order).await, StatusCode::OK);
     assert_eq!(post("/orders/17", &order).await, StatusCode::CONFLICT);
 
@@ -85,9 +86,16 @@ async fn two_browsers_edit_one_order_and_the_listing_shows_both_changes() {
         assert_eq!(post("/orders/17/forms/a", &first).await, StatusCode::OK);
         assert_eq!(post("/orders/17/forms/b", &second).await, StatusCode::OK);
     }
-    let merged = json!({"address": "Paris", "is_gift": true, "notes": ["Ring twice"]});
+    let mut merged = json!({"address": "Paris", "is_gift": true, "notes": ["Ring twice"]});
+    merged["status"] = order["status"].clone();
     assert_eq!(
         get("/orders").await,
         json!({"orders": {"17": merged}, "next": null})
     );
+
+    for (path, is_open) in [("/orders/18", true), ("/orders/19", false)] {
+        let order = json!({"status": status(is_open, "2027-01-04T09:00:00-01:00")});
+        assert_eq!(post(path, &order).await, StatusCode::OK);
+    }
+    assert_eq!(get("/customers/ada/open-orders").await, json!(["18", "17"]));
 }
