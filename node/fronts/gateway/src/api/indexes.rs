@@ -65,12 +65,12 @@ pub(super) struct Index {
     /// `text`, `numbers`, `decimals` or `times`, or `members` for a compound index.
     order: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    members: Vec<Member>,
+    members: Vec<CompoundMember>,
 }
 
 /// A member of a compound index.
 #[derive(Debug, Serialize, ToSchema)]
-struct Member {
+struct CompoundMember {
     path: String,
     order: &'static str,
 }
@@ -162,7 +162,7 @@ impl NewIndex {
 
 impl Index {
     fn of(index: &IndexDefinition) -> Self {
-        let member = |member: &IndexMember| Member {
+        let member = |member: &IndexMember| CompoundMember {
             path: member.path.to_string(),
             order: member.order.name(),
         };
