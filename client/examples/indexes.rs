@@ -1,9 +1,12 @@
 //! The code of `docs/indexes.md`.
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
+use std::time::{Duration, SystemTime};
+
 use serde::{Deserialize, Serialize};
 
-use starling::field::Set;
+use starling::ValueOrder::{Text, Times};
+use starling::field::{Set, Whole};
 use starling::prelude::*;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -11,6 +14,18 @@ use starling::prelude::*;
 struct Guest {
     emails: Set<String>,
     age: u32,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Queue {
+    team: Option<String>,
+    is_open: bool,
+    opened: SystemTime,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Ticket {
+    queue: Option<Whole<Queue>>,
 }
 
 #[tokio::main]
@@ -34,5 +49,37 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{id} is {}", hit.read.age);
     }
     assert_eq!(ada.map(|hit| hit.read.age), Some(36));
+    Ok(help_desk(&client).await?)
+}
+
+async fn help_desk(client: &Client) -> Result<(), starling::Error> {
+    client.create_bucket("help-desk").kind(Kind::Map).await?;
+    let tickets = client.documents::<Ticket>("help-desk");
+    let opened = SystemTime::UNIX_EPOCH;
+    let yesterday = opened + Duration::from_secs(60);
+    for (id, team) in [("1", Some("billing")), ("2", None)] {
+        let queue = Some(Whole(Queue {
+            team: team.map(str::to_owned),
+            is_open: true,
+            opened,
+        }));
+        tickets
+            .edit(id, |ticket| ticket.queue.clone_from(&queue))
+            .await?;
+    }
+
+    client
+        .create_index("help-desk", "queue")
+        .named("inbox")
+        .member("team", Text)
+        .member("is_open", Text)
+        .member("opened", Times)
+        .await?;
+
+    let inbox = |team: Option<&str>| tickets.find("inbox").eq(team).eq(true);
+    let mut newest = inbox(Some("billing")).descending().page_size(20);
+    let page = newest.next_page().await?;
+    let unassigned = inbox(None).range(..yesterday).count(1000).await?;
+    assert_eq!((page.len(), unassigned), (1, 1));
     Ok(())
 }
