@@ -67,6 +67,7 @@ pub struct Workload {
 struct AwaitedEvents(Mutex<HashMap<Key, oneshot::Sender<()>>>);
 
 #[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 struct Ticket {
     title: String,
     revision: usize,
