@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(help_desk(&client).await?)
 }
 
-async fn help_desk(client: &Client) -> Result<(), starling::Error> {
+async fn help_desk(client: &Client) -> Result<(), Error> {
     client.create_bucket("help-desk").kind(Kind::Map).await?;
     let tickets = client.documents::<Ticket>("help-desk");
     let opened = SystemTime::UNIX_EPOCH;
