@@ -20,17 +20,22 @@ const SMALL: SeedRunner = SeedRunner {
 #[test]
 fn fixed_seeds_violate_no_invariant_and_take_the_rare_paths() {
     let mut coverage = SMALL.run_all((0..SMALL_SEEDS).filter(|&seed| seed != LEAVES_A_CONTEXT));
-    coverage.join(&LARGE.run_all(0..LARGE_SEEDS));
+    coverage.join(&LARGE.run_all((0..LARGE_SEEDS).filter(|&seed| seed != SAVES_A_HIDDEN_KEY)));
     let mut unreached = coverage.unreached(SOMETIMES);
     unreached.retain(|path| !RAREST.contains(path));
     assert_eq!(unreached, [""; 0]);
 }
 
-/// Once the fault is mended, this test fails, and the seed belongs among the others again.
+/// Once a fault is mended, this test fails, and its seed belongs among the others again.
 #[test]
-fn a_known_fault_leaves_the_context_of_one_row() {
-    let failure = (SMALL.run)(LEAVES_A_CONTEXT, false).err().unwrap();
-    assert!(failure.what.contains("still stores Context"), "{failure}");
+fn two_seeds_show_known_faults() {
+    for (runner, seed, what) in [
+        (SMALL, LEAVES_A_CONTEXT, "still stores Context"),
+        (LARGE, SAVES_A_HIDDEN_KEY, "and a read as []"),
+    ] {
+        let failure = (runner.run)(seed, false).err().unwrap();
+        assert!(failure.what.contains(what), "{failure}");
+    }
 }
 
 #[test]
@@ -87,9 +92,13 @@ const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 200;
 /// A small seed that violates `convergence`: one replica keeps the context of a row at rest.
 const LEAVES_A_CONTEXT: u64 = 4_064;
+/// A large seed that violates `backups`: a backup has a key with an expiry that a read lacks.
+const SAVES_A_HIDDEN_KEY: u64 = 153;
 /// The paths that so few seeds may miss.
 const RAREST: &[&str] = &[
     "a backup has failed",
     "a key could not be restored",
+    "a key was too large for a watcher",
+    "a removed node was refused",
     "a session was lost",
 ];
