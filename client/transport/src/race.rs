@@ -16,7 +16,7 @@ pub const HEAD_START: Duration = Duration::from_millis(250);
 /// or at once if that has failed. Cancels the others.
 ///
 /// # Errors
-/// Those of all attempts, if none succeeds.
+/// The errors of all attempts, if none succeeds.
 pub async fn first_success<T, E, F>(attempts: impl IntoIterator<Item = F>) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>>,
@@ -27,7 +27,7 @@ where
 /// Works like [`first_success`], with another head start.
 ///
 /// # Errors
-/// Those of all attempts, if none succeeds.
+/// The errors of all attempts, if none succeeds.
 pub async fn first_success_after<T, E, F>(
     head_start: Duration,
     attempts: impl IntoIterator<Item = F>,

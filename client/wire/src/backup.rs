@@ -70,10 +70,10 @@ pub struct BackupBucket {
     /// The expiry policy, if the bucket's keys expire as a whole.
     #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
-    /// Its plain indexes.
+    /// The bucket's plain indexes.
     #[serde(default)]
     pub indexes: Vec<Index>,
-    /// Its other indexes.
+    /// The bucket's indexes that are not plain.
     #[serde(default)]
     pub definitions: Vec<IndexDefinition>,
 }

@@ -34,11 +34,11 @@ pub struct IndexDefinition {
     pub name: FieldPath,
     /// The indexed field.
     pub field: FieldPath,
-    /// What the index compares.
+    /// The compared part of the field, with its order.
     pub value: IndexedValue,
 }
 
-/// What an index compares.
+/// The part of a value that an index compares, with its order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum IndexedValue {
     /// The whole value. A value that has no place in the order is not indexed.

@@ -26,7 +26,7 @@ pub enum IndexCommand {
         /// The name by which `find` chooses the index; the path of the field if omitted.
         #[arg(long)]
         name: Option<FieldPath>,
-        /// What the index compares.
+        /// The order or the members of the index.
         #[command(flatten)]
         value: ValueOptions,
     },
@@ -49,7 +49,7 @@ pub enum IndexCommand {
     },
 }
 
-/// What a new index compares. The default is text.
+/// The order or the members of a new index. The default order is text.
 #[derive(Debug, Clone, Args)]
 #[group(multiple = false)]
 pub struct ValueOptions {

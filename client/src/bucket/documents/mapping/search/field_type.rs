@@ -17,7 +17,7 @@ use super::class::Class;
 use crate::field::{WHOLE, kind_named};
 use wire::Kind;
 
-/// What a document's type says about an indexed value.
+/// The type of an indexed value, as the document's struct declares it.
 #[derive(Debug, Default)]
 pub(crate) struct FieldType {
     /// `None` if the type does not reveal it.
