@@ -187,27 +187,20 @@ impl Absorber<'_> {
         for event in &new {
             by_row.entry(&event.row).or_default().push(event);
         }
-        for KeyedRow { key, row } in &bundle.rows {
-            mutant!(PulledContextStays => break);
-            // No log entry will settle this row, and its context may name events of a later pull.
-            if !row.context().is_empty() && rows.contains_key(key) && !by_row.contains_key(key) {
-                let (pass, context) = (self.full_sync.settle_pass(), row.context().dots());
-                pass.defer(self.state.id, context, self.state.clocks(), stage);
-            }
-        }
         let sent = bundle.rows.iter();
         let sent = sent.filter(|keyed| self.state.records.may_have_aliases(&keyed.key));
         let sent: BTreeMap<&RowKey, &Row> = sent.map(|keyed| (&keyed.key, &keyed.row)).collect();
         let mut duplicates = BTreeSet::new();
+        // The contexts of rows without a new event. No log entry will settle these rows.
+        let mut unsettled = DotSet::default();
         for (key, before) in &before {
             let theirs = sent.get(key).map(|row| filled(row, bundle));
             let of_row = by_row.remove(key).unwrap_or_default();
             if let Some(seen) = seen_before.as_ref().filter(|_| theirs.is_some()) {
                 self.full_sync.note_undecided(key, before, seen);
             }
-            let has_context = rows.get(key).is_some_and(|row| !row.context().is_empty());
-            if has_context && of_row.is_empty() {
-                self.full_sync.note_context();
+            if let Some(row) = rows.get(key).filter(|_| of_row.is_empty()) {
+                unsettled.join(row.context().dots());
             }
             let change = RowChange {
                 key,
@@ -220,8 +213,20 @@ impl Absorber<'_> {
             duplicates.extend(self.state.duplicates_in(&change, stage)?);
         }
         debug_assert!(by_row.is_empty(), "every new event came with its row");
+        self.settle_later(&unsettled, stage);
         own_changes.extend(self.state.cancel_duplicates_of(hlc, duplicates, stage)?);
         Ok(own_changes)
+    }
+
+    /// Schedules a settle pass for rows that keep `context`. The events of the context may arrive
+    /// with a full sync, or with a later pull from an owner that still logs them.
+    fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
+        if !context.is_empty() {
+            self.full_sync.note_context();
+            mutant!(PulledContextStays => return);
+            let pass = self.full_sync.settle_pass();
+            pass.defer(self.state.id, context, self.state.clocks(), stage);
+        }
     }
 
     /// Joins the local row with `theirs`, after filling each row's context with its owner's clock.

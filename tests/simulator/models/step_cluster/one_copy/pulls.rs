@@ -78,18 +78,33 @@ fn an_overwritten_value_that_arrives_after_a_short_pull_stays_overwritten() {
     });
 }
 
+/// Returns whether a row that comes without its event loses its context after the cut has healed.
+fn is_settled_later(change: impl Fn(&mut Bundle)) -> bool {
+    let mut owners = lagging();
+    let mut bundle = write_and_pull(&mut owners, &Context::default());
+    // The sender could have trimmed the event.
+    bundle.events.clear();
+    change(&mut bundle);
+    absorb(&mut owners, bundle);
+    assert!(!stored_row(&owners).context().is_empty());
+    owners.cluster.heal();
+    owners.cluster.advance(60);
+    stored_row(&owners).context().is_empty()
+}
+
 #[test]
 fn a_row_that_comes_without_its_event_is_settled_later() {
+    assert_catches(Mutant::PulledContextStays, || is_settled_later(|_| ()));
+}
+
+#[test]
+fn a_row_is_settled_when_another_owner_sends_the_events_that_its_sender_had_trimmed() {
     assert_catches(Mutant::PulledContextStays, || {
-        let mut owners = lagging();
-        let mut bundle = write_and_pull(&mut owners, &Context::default());
-        // The sender could have trimmed the event.
-        bundle.events.clear();
-        absorb(&mut owners, bundle);
-        assert!(!stored_row(&owners).context().is_empty());
-        owners.cluster.heal();
-        owners.cluster.advance(60);
-        stored_row(&owners).context().is_empty()
+        is_settled_later(|bundle| {
+            let row = &mut bundle.rows[0].row;
+            bundle.trimmed = row.context().dots().clone();
+            row.set_context(Context::default());
+        })
     });
 }
 
