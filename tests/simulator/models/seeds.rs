@@ -47,6 +47,7 @@ const FAILED: &[(World, u64)] = &[
     (World::Lifetimes, 151_227_045_775_391),
     // A pulled row kept a context that no log entry settled.
     (World::Duplicates, 151_227_045_775_126),
+    (World::Duplicates, 4_064),
     // A creation left the lifetime of the deleted key, and reported its end.
     (World::Lifetimes, 169_514_688_061_811),
     // A strong key reached a new proposer without the record of its write.
@@ -67,4 +68,6 @@ const FAILED: &[(World, u64)] = &[
     (World::Lifetimes, 169_514_688_059_996),
     (World::Large, 127_127_063_429_254),
     (World::Duplicates, 169_514_688_061_701),
+    // The check of backups read by a node's own clock, which had jumped.
+    (World::Large, 153),
 ];

@@ -19,23 +19,11 @@ const SMALL: SeedRunner = SeedRunner {
 
 #[test]
 fn fixed_seeds_violate_no_invariant_and_take_the_rare_paths() {
-    let mut coverage = SMALL.run_all((0..SMALL_SEEDS).filter(|&seed| seed != LEAVES_A_CONTEXT));
-    coverage.join(&LARGE.run_all((0..LARGE_SEEDS).filter(|&seed| seed != SAVES_A_HIDDEN_KEY)));
+    let mut coverage = SMALL.run_all(0..SMALL_SEEDS);
+    coverage.join(&LARGE.run_all(0..LARGE_SEEDS));
     let mut unreached = coverage.unreached(SOMETIMES);
     unreached.retain(|path| !RAREST.contains(path));
     assert_eq!(unreached, [""; 0]);
-}
-
-/// Once a fault is mended, this test fails, and its seed belongs among the others again.
-#[test]
-fn two_seeds_show_known_faults() {
-    for (runner, seed, what) in [
-        (SMALL, LEAVES_A_CONTEXT, "still stores Context"),
-        (LARGE, SAVES_A_HIDDEN_KEY, "and a read as []"),
-    ] {
-        let failure = (runner.run)(seed, false).err().unwrap();
-        assert!(failure.what.contains(what), "{failure}");
-    }
 }
 
 #[test]
@@ -90,10 +78,6 @@ fn a_seed_always_gives_the_same_trace() {
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 200;
-/// A small seed that violates `convergence`: one replica keeps the context of a row at rest.
-const LEAVES_A_CONTEXT: u64 = 4_064;
-/// A large seed that violates `backups`: a backup has a key with an expiry that a read lacks.
-const SAVES_A_HIDDEN_KEY: u64 = 153;
 /// The paths that so few seeds may miss.
 const RAREST: &[&str] = &[
     "a backup has failed",

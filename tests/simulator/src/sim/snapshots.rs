@@ -113,7 +113,7 @@ impl Simulation {
         let is_known = self.generation_at(node, &subject.bucket) == Some(subject.generation);
         let vnode = vnode
             .filter(|vnode| vnode.clock().dots() == clock && is_known && !subject.is_dropped)?;
-        let now = here.moment(self.queue.now());
+        let now = self.moment_at(node);
         let Accepted::Operation {
             operation: ClientOperation::Read(read),
             format,
