@@ -70,4 +70,6 @@ const FAILED: &[(World, u64)] = &[
     (World::Duplicates, 169_514_688_061_701),
     // The check of backups read by a node's own clock, which had jumped.
     (World::Large, 153),
+    // The checks did not know that a lone owner times a write with w = 1 by its own clock.
+    (World::Large, 540),
 ];

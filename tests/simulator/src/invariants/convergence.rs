@@ -124,14 +124,16 @@ fn cleared(vnodes: &[&Vnode], key: &[u8]) -> DotSet {
 }
 
 /// Checks that all versions with an expiry have been removed after that time.
-pub(crate) fn no_expired_versions(resting: &RestingNode<'_>, id: VnodeId) -> Result<(), String> {
+pub(crate) fn no_expired_versions(
+    resting: &RestingNode<'_>,
+    id: VnodeId,
+    ledger: &Ledger,
+) -> Result<(), String> {
     for (key, stored) in entries(resting, Table::Data, &data_range(id, resting.bits))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
-        if row
-            .versions()
-            .values()
-            .any(|version| version.expires_ms.is_some())
-        {
+        if row.versions().iter().any(|(dot, version)| {
+            version.expires_ms.is_some() && !ledger.wrongly_timed.contains(dot)
+        }) {
             let node = resting.node;
             let key = key.escape_ascii();
             return Err(format!(

@@ -11,6 +11,7 @@ use protocol::messages::Refusal;
 use protocol::server::{Queued, RowsWithClock};
 use protocol::storage::Stage;
 use protocol::vnode::{Limits, Vnode};
+use protocol::vnode_manager::Certainty;
 use protocol::vnode_manager::{Commit, Input, Output};
 use store::{Engine, StoreError};
 use wire::Durability;
@@ -39,6 +40,17 @@ impl Simulation {
             process.is_busy = true;
             let delay = self.up_to(MS / 2);
             self.schedule_step(node, delay, Step::TakeBatch);
+        }
+    }
+
+    /// Notes the events from the index `first` of the ledger on, if a lone, wrong clock timed them.
+    fn record_wrong_times(&mut self, node: usize, first: usize) {
+        let here = &self.nodes[node];
+        let (_, certainty) = here.corrected_moment(self.queue.now());
+        if here.wall_ahead != 0 && certainty == Certainty::Alone {
+            let entries = self.ledger.entries()[first..].iter();
+            let dots = Vec::from_iter(entries.map(|entry| entry.event.dot));
+            self.ledger.wrongly_timed.extend(dots);
         }
     }
 
@@ -96,7 +108,9 @@ impl Simulation {
             touched,
             ..
         } = commit;
+        let recorded = self.ledger.entries().len();
         let (events, rows) = self.record_batch(node, &actors, &outputs, &changes);
+        self.record_wrong_times(node, recorded);
         self.observe_writes(node, &outputs, &known);
         self.observe_deadlines(node, &outputs);
         self.observe_space(node, &outputs, &behind);

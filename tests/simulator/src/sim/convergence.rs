@@ -165,7 +165,7 @@ impl Simulation {
         if self.plan.has(Feature::Expiry) && self.plan.has_agreed_time() {
             for resting in &resting {
                 for vnode in resting.manager.vnodes() {
-                    no_expired_versions(resting, vnode.id())?;
+                    no_expired_versions(resting, vnode.id(), &self.ledger)?;
                 }
             }
         }

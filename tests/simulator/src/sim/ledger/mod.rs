@@ -70,6 +70,9 @@ pub(crate) struct Ledger {
     pub(crate) has_power_failure: bool,
     /// Whether an event log was cut at its cap.
     pub(crate) has_cuts: bool,
+    /// The events of nodes that had reached no other node since their start, and so used their own
+    /// wrong clocks.
+    pub(crate) wrongly_timed: BTreeSet<Dot>,
     /// The events by which a fold has reset a share, each with the last increment that it moved.
     pub(crate) moves: BTreeMap<Dot, u64>,
     /// The lifetime into which the first attempt of each operation has written.
@@ -296,6 +299,7 @@ impl Ledger {
             has_lost_state: false,
             has_power_failure: false,
             has_cuts: false,
+            wrongly_timed: BTreeSet::new(),
             moves: BTreeMap::new(),
             lifetimes: BTreeMap::new(),
             has_freed_records: false,
