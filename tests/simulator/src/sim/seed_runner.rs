@@ -37,6 +37,8 @@ struct Results<I> {
     /// The XOR of the hashes of all traces. A change that keeps the behaviour keeps this too.
     traces: Mutex<u64>,
     failures: Mutex<FailedSeeds>,
+    /// The seeds that have taken each path of the runner.
+    takers: Mutex<BTreeMap<&'static str, BTreeSet<u64>>>,
 }
 
 /// The seeds that have failed, by the invariant that they violate.
@@ -44,12 +46,19 @@ type FailedSeeds = BTreeMap<&'static str, BTreeSet<u64>>;
 
 impl<I: Iterator<Item = u64>> Results<I> {
     /// Runs seeds until none is left.
-    fn add_all(&self, run: &(impl Fn(u64, bool) -> RunResult + RefUnwindSafe)) {
+    fn add_all(
+        &self,
+        run: &(impl Fn(u64, bool) -> RunResult + RefUnwindSafe),
+        paths: &[&'static str],
+    ) {
         for seed in std::iter::from_fn(|| lock(&self.seeds).next()) {
             let invariant = match panic::catch_unwind(|| run(seed, false)) {
                 Ok(Ok(report)) => {
                     lock(&self.coverage).join(&report.coverage);
                     *lock(&self.traces) ^= report.trace;
+                    for &path in paths.iter().filter(|path| report.coverage.of(path) > 0) {
+                        lock(&self.takers).entry(path).or_default().insert(seed);
+                    }
                     continue;
                 }
                 Ok(Err(failure)) => {
@@ -81,11 +90,12 @@ impl<F: Fn(u64, bool) -> RunResult + Sync + RefUnwindSafe> SeedRunner<F> {
             coverage: Mutex::default(),
             traces: Mutex::default(),
             failures: Mutex::default(),
+            takers: Mutex::default(),
         };
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         thread::scope(|scope| {
             for _ in 0..cores {
-                scope.spawn(|| results.add_all(&self.run));
+                scope.spawn(|| results.add_all(&self.run, self.paths));
             }
         });
         let coverage = results
@@ -102,6 +112,9 @@ impl<F: Fn(u64, bool) -> RunResult + Sync + RefUnwindSafe> SeedRunner<F> {
             println!("the runs in which two features met:{table}");
             println!("\npairs that never met: {:?}", coverage.unmet_pairs());
             println!("paths never taken: {:?}", coverage.unreached(self.paths));
+            let mut takers = lock(&results.takers);
+            takers.retain(|_, seeds| seeds.len() <= FEW_SEEDS);
+            println!("the seeds of paths that few have taken: {takers:?}");
         }
         let failures = lock(&results.failures);
         let lines = failures
@@ -158,3 +171,6 @@ pub fn first_new_seed() -> u64 {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// A path is listed with its seeds if so few have taken it.
+const FEW_SEEDS: usize = 2;
