@@ -248,6 +248,7 @@ pub use answers::{
 };
 pub use bucket::documents::{
     Document, DocumentEdit, DocumentWrite, Documents, Find, Listing, Replace, Save,
+    check_document_size,
 };
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,

@@ -35,6 +35,7 @@ pub use document::Document;
 pub use edit::DocumentEdit;
 pub use find::Find;
 pub use listing::Listing;
+pub use mapping::check_document_size;
 pub use replace::Replace;
 pub use save::Save;
 pub use write::DocumentWrite;

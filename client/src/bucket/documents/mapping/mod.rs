@@ -34,6 +34,7 @@ pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
 pub(super) use search::{Criterion, FieldTyper, SearchValue, Selection, field_type, select};
+pub use size::check_document_size;
 pub(super) use size::check_size;
 
 /// The names on the way to a field, outermost first.

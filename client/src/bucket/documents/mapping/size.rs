@@ -5,7 +5,7 @@ use super::mismatch::dotted;
 use crate::answers::{FieldState, MapState};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use wire::Edit;
+use wire::{Edit, Key};
 
 /// The bytes of some rows, as a node counts them.
 #[derive(Default)]
@@ -14,13 +14,24 @@ struct Size {
     of_counters: usize,
 }
 
-/// Fails if the edits grow the document, and leave it over the limit.
 pub(crate) fn check_size(
     target: &KeyTarget,
     stored: &MapState,
     edits: &[Edit],
 ) -> Result<(), Error> {
-    let KeyTarget { bucket, key, .. } = target;
+    check_document_size(&target.bucket, &target.key, stored, edits)
+}
+
+/// Checks the size of a document as a save does, for a program that builds its edits itself.
+///
+/// # Errors
+/// [`ErrorKind::TooLarge`] if the edits grow the document, and leave it over the limit of one read.
+pub fn check_document_size(
+    bucket: &str,
+    key: &Key,
+    stored: &MapState,
+    edits: &[Edit],
+) -> Result<(), Error> {
     let per_row = ROW_OVERHEAD + key.partition.len() + key.sort.len();
     let size_of = |map: &MapState| {
         let mut size = Size::default();
