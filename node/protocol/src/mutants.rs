@@ -363,6 +363,8 @@ pub enum Mutant {
     StrongRowTravelsAlone,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
+    /// A session counts the events of a reply that a late, older reply has replaced.
+    SessionCountsReplacedReply,
     /// A request gives up if one pull cannot bring all events that it needs.
     LargePullGivenUp,
     /// A clear that covers no event is stored.

@@ -203,14 +203,14 @@ impl Read {
         if let Some(now_ms) = self.operation.shown_at_ms {
             for owner in abridged::outdated(&self.replies, now_ms) {
                 self.replies.remove(&owner);
-                // A session may have relied on the clock of that reply.
-                self.timed_out |= self.session.is_some();
-                self.replies.retain(|_, _| !self.timed_out);
                 self.ask_next();
             }
         }
         if let Some(catch_up) = &mut self.catch_up {
             catch_up.update(&mut self.replies);
+        }
+        if let Some(session) = &mut self.session {
+            session.judge_by(self.replies.values().map(|reply| reply.clock.dots()));
         }
         let r = Quorum::Read(self.operation.r);
         self.counted = self.live.count(r, |node| self.has_counted(node));
@@ -252,8 +252,8 @@ impl Read {
     }
 
     fn add_reply(&mut self, from: NodeId, rows: Result<RowsRead, OperationError>) {
-        if let (Ok(rows), Some(session)) = (&rows, &mut self.session) {
-            session.handle_clock(from, rows.clock.dots());
+        if let (Ok(_), Some(session)) = (&rows, &mut self.session) {
+            session.handle_answer(from);
         }
         match rows {
             Ok(rows) => {
@@ -267,7 +267,7 @@ impl Read {
             }
             Err(failed) => {
                 // An owner that fails to send omitted values counts as silent. A session keeps the
-                // first reply, because the session relies on that reply's clock.
+                // first reply, whose clock may be the only one with its events.
                 if self.session.is_none() {
                     self.replies.remove(&from);
                 }

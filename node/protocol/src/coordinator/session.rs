@@ -23,6 +23,9 @@ use ring::NodeId;
 /// The events that a session has seen and that no owner is known to hold yet.
 #[derive(Debug)]
 pub(crate) struct MissingEvents {
+    /// All events that the session has seen.
+    seen: DotSet,
+    /// The missing ones among them.
     dots: DotSet,
     owners: Vec<NodeId>,
     /// The owners in other regions, which get `crossing` as extra time to answer.
@@ -55,6 +58,7 @@ impl MissingEvents {
         makers.retain(|node| owners.is_removed(*node));
         Some(Self {
             removed: makers,
+            seen: dots.clone(),
             dots,
             owners: owners.in_read_layout().collect(),
             distant: owners
@@ -75,10 +79,16 @@ impl MissingEvents {
         self.dots.is_empty()
     }
 
-    /// Records the events that an owner holds.
-    pub(crate) fn handle_clock(&mut self, owner: NodeId, holds: &DotSet) {
+    /// Records that an owner has answered in this round.
+    pub(crate) fn handle_answer(&mut self, owner: NodeId) {
         self.answered.insert(owner);
-        self.dots = self.dots.difference(holds);
+    }
+
+    /// Judges by the clocks of the replies that the read would join now. An earlier reply does not
+    /// count, because a late one from an older round may have replaced it.
+    pub(crate) fn judge_by<'a>(&mut self, clocks: impl Iterator<Item = &'a DotSet>) {
+        mutant!(SessionCountsReplacedReply => self.seen = self.dots.clone());
+        self.dots = clocks.fold(self.seen.clone(), |dots, holds| dots.difference(holds));
     }
 
     /// Ends a round: no owner is left to ask. The next round begins after a pause.

@@ -2,6 +2,7 @@
 
 use crate::coordinator::OperationError;
 use crate::coordinator::tests::{HERE, Harness, OTHERS};
+use crate::mutants::{Mutant, assert_catches};
 use crdt::dots::DotSet;
 use crdt::{Actor, Clock};
 use ring::NodeId;
@@ -64,6 +65,28 @@ fn a_read_waits_for_events_that_are_on_their_way() {
     harness.holds(OTHERS[0], events(HERE, 1));
     harness.run(301, 700);
     assert_eq!(harness.answered, 1);
+}
+
+#[test]
+fn a_late_reply_that_lacks_an_event_of_the_session_does_not_pass_for_the_one_that_had_it() {
+    assert_catches(Mutant::SessionCountsReplacedReply, || {
+        let mut harness = Harness::new();
+        let [first, second] = OTHERS;
+        let mut seen = events(first, 1);
+        seen.join(&events(second, 1));
+        harness.holds(first, events(first, 1));
+        harness.begin(0, 1, Some(seen));
+        harness.run(0, 100);
+        // The replies that arrive from now on were written before the owner had the event.
+        harness.holds(first, DotSet::default());
+        harness.run(101, 400);
+        harness.holds(second, events(second, 1));
+        harness.run(401, 700);
+        let has_waited = harness.answered == 0;
+        harness.holds(first, events(first, 1));
+        harness.run(701, 950);
+        has_waited && harness.answered == 1
+    });
 }
 
 #[test]
