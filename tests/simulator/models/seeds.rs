@@ -57,6 +57,10 @@ const FAILED: &[(World, u64)] = &[
     // A shard without vnodes believed its wrong clock.
     (World::Large, 223_395_829_252_143),
     (World::Large, 223_395_829_252_146),
+    // Owners left out the rows of a large key by the coordinator's unconfirmed clock.
+    (World::Large, 741),
+    // A late reply replaced the one that had the event of a session.
+    (World::Large, 822),
     // A paused owner carried out a write of an interrupted restore after it had reported its clock.
     (World::Jobs, 221_368_968_348_339),
     // The checks did not know two limits of late attempts: at disks without a reserve, and beside a

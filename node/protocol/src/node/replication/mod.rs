@@ -87,10 +87,11 @@ impl Replication<'_> {
                     let mut written = vnode.write(hlc, command, limits, &conditions, stage)?;
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
+                        let knows_time = conditions.certainty.suffices(command.can_hear);
                         written.rows = vnode.read_back(
                             command,
                             written.repeated,
-                            hlc.milliseconds(),
+                            knows_time.then(|| hlc.milliseconds()),
                             limits,
                             stage,
                         );

@@ -15,8 +15,8 @@ use crate::base::certainty::depends_on_time;
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::RowKey;
 use crate::base::lifetimes::last_end;
-use crate::base::messages::{KeyUpdate, PollAnswer};
-use crate::coordinator::OperationResult;
+use crate::base::messages::{KeyUpdate, PollAnswer, Refusal};
+use crate::coordinator::{OperationError, OperationResult};
 use crate::service::cluster::BucketRecord;
 use crate::vnode::core::TargetExpiry;
 use crdt::Row;
@@ -150,6 +150,10 @@ pub(super) fn check_time(
     };
     let is_refused = match (&format.answer, result) {
         (_, OperationResult::Read(Ok(done))) => lacks_time(done.answered > 1, &done.rows),
+        // A node that knows the time may find that the key fits without its expired rows.
+        (_, OperationResult::Read(Err(OperationError::Refused(Refusal::TooLarge)))) => {
+            !format.certainty.suffices(false)
+        }
         (_, OperationResult::Written(Ok(done))) => {
             let involves_others = done.acks > 1;
             done.rows.take_if(|rows| lacks_time(involves_others, rows));

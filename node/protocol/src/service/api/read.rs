@@ -18,11 +18,19 @@ use crate::base::keys::RowKey;
 use crate::base::marks::samples;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
+use crate::mutants::mutant;
 use common::gate::Feature;
 use common::time::Moment;
 use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
 
 impl ClientApi {
+    /// Whether owners may leave out rows by this node's clock. Nothing in the answer would show
+    /// afterwards that it has depended on the time.
+    fn knows_what_has_expired(&self, r: u8) -> bool {
+        mutant!(AbridgedByUnconfirmedClock => return true);
+        self.certainty.suffices(r > 1)
+    }
+
     pub(super) fn accept_read(&self, now: Moment, read: &ReadRequest) -> Result<Accepted, Failure> {
         let location = self.locate(&read.bucket, &read.key)?;
         location.check_kind(&read.path, read.kind)?;
@@ -93,6 +101,7 @@ impl ClientApi {
             local: read.local,
             session,
             may_abridge: read.part == Part::Whole
+                && self.knows_what_has_expired(r)
                 && location.cluster.gate.has(Feature::AbridgedReads),
             with_windows: location.bucket.has_key_expiry(),
             scope: Some(read.scope),

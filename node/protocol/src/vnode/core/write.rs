@@ -52,12 +52,13 @@ impl Vnode {
     }
 
     /// Reads the state that a write returns, before another write can change the rows. The write
-    /// stands even if the rows are unreadable or too large for a message.
+    /// stands even if the rows are unreadable or too large for a message. `now_ms` is `None` if the
+    /// clock is not confirmed.
     pub(crate) fn read_back(
         &self,
         command: &Command,
         is_repeated: bool,
-        now_ms: u64,
+        now_ms: Option<u64>,
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Option<Box<RowsRead>> {
@@ -75,7 +76,7 @@ impl Vnode {
         let mut found = self.read(&read, limits, stage).ok()?;
         if found.is_err() {
             // The key may be too large only because of expired rows and reset counters.
-            read.shown_at_ms = Some(now_ms);
+            read.shown_at_ms = Some(now_ms?);
             found = self.read(&read, limits, stage).ok()?;
         }
         let mut read = found.ok()?;
