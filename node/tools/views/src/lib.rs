@@ -10,6 +10,7 @@
 pub mod bucket;
 pub mod bytes;
 pub mod clock;
+pub mod column;
 pub mod fan_out;
 pub mod generation;
 pub mod report;
