@@ -269,6 +269,43 @@ async fn create_index(api: &Api, field: &str, body: &str) -> anyhow::Result<Valu
     Ok(created.json)
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_and_a_find_answer_with_plain_records() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("b", "map").await?;
+    api.create("c", "counter").await?;
+    create_index(&api, "age", NUMBERS).await?;
+    for (key, field, value) in [
+        ("ada", "age", "36"),
+        ("ada", "address.zip", "1067"),
+        ("bob", "age", "40"),
+        ("bob", "_key", "another"),
+    ] {
+        put(&api, key, field, value).await?;
+    }
+    let ada = json!({ "_key": "ada", "age": "36", "address": { "zip": "1067" } });
+    ensure!(api.get("b/keys/ada/record").await? == ada);
+    let typed = json!({ "age": 36, "address": { "zip": 1067 } });
+    let options = "json_fields=age,address&no_key=true";
+    ensure!(api.get(&format!("b/keys/ada/record?{options}")).await? == typed);
+    let page = api
+        .get(&format!("b/find?field=age&records=true&{options}"))
+        .await?;
+    ensure!(page["records"] == json!([typed, { "age": 40, "_key": "another" }]));
+    let page = api.get("b/find?field=age&records=true").await?;
+    ensure!(page["records"] == json!([ada]) && page["unreadable"][0]["key"] == "bob");
+    for (line, status) in [
+        ("GET b/keys/bob/record", 409),
+        ("GET b/keys/cy/record", 404),
+        ("GET c/keys/ada/record", 409),
+        ("GET b/keys/ada/record?json_fields=%5B1", 400),
+        ("GET b/find?field=age&json_fields=age", 400),
+    ] {
+        api.send(line, &[], "", status).await?;
+    }
+    cluster.finish()
+}
+
 async fn put(api: &Api, key: &str, field: &str, value: &str) -> anyhow::Result<()> {
     let path = Vec::from_iter(field.split('.'));
     let change = json!({ "op": "put", "path": path, "kind": "register", "value": value });

@@ -125,6 +125,7 @@ const REQUESTS: &[(&str, &str, &str)] = &[
             {"op":"enable","path":["f"],"kind":"flag"}]}"#,
     ),
     ("GET ~m/keys/k?r=1&scope=local", "", ""),
+    ("GET ~m/keys/k/record?json_fields=a,b.c", "", ""),
     ("GET ~e/keys/k/entries?limit=1&from=a&reverse=true", "", ""),
     ("GET ~v/keys/k/scan?prefix=a&limit=1", "", ""),
     ("GET ~v/keys?limit=1", "", ""),

@@ -13,6 +13,7 @@ use super::BucketPath;
 use super::pages::{LISTING_TIME, PAGE_BYTES, limit};
 use super::priority::client_of;
 use super::read::{Entry, READS_AT_ONCE};
+use super::records::{self, Record};
 use crate::forms::Encoding;
 use crate::problem::Problem;
 use crate::state::Shared;
@@ -20,6 +21,7 @@ use listener::Account;
 use starling::wire::Condition;
 use starling::{Bucket, ErrorKind, Find, Found, Key};
 use views::bytes::JsonBytes;
+use views::record::RecordForm;
 
 #[derive(Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -54,12 +56,22 @@ pub(crate) struct FindOptions {
     /// How many owners of each partition must answer.
     #[param(minimum = 1, maximum = 7)]
     pub(crate) r: Option<u8>,
+    /// Whether to return plain records in `records`, instead of `entries`.
+    pub(crate) records: Option<bool>,
+    /// With `records`, the fields that hold JSON: paths with commas between them, or a JSON array.
+    pub(crate) json_fields: Option<String>,
+    /// With `records`, whether to leave out `_key` and `_sort`.
+    pub(crate) no_key: Option<bool>,
 }
 
 /// Some documents, in the order of their values. A page may be empty without being the last.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(super) struct FindPage {
     entries: Vec<Entry>,
+    /// The documents, if the request has asked for plain records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    records: Option<Vec<Record>>,
     unreadable: Vec<UnreadableDocument>,
     /// The cursor of the next page; null at the end.
     next: Option<String>,
@@ -101,10 +113,12 @@ pub(super) async fn find(
         page.count = Some(options.find(&bucket)?.count(limit).await?);
         return Ok(Json(page));
     }
+    let form = options.form()?;
+    page.records = form.as_ref().map(|_| Vec::new());
     let mut bytes = 0;
     let mut held = account.map(|account| account.hold(0));
     let add = |key, hit| {
-        bytes += page.add(&key, hit);
+        bytes += page.add(&key, hit, form.as_ref());
         held.iter_mut().for_each(|held| held.resize(bytes));
         bytes < PAGE_BYTES
     };
@@ -169,6 +183,19 @@ impl FindOptions {
         Ok(self.r.into_iter().fold(find, Find::r))
     }
 
+    /// Returns the form of the records, if the request asks for those.
+    fn form(&self) -> Result<Option<RecordForm>, Problem> {
+        if self.records == Some(true) {
+            records::form(self.json_fields.as_deref(), self.no_key).map(Some)
+        } else if self.json_fields.is_some() || self.no_key.is_some() {
+            Err(Problem::bad_request(
+                "json_fields and no_key need records=true",
+            ))
+        } else {
+            Ok(None)
+        }
+    }
+
     fn condition(&self) -> Result<Condition, Problem> {
         let encoding = self.encoding.unwrap_or_default();
         let decode = |text: &str| encoding.decode(text).map(ByteBuf::from);
@@ -190,9 +217,14 @@ impl FindOptions {
 
 impl FindPage {
     /// Adds a hit, and returns the size of its JSON.
-    fn add(&mut self, key: &Key, hit: Hit) -> usize {
-        match hit.map(|found| entry_of(key, found)) {
-            Ok(entry) => push_measured(&mut self.entries, entry),
+    fn add(&mut self, key: &Key, hit: Hit, form: Option<&RecordForm>) -> usize {
+        let added = hit.and_then(|found| match form {
+            Some(form) => Record::new(form, key, found.into_value())
+                .map(|record| push_measured(self.records.get_or_insert_default(), record)),
+            None => Ok(push_measured(&mut self.entries, entry_of(key, found))),
+        });
+        match added {
+            Ok(bytes) => bytes,
             Err(mut problem) => {
                 problem.applied = None;
                 let document = UnreadableDocument {

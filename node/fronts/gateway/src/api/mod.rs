@@ -15,6 +15,7 @@ mod leases;
 mod pages;
 mod priority;
 mod read;
+mod records;
 mod schema;
 mod session;
 mod strong;
@@ -97,6 +98,7 @@ fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
             write::delete_key
         ))
         .routes(routes!(read::get_raw))
+        .routes(routes!(read::get_record))
         .routes(routes!(read::read_keys))
         .routes(routes!(batch::change_keys))
         .routes(routes!(leases::get_holder, leases::acquire_lease))

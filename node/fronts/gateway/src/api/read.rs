@@ -1,4 +1,4 @@
-//! Reads one key, as JSON or as its bytes, or many keys at once.
+//! Reads one key, as JSON, as its bytes or as a plain record, or many keys at once.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::conditions::{Conditions, etag};
 use super::priority::client_of;
+use super::records::{self, Record};
 use super::schema::Valid;
 use super::session::{InSession, bucket_in};
 use super::{BucketPath, CONTEXT, KeyPath, TTL};
@@ -35,6 +36,23 @@ pub(super) struct ReadOptions {
     #[param(minimum = 1, maximum = 7)]
     r: Option<u8>,
     scope: Option<Scope>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RecordOptions {
+    /// The sort key.
+    sort: Option<String>,
+    encoding: Option<Encoding>,
+    /// How many replicas must answer.
+    #[param(minimum = 1, maximum = 7)]
+    r: Option<u8>,
+    scope: Option<Scope>,
+    /// The fields that hold JSON: paths with commas between them, or a JSON array of paths.
+    json_fields: Option<String>,
+    /// Whether to leave out `_key` and `_sort`.
+    no_key: Option<bool>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize, IntoParams)]
@@ -217,6 +235,53 @@ pub(super) async fn get_raw(
             "keys of this kind have no bytes: read it without /raw",
         )),
     };
+    read(&gateway, &session, &path, &options, &headers, show).await
+}
+
+/// Reads a document as a plain record.
+///
+/// Registers are strings, unless `json_fields` names them. 404 if the document does not exist.
+#[utoipa::path(
+    get,
+    path = "/v1/buckets/{bucket}/keys/{key}/record",
+    params(
+        KeyPath,
+        RecordOptions,
+        ("Starling-Session" = Option<String>, Header, nullable = false),
+        ("If-Match" = Option<String>, Header, nullable = false),
+        ("If-None-Match" = Option<String>, Header, nullable = false),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "The record.",
+            body = Record,
+            headers(
+                ("Starling-Context" = String),
+                ("Starling-Session" = String),
+                ("ETag" = String),
+                ("Starling-TTL-Ms" = u64),
+            ),
+        ),
+        (status = 304, description = "The key still has this ETag."),
+    ),
+)]
+pub(super) async fn get_record(
+    State(gateway): Shared,
+    session: InSession,
+    Path(path): Path<KeyPath>,
+    Query(options): Query<RecordOptions>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let form = records::form(options.json_fields.as_deref(), options.no_key)?;
+    let options = ReadOptions {
+        sort: options.sort,
+        encoding: options.encoding,
+        r: options.r,
+        scope: options.scope,
+    };
+    let show =
+        |found: Found| Ok(Json(Record::new(&form, &found.key, found.state)?).into_response());
     read(&gateway, &session, &path, &options, &headers, show).await
 }
 

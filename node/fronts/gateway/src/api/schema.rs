@@ -220,7 +220,8 @@ mod tests {
             .collect();
         let names_type =
             schema.get("type").is_some() && !schema["type"].to_string().contains("object");
-        (names_type || schema.get("$ref").is_some() || !inner.is_empty())
+        let is_record = schema["additionalProperties"] == true;
+        (names_type || is_record || schema.get("$ref").is_some() || !inner.is_empty())
             && inner.into_iter().all(is_typed)
     }
 
