@@ -18,6 +18,7 @@ pub mod access;
 pub mod backup;
 pub mod bench;
 pub mod bucket;
+mod compression;
 mod concurrency;
 mod confirmation;
 pub mod connect;

@@ -1,13 +1,15 @@
 //! Reads the lines of a text file, whichever program saved it.
 //!
 //! The text is UTF-8, or UTF-16 if the file starts with a byte-order mark. Lines end with `\n`,
-//! `\r\n` or `\r`.
+//! `\r\n` or `\r`. The file may be compressed.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+
+use crate::compression::decompress;
 
 /// A text file that is being read.
 pub(crate) struct TextFile {
@@ -33,10 +35,10 @@ pub(crate) struct TextLine {
 impl TextFile {
     /// Opens a file, and skips its byte-order mark.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
-        let mut file = open(path)?;
+        let mut file = decompress(open(path)?, path)?;
         let mut mark = Vec::new();
         let read = file.by_ref().take(4).read_to_end(&mut mark);
-        read.with_context(|| path.display().to_string())?;
+        read.with_context(|| unreadable(path))?;
         let (length, is_big_endian) = match mark[..] {
             [0xef, 0xbb, 0xbf, ..] => (3, None),
             [0xff, 0xfe, 0, 0] => bail!("{}", not_utf8(path, 1, "UTF-32LE")),
@@ -44,7 +46,7 @@ impl TextFile {
             [0xfe, 0xff, ..] => (2, Some(true)),
             _ => (0, None),
         };
-        file.seek(io::SeekFrom::Start(length))?;
+        let file = io::Cursor::new(mark.split_off(length)).chain(file);
         let reader: Box<dyn Read + Send> = match is_big_endian {
             None => Box::new(file),
             Some(is_big_endian) => Box::new(Utf16::new(file, is_big_endian)),
@@ -141,7 +143,7 @@ impl TextFile {
     fn fill(&mut self) -> anyhow::Result<&[u8]> {
         let path = &self.path;
         let filled = self.reader.fill_buf();
-        filled.with_context(|| path.display().to_string())
+        filled.with_context(|| unreadable(path))
     }
 }
 
@@ -161,6 +163,10 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<File> {
         path.display()
     );
     Ok(file)
+}
+
+fn unreadable(path: &Path) -> String {
+    format!("{} cannot be read to its end", path.display())
 }
 
 fn not_utf8(path: &Path, line: u64, guess: &str) -> String {
@@ -241,8 +247,11 @@ const CHUNK: u64 = 64 * 1024;
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::io::Write;
 
-    use super::{TextFile, TextLine};
+    use flate2::write::GzEncoder;
+
+    use super::{MAX_RECORD, TextFile, TextLine};
 
     fn lines(content: &[u8]) -> anyhow::Result<Vec<TextLine>> {
         let directory = tempfile::tempdir().unwrap();
@@ -286,6 +295,36 @@ mod tests {
         for bytes in [utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)] {
             assert_eq!(texts(&bytes), ["größe,🦜", "1,2"]);
         }
+    }
+
+    fn gzip(bytes: &[u8]) -> Vec<u8> {
+        let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        encoder.write_all(bytes).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    fn zstd(bytes: &[u8]) -> Vec<u8> {
+        zstd::encode_all(bytes, 1).unwrap()
+    }
+
+    #[test]
+    fn all_parts_of_a_compressed_file_are_read_and_a_cut_one_is_refused() {
+        for (compress, format) in [(gzip as fn(&[u8]) -> _, "gzip"), (zstd, "zstd")] {
+            let whole = [compress(b"\xef\xbb\xbfa\nb"), compress(b"c\n")].concat();
+            assert_eq!(texts(&whole), ["a", "bc"]);
+            assert_eq!(texts(&compress(&utf16("ü", u16::to_le_bytes))), ["ü"]);
+            let error = format!("{:#}", lines(&whole[..whole.len() - 1]).unwrap_err());
+            assert!(error.contains(&format!("`{format} -t`")), "{error}");
+        }
+        let error = lines(b"\xfd7zXZ\0").unwrap_err().to_string();
+        assert!(error.contains("unxz"), "{error}");
+    }
+
+    #[test]
+    fn a_decompressed_line_of_ten_times_the_limit_is_cut_at_the_limit() {
+        let bomb = zstd(&vec![b'x'; MAX_RECORD]).repeat(10);
+        let line = lines(&bomb).unwrap().remove(0);
+        assert!(line.is_cut && line.text.len() == MAX_RECORD + 1);
     }
 
     #[test]
