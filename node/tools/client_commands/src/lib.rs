@@ -35,6 +35,7 @@ pub mod node;
 pub mod output;
 mod progress_bar;
 mod progress_file;
+mod record_options;
 pub mod redis;
 pub mod repair;
 mod restore_guard;

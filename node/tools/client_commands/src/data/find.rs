@@ -8,9 +8,10 @@ use serde_bytes::ByteBuf;
 use super::CommandEnv;
 use super::scan::{entry_json, key_text, labelled_lines, print_cursor};
 use crate::exit::Exit;
+use crate::record_options::{RecordOptions, plain_record};
 use crate::terminal::Content;
 use starling::wire::{Condition, FieldPath, MAX_CANDIDATES};
-use starling::{ErrorKind, Find, Found, State};
+use starling::{ErrorKind, Find, Found, MapState, State};
 
 /// The options of `find`.
 #[derive(Debug, Clone, Args)]
@@ -19,10 +20,10 @@ pub struct FindOptions {
     bucket: String,
     /// The name of the index, which by default is the path of its field, such as address.city.
     field: FieldPath,
-    /// The value of the register, an element of the set, or the member behind --members.
+    /// The value of the register, an element of the set, or the next member after --members.
     #[arg(allow_negative_numbers = true, conflicts_with_all = ["prefix", "from", "to"])]
     value: Option<String>,
-    /// Only values that start with this text. Not for an index of numbers.
+    /// Only values that start with this text. Only for text.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "to"])]
     prefix: Option<String>,
     /// Start at this value.
@@ -38,7 +39,7 @@ pub struct FindOptions {
     #[arg(long)]
     descending: bool,
     /// Print only the number of matching maps, up to this limit.
-    #[arg(long, value_name = "LIMIT", conflicts_with = "limit")]
+    #[arg(long, value_name = "LIMIT", conflicts_with_all = ["limit", "records"])]
     count: Option<u32>,
     /// Stop after this many hits, and print a cursor.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
@@ -49,6 +50,8 @@ pub struct FindOptions {
     /// Owners of each partition that must answer.
     #[arg(short, long, value_name = "COUNT")]
     r: Option<u8>,
+    #[command(flatten)]
+    records: RecordOptions,
 }
 
 type Members = Box<[serde_json::Value]>;
@@ -70,10 +73,21 @@ impl FindOptions {
             }
             return Ok(Exit::Done);
         }
+        let form = self.records.form();
         let mut exit = Exit::Done;
         for _ in 0..self.limit.unwrap_or(u64::MAX) {
             match find.try_next().await {
                 Ok(None) => break,
+                Ok(Some(hit)) if let Some(form) = &form => {
+                    let document = MapState::try_from(hit.read.into_value())?;
+                    match plain_record(form, &hit.key, &document) {
+                        Ok(record) => output.json(&record)?,
+                        Err(error) => {
+                            output.note(format_args!("warning: a map is left out: {error:#}"));
+                            exit = Exit::Failed;
+                        }
+                    }
+                }
                 Ok(Some(hit)) if output.is_json() => output.json(&entry_json(&hit))?,
                 Ok(Some(hit)) => {
                     for line in labelled_lines(&key_text(&hit.key), &hit) {

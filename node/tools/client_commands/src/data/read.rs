@@ -6,8 +6,10 @@ use super::options::ReadOptions;
 use super::render::{note_ttl, print_state, state_json};
 use super::target::{TargetArgs, TargetHandle};
 use super::{CommandEnv, kinds};
-use crate::exit::Exit;
+use crate::exit::{Exit, UsageError};
+use crate::record_options::plain_record;
 use starling::{FieldState, Found, Kind};
+use views::record::RecordForm;
 use views::text::milliseconds;
 
 /// Reads a key or field of one of the `allowed` kinds, and prints it.
@@ -63,6 +65,28 @@ pub(super) async fn run_any(
     Ok(exit)
 }
 
+/// Reads a document, and prints it as a plain record.
+pub(super) async fn run_record(
+    env: &CommandEnv,
+    target: &TargetArgs,
+    form: &RecordForm,
+    options: &ReadOptions,
+) -> anyhow::Result<Exit> {
+    if target.field.is_some() {
+        let why = "a record is a whole document; nothing was sent: remove --field or --records";
+        return Err(UsageError(why.to_owned()).into());
+    }
+    let found = options.apply(env, target.handle(env).map().read())?.await?;
+    if found.value().is_empty() {
+        env.output.note("there is no such document");
+        return Ok(Exit::Failed);
+    }
+    env.output
+        .json(&plain_record(form, &target.key.key(), found.value())?)?;
+    print_notes(env, options, &found);
+    Ok(Exit::Done)
+}
+
 fn print<T>(
     env: &CommandEnv,
     target: &TargetArgs,
@@ -76,12 +100,17 @@ fn print<T>(
         output.json(&answer(target, Some((kind, state)), found))?;
     } else {
         print_state(state, output)?;
-        note_ttl(found.ttl(), output);
-        if options.show_context {
-            output.note(format_args!("context: {}", found.context().to_token()));
-        }
+        print_notes(env, options, found);
     }
     Ok(report_missing(env, state))
+}
+
+fn print_notes<T>(env: &CommandEnv, options: &ReadOptions, found: &Found<T>) {
+    note_ttl(found.ttl(), env.output);
+    if options.show_context {
+        let token = found.context().to_token();
+        env.output.note(format_args!("context: {token}"));
+    }
 }
 
 fn answer<T>(target: &TargetArgs, state: Option<(Kind, &FieldState)>, found: &Found<T>) -> Value {

@@ -11,6 +11,7 @@ use super::render::{lines, state_json};
 use super::target::TargetArgs;
 use super::{CommandEnv, kind_of, read, strong, write};
 use crate::exit::Exit;
+use crate::record_options::RecordOptions;
 use crate::redis::keys::Database;
 use crate::terminal::Content;
 use crate::text::{bytes_json, read_value};
@@ -29,8 +30,10 @@ pub enum ValueCommand {
         #[command(flatten)]
         target: TargetArgs,
         /// Show a key of the Redis front as Redis does: its type, value and time to live.
-        #[arg(long, conflicts_with_all = ["field", "sort", "ReadOptions", "session"])]
+        #[arg(long, conflicts_with_all = ["field", "sort", "ReadOptions", "session", "records"])]
         redis: bool,
+        #[command(flatten)]
+        records: RecordOptions,
         #[command(flatten)]
         options: ReadOptions,
     },
@@ -86,6 +89,14 @@ impl ValueCommand {
                 database
                     .print(&target.key.key().partition, env.output)
                     .await
+            }
+            Self::Get {
+                target,
+                records,
+                options,
+                ..
+            } if let Some(form) = records.form() => {
+                read::run_record(env, &target, &form, &options).await
             }
             Self::Get {
                 target, options, ..
