@@ -1,4 +1,5 @@
-//! `starling export`: writes a bucket to a file that `starling import` reads.
+//! `starling export`: writes a bucket to a file that `starling import` reads, or documents as
+//! plain records.
 //!
 //! Keys are listed in pages. Their contents are read concurrently, but written in the order of the
 //! list, so an interrupted export can continue at the start of a page.
@@ -8,8 +9,9 @@
 //!
 //! Files: `record` a line of the export · `record_builder` from the contents of a key to records ·
 //! `table` records as CSV or TSV · `sink` the output and its progress · `scan` the loop ·
-//! `source` whether the bucket is complete and still the same.
+//! `source` whether the bucket is complete and still the same · `documents` plain records.
 
+mod documents;
 mod record;
 mod record_builder;
 mod scan;
@@ -23,19 +25,22 @@ use anyhow::bail;
 use clap::Args;
 use serde_json::json;
 
+use super::compression::inner_name;
 use super::exit::{Exit, UsageError};
 use super::format::Format;
 use super::output::Output;
+use super::record_options::RecordOptions;
 use super::redis::keys::Database;
 use super::terminal::Content;
+use documents::DocumentLines;
 pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
 pub(crate) use sink::is_unfinished;
 use sink::{Existing, Sink};
 use source::ExportSource;
-use starling::{BucketProperties, Client, ErrorKind};
+use starling::{BucketProperties, Client, ErrorKind, Kind};
 use table::TableFormat;
-pub(crate) use table::{COLUMNS, ESCAPED, unescape};
+pub(crate) use table::{COLUMNS, ESCAPED, ESCAPED_CELLS, unescape, unescape_cells};
 use views::text::{quantity, seconds};
 
 /// What to export, and where to.
@@ -48,10 +53,12 @@ pub struct ExportOptions {
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Format of the file. By default it follows from the file's extension, and standard output
-    /// gets JSON lines. A table cannot hold siblings, maps, sketches, sets and lists that expire
-    /// as a whole, or bytes that are not text.
+    /// gets JSON lines. A table cannot hold siblings, sketches, sets and lists that expire as a
+    /// whole, or bytes that are not text. It holds maps only with --records.
     #[arg(long, value_enum)]
     format: Option<Format>,
+    #[command(flatten)]
+    records: RecordOptions,
     /// Replicas that must answer.
     #[arg(short, long, value_name = "COUNT")]
     r: Option<u8>,
@@ -71,6 +78,7 @@ pub struct ExportOptions {
     /// Export a database of the Redis front with its strong keys, as JSON lines with the type,
     /// value and expiry of each key. It cannot be resumed.
     #[arg(long, conflicts_with_all = ["format", "r", "concurrency", "escape_formulas", "restart"])]
+    #[arg(conflicts_with = "records")]
     redis: bool,
 }
 
@@ -131,7 +139,14 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
     let by_name = || Format::from_name(options.output.as_deref()?).ok();
     let format = options.format.or_else(by_name).unwrap_or(Format::Jsonl);
     let table = options.table(format)?;
-    if table.is_some() {
+    let form = options.records.form();
+    if form.is_some() && kind != Kind::Map {
+        bail!(UsageError(format!(
+            "--records is only for documents, and bucket {name} has kind {kind}; nothing was \
+             exported: remove --records"
+        )));
+    }
+    if table.is_some() && form.is_none() {
         table::check(kind)?;
     }
     let source = ExportSource::open(client, name, options.r).await?;
@@ -142,12 +157,25 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
             } else {
                 ""
             };
-            let description = format!("{:?} {name} {format:?}{escaped}", map.cluster());
+            let form = form
+                .as_ref()
+                .map_or_else(String::new, |form| format!(" {form:?}"));
+            let description = format!("{:?} {name} {format:?}{escaped}{form}", map.cluster());
             Sink::file(path, &description, source.generation, options.existing())?
         }
         None if table.is_some() => (Sink::stdout(output, Content::Lines), None),
         None => (Sink::stdout(output, Content::Json), None),
     };
+    if options
+        .output
+        .as_ref()
+        .is_some_and(|path| inner_name(path) != *path)
+    {
+        output.note(
+            "warning: the output is not compressed, whatever its name: omit --output, and pipe it \
+             into gzip or zstd",
+        );
+    }
     if map.bucket(name).is_some_and(BucketProperties::is_strong) {
         output.note("note: versions and leases are left out; import it with --kind strong");
     }
@@ -156,6 +184,10 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
         bucket: client.bucket(name),
         kind,
         table,
+        records: form.map(|form| DocumentLines {
+            form,
+            columns: Vec::new(),
+        }),
         r: options.r,
         concurrency: options.concurrency,
     };

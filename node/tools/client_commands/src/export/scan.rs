@@ -5,9 +5,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures_util::stream;
 use indicatif::ProgressBar;
 use tokio::task::JoinHandle;
 
+use super::documents::{self, DocumentLines};
 use super::record::ExportRecord;
 use super::record_builder::RecordBuilder;
 use super::sink::Sink;
@@ -17,7 +19,7 @@ use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
 use crate::progress_bar;
 use starling::wire::Content;
-use starling::{Bucket, Contents, Error, Key, Keys, Kind, OuterRetries};
+use starling::{Bucket, Contents, Error, Key, Keys, Kind, MapState, OuterRetries};
 use views::clock::Stopwatch;
 use views::text::group_digits;
 
@@ -29,6 +31,8 @@ pub(super) struct Export {
     pub(super) kind: Kind,
     /// `None` for JSON lines.
     pub(super) table: Option<TableFormat>,
+    /// `None` unless documents become plain records.
+    pub(super) records: Option<DocumentLines>,
     pub(super) r: Option<u8>,
     pub(super) concurrency: Option<u16>,
 }
@@ -50,13 +54,20 @@ pub(super) struct ExportSummary {
 /// A key whose contents are being read.
 struct PendingKey {
     key: Key,
-    first_page: JoinHandle<FirstPage>,
+    first_read: JoinHandle<FirstRead>,
     /// For the last key of a page: the cursor after the page, which is `None` after the last page.
     page_end: Option<Option<String>>,
 }
 
-/// The first page of a key's contents, and the remaining pages.
-type FirstPage = (Result<Option<Vec<Content>>, Error>, Contents);
+/// What is read of a key before its turn.
+enum FirstRead {
+    /// The first page of its contents, and the remaining pages.
+    Contents(NextPage, Contents),
+    /// The whole document, for a plain record.
+    Document(Result<MapState, Error>),
+}
+
+type NextPage = Result<Option<Vec<Content>>, Error>;
 
 /// The state of a running export.
 struct ExportRun {
@@ -72,19 +83,22 @@ impl Export {
     /// Exports the keys after the cursor. Stops on Ctrl-C, or if the cluster does not answer for
     /// [`OuterRetries::LIMIT`].
     pub(super) async fn run(
-        self,
-        sink: Sink,
+        mut self,
+        mut sink: Sink,
         cursor: Option<String>,
         output: Output,
     ) -> anyhow::Result<ExportSummary> {
-        let mut keys = self.bucket.keys();
-        if let Some(r) = self.r {
-            keys = keys.r(r);
-        }
+        let watch = Stopwatch::start();
+        let mut keys = self.keys();
         if let Some(cursor) = &cursor {
             keys = keys.resume(cursor);
         }
-        let watch = Stopwatch::start();
+        if let Some(format) = self.table
+            && let Err(error) = self.begin_table(format, &mut sink, cursor.is_some()).await
+        {
+            sink.discard()?;
+            return Err(error);
+        }
         let mut run = ExportRun {
             limit: ConcurrencyLimit::new(self.concurrency),
             export: self,
@@ -94,9 +108,6 @@ impl Export {
             bar: progress_bar::draw(Some(keys.progress().1.into()), "{bar:40} {msg}  {eta} left"),
             output,
         };
-        if let (Some(format), None) = (run.export.table, &cursor) {
-            run.sink.write(&table::header(format)?)?;
-        }
         let scanned = tokio::select! {
             scanned = run.scan(&mut keys, cursor.is_some()) => scanned,
             _ = tokio::signal::ctrl_c() => Ok(()),
@@ -118,6 +129,35 @@ impl Export {
         }
         run.summary.elapsed = watch.elapsed();
         Ok(run.summary)
+    }
+
+    fn keys(&self) -> Keys {
+        self.r.into_iter().fold(self.bucket.keys(), Keys::r)
+    }
+
+    /// Finds the columns, and writes the header unless an earlier run has.
+    async fn begin_table(
+        &mut self,
+        format: TableFormat,
+        sink: &mut Sink,
+        is_resumed: bool,
+    ) -> anyhow::Result<()> {
+        let keys = stream::try_unfold(self.keys(), async |mut keys| {
+            Ok(next_key(&mut keys).await?.map(|key| (key, keys)))
+        });
+        match (&mut self.records, is_resumed) {
+            (None, true) => {}
+            (None, false) => sink.write(&table::header(format)?)?,
+            (Some(records), true) => records.columns = sink.columns(),
+            (Some(records), false) => {
+                records.find_columns(&self.bucket, keys, self.r).await?;
+                sink.set_columns(&records.columns);
+                if !records.columns.is_empty() {
+                    sink.write(&table::plain_row(format, &records.columns, None)?)?;
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -146,17 +186,19 @@ impl ExportRun {
         let Export {
             bucket, kind, r, ..
         } = &self.export;
-        let mut contents = bucket.contents(&key, *kind);
-        if let Some(r) = r {
-            contents = contents.r(*r);
-        }
-        let first_page = tokio::spawn(async move {
-            let page = next_page(&mut contents).await;
-            (page, contents)
-        });
+        let first_read = if self.export.records.is_some() {
+            let (bucket, key, r) = (bucket.clone(), key.clone(), *r);
+            tokio::spawn(
+                async move { FirstRead::Document(documents::read(&bucket, &key, r).await) },
+            )
+        } else {
+            let contents = bucket.contents(&key, *kind);
+            let mut contents = r.iter().copied().fold(contents, Contents::r);
+            tokio::spawn(async { FirstRead::Contents(next_page(&mut contents).await, contents) })
+        };
         PendingKey {
             key,
-            first_page,
+            first_read,
             page_end,
         }
     }
@@ -165,42 +207,17 @@ impl ExportRun {
     async fn write_key(&mut self, pending: Option<PendingKey>) -> anyhow::Result<()> {
         let Some(PendingKey {
             key,
-            first_page,
+            first_read,
             page_end,
         }) = pending
         else {
             return Ok(());
         };
-        let (mut next, mut contents) = first_page.await.context("a read task failed")?;
-        let mut builder = RecordBuilder::new(key.clone(), self.export.kind);
         let lines_before = self.summary.lines;
-        loop {
-            match next {
-                Ok(Some(page)) => {
-                    for record in builder.add(page) {
-                        self.write(&record)?;
-                    }
-                }
-                Ok(None) => break,
-                Err(error) if error.is_retryable() => {
-                    return Err(anyhow::Error::new(error).context(format!(
-                        "the cluster did not answer for {} s; run the command again: an export to \
-                         a file resumes where it stopped",
-                        OuterRetries::LIMIT.as_secs()
-                    )));
-                }
-                Err(error) => {
-                    self.summary.errors += 1;
-                    self.sink.handle_missing_key();
-                    let note = format!("{key}: {error}; the rest of this key is not exported");
-                    self.bar.suspend(|| self.output.note(note));
-                    break;
-                }
-            }
-            next = next_page(&mut contents).await;
-        }
-        if let Some(record) = builder.finish() {
-            self.write(&record)?;
+        match first_read.await.context("a read task failed")? {
+            FirstRead::Contents(first, rest) => self.write_contents(&key, first, rest).await?,
+            FirstRead::Document(Ok(document)) => self.write_document(&key, &document)?,
+            FirstRead::Document(Err(error)) => self.handle_error(&key, error, "this key")?,
         }
         // A key that has expired or was deleted since it was listed has no lines.
         self.summary.keys += u64::from(self.summary.lines > lines_before);
@@ -212,8 +229,62 @@ impl ExportRun {
         }
     }
 
+    async fn write_contents(
+        &mut self,
+        key: &Key,
+        mut next: NextPage,
+        mut contents: Contents,
+    ) -> anyhow::Result<()> {
+        let mut builder = RecordBuilder::new(key.clone(), self.export.kind);
+        loop {
+            match next {
+                Ok(Some(page)) => {
+                    for record in builder.add(page) {
+                        self.write(&record)?;
+                    }
+                }
+                Ok(None) => break,
+                Err(error) => break self.handle_error(key, error, "the rest of this key")?,
+            }
+            next = next_page(&mut contents).await;
+        }
+        builder
+            .finish()
+            .map_or(Ok(()), |record| self.write(&record))
+    }
+
+    fn write_document(&mut self, key: &Key, document: &MapState) -> anyhow::Result<()> {
+        let Export { records, table, .. } = &self.export;
+        let records = records.as_ref().filter(|_| !document.is_empty());
+        match records.map(|records| records.format(key, document, *table)) {
+            Some(Ok(lines)) => return self.write_lines(&lines),
+            Some(Err(error)) => self.leave_out(&format!("{key}: {error}; this key")),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Ends the export if the cluster does not answer, and otherwise leaves out a `part` of it.
+    fn handle_error(&mut self, key: &Key, error: Error, part: &str) -> anyhow::Result<()> {
+        if error.is_retryable() {
+            return Err(anyhow::Error::new(error).context(format!(
+                "the cluster did not answer for {} s; run the command again: an export to a file \
+                 resumes where it stopped",
+                OuterRetries::LIMIT.as_secs()
+            )));
+        }
+        self.leave_out(&format!("{key}: {error}; {part}"));
+        Ok(())
+    }
+
+    fn leave_out(&mut self, what: &str) {
+        self.summary.errors += 1;
+        self.sink.handle_missing_key();
+        let note = format!("{what} is not exported");
+        self.bar.suspend(|| self.output.note(note));
+    }
+
     fn write(&mut self, record: &ExportRecord) -> anyhow::Result<()> {
-        self.summary.lines += 1;
         let lines = match self.export.table {
             Some(format) => table::record_rows(record, format)?,
             None => Lines {
@@ -221,8 +292,13 @@ impl ExportRun {
                 formulas: 0,
             },
         };
+        self.write_lines(&lines)
+    }
+
+    fn write_lines(&mut self, lines: &Lines) -> anyhow::Result<()> {
+        self.summary.lines += 1;
         self.limit.record_size(lines.bytes.len());
-        self.sink.write(&lines)
+        self.sink.write(lines)
     }
 }
 
@@ -236,7 +312,7 @@ async fn next_key(keys: &mut Keys) -> Result<Option<Key>, Error> {
     }
 }
 
-async fn next_page(contents: &mut Contents) -> Result<Option<Vec<Content>>, Error> {
+async fn next_page(contents: &mut Contents) -> NextPage {
     let mut retries = OuterRetries::start();
     loop {
         match contents.next_page().await {

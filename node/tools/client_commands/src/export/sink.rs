@@ -23,6 +23,7 @@ use atomic_file::{FileAccess, replace_file};
 use starling::Kind;
 use views::clock::Stopwatch;
 use views::generation::Generation;
+use views::record::KEY;
 
 /// Writes the lines of an export.
 pub(super) struct Sink {
@@ -77,6 +78,9 @@ struct ExportProgress {
     /// The generation of the bucket that these bytes are from. Versions before 0.6.0 saved none.
     #[serde(default)]
     generation: Option<Generation>,
+    /// The columns of a table of plain records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    columns: Vec<String>,
 }
 
 impl Sink {
@@ -113,8 +117,11 @@ impl Sink {
         let options = options.read(true).write(true).create(true).truncate(false);
         let mut file = options.open(path).with_context(|| name.to_string())?;
         let is_empty = file.metadata()?.len() == 0;
+        // Records without their keys look like any other file, so the digest must recognise them.
+        let has_digest = |saved: &ExportProgress| saved.bytes > 0 && saved.digest.is_some();
+        let is_checked = progress.as_ref().is_some_and(has_digest);
         ensure!(
-            is_empty || existing == Existing::OverwriteAny || is_export(&file)?,
+            is_empty || existing == Existing::OverwriteAny || is_checked || is_export(&file)?,
             "{name} already exists, and is not an export; nothing was exported: choose another \
              name, or replace it with --overwrite"
         );
@@ -132,6 +139,7 @@ impl Sink {
                 digest: None,
                 formulas: 0,
                 generation: None,
+                columns: Vec::new(),
             },
         };
         check_generation(path, &progress, generation)?;
@@ -172,6 +180,19 @@ impl Sink {
         self.formulas
     }
 
+    /// Returns the columns that an earlier run has set.
+    pub(super) fn columns(&self) -> Vec<String> {
+        let output = self.output.as_ref();
+        output.map_or_else(Vec::new, |output| output.progress.columns.clone())
+    }
+
+    /// Keeps the columns of a table with the progress, for a run that continues this one.
+    pub(super) fn set_columns(&mut self, columns: &[String]) {
+        if let Some(output) = &mut self.output {
+            output.progress.columns = columns.to_vec();
+        }
+    }
+
     /// Records that all keys up to a cursor are written. Saves the progress about once a second.
     pub(super) fn handle_page(&mut self, cursor: Option<String>) -> anyhow::Result<()> {
         // After the last page there is nothing to continue.
@@ -208,6 +229,13 @@ impl Sink {
         replace_file(&progress_path(&output.path), &bytes, FileAccess::Everyone).context(
             "the progress could not be saved; the data exported so far remains in the file",
         )
+    }
+
+    /// Removes an output that has no data, and its progress file.
+    pub(super) fn discard(self) -> anyhow::Result<()> {
+        let path = self.output.as_ref().map(|output| output.path.clone());
+        self.finish()?;
+        Ok(path.map_or(Ok(()), fs::remove_file)?)
     }
 
     /// Completes the output, and removes the progress file.
@@ -272,9 +300,11 @@ fn is_export(file: &File) -> io::Result<bool> {
     let start = String::from_utf8_lossy(&start);
     let line = start.lines().next().unwrap_or_default();
     let headings = line.split([',', '\t']).map(|name| name.trim_matches('"'));
+    let mut headings = headings.peekable();
     let has_kind = |(_, name)| line.contains(&format!(r#","kind":"{name}""#));
     let is_json = line.starts_with(r#"{"key":"#) && Kind::ALL.into_iter().any(has_kind);
-    Ok(is_json || headings.take(COLUMNS.len()).eq(COLUMNS))
+    let is_record = line.starts_with(&format!(r#"{{"{KEY}":"#)) || headings.peek() == Some(&KEY);
+    Ok(is_json || is_record || headings.take(COLUMNS.len()).eq(COLUMNS))
 }
 
 /// Reads the progress that an earlier run of the same export has saved.
@@ -353,6 +383,20 @@ mod tests {
         assert!(refusal(&path, Existing::Continue).contains("already exists"));
         Sink::file(&path, "b", GENERATION, Existing::OverwriteExport).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"");
+    }
+
+    #[test]
+    fn a_table_of_records_without_keys_is_continued_with_its_columns() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("out.csv");
+        let open = || Sink::file(&path, "b", GENERATION, Existing::Continue).unwrap();
+        let (mut sink, _) = open();
+        sink.set_columns(&["id".to_owned()]);
+        sink.write(&lines("id\nada\n")).unwrap();
+        sink.output.as_mut().unwrap().save_at = Some(Duration::ZERO);
+        sink.handle_page(Some("c1".to_owned())).unwrap();
+        drop(sink);
+        assert_eq!(open().0.columns(), ["id"]);
     }
 
     #[test]

@@ -3,6 +3,9 @@
 //! A spreadsheet runs a cell such as `=1+1` as a formula, also in quotes. On request, such cells
 //! get an apostrophe in front, which makes them text. A further column names them, so that an
 //! import can tell this apostrophe from one in the data.
+//!
+//! The headings of plain records are data too, so a list of them could be ambiguous. There, a
+//! formula that has apostrophes already gets one more, and an import needs no list.
 
 use anyhow::{Context, bail};
 use csv::QuoteStyle;
@@ -17,6 +20,9 @@ pub(crate) const COLUMNS: [&str; 5] = ["key", "sort", "kind", "value", "expires"
 
 /// The column that names the cells of its row that got an apostrophe.
 pub(crate) const ESCAPED: &str = "escaped";
+
+/// The same column in a table of plain records, whose other columns may have any name.
+pub(crate) const ESCAPED_CELLS: &str = "_escaped";
 
 /// How a table is written.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +43,11 @@ pub(super) struct Lines {
 /// Refuses kinds whose keys do not fit into one column.
 pub(super) fn check(kind: Kind) -> Result<(), UsageError> {
     match kind {
-        Kind::Map | Kind::Sketch => Err(UsageError(format!(
+        Kind::Map => Err(UsageError(format!(
+            "a {kind} cannot be represented in a table; nothing was exported: use --format jsonl, \
+             or add --records for plain records",
+        ))),
+        Kind::Sketch => Err(UsageError(format!(
             "a {kind} cannot be represented in a table; nothing was exported: use --format jsonl",
         ))),
         _ => Ok(()),
@@ -123,6 +133,60 @@ pub(crate) fn unescape<'a>(column: &str, cell: &'a str, escaped: &str) -> &'a st
     cell.strip_prefix('\'')
         .filter(|_| is_escaped)
         .unwrap_or(cell)
+}
+
+/// Formats a row of a table of plain records, or its header if there are no `cells`.
+pub(super) fn plain_row(
+    format: TableFormat,
+    columns: &[String],
+    cells: Option<Vec<String>>,
+) -> anyhow::Result<Lines> {
+    let is_header = cells.is_none();
+    let mut cells = cells.unwrap_or_else(|| columns.to_vec());
+    let mut formulas = 0;
+    if format.escapes_formulas {
+        let mut escaped = Vec::new();
+        for (cell, column) in cells.iter_mut().zip(columns) {
+            if escape(cell) {
+                let mut heading = column.clone();
+                escape(&mut heading);
+                escaped.push(heading);
+            }
+        }
+        let mut list = match is_header {
+            true => ESCAPED_CELLS.to_owned(),
+            false => escaped.join(" "),
+        };
+        if is_formula(&list) {
+            list.insert(0, '\'');
+        }
+        cells.push(list);
+    } else {
+        formulas = cells.iter().map(|cell| u64::from(is_formula(cell))).sum();
+    }
+    let mut writer = writer(format);
+    writer.write_record(cells)?;
+    let bytes = writer.into_inner()?;
+    Ok(Lines { bytes, formulas })
+}
+
+/// Gives a cell of a plain record an apostrophe if it needs one. Returns whether it did.
+fn escape(cell: &mut String) -> bool {
+    let is_needed = is_formula(cell.trim_start_matches('\''));
+    if is_needed {
+        cell.insert(0, '\'');
+    }
+    is_needed
+}
+
+/// Reverses the escapes of [`plain_row`], and removes the cell that lists them.
+pub(crate) fn unescape_cells(cells: &mut Vec<String>) {
+    cells.pop();
+    for cell in cells {
+        if cell.starts_with('\'') && is_formula(cell.trim_start_matches('\'')) {
+            cell.remove(0);
+        }
+    }
 }
 
 fn rows(format: TableFormat, rows: impl Iterator<Item = [String; 5]>) -> anyhow::Result<Lines> {
