@@ -26,7 +26,7 @@ impl Format {
         match extension.map(str::to_ascii_lowercase).as_deref() {
             Some("csv") => Ok(Self::Csv),
             Some("tsv" | "tab") => Ok(Self::Tsv),
-            Some("jsonl" | "ndjson" | "json") => Ok(Self::Jsonl),
+            Some("jsonl" | "ndjson" | "json" | "geojson") => Ok(Self::Jsonl),
             _ => {
                 let why = format!(
                     "the format of {} cannot be inferred from its name; nothing was done: add \

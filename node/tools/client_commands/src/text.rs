@@ -65,6 +65,18 @@ pub fn split_line(line: &str) -> Result<Vec<String>, UsageError> {
     Ok(words)
 }
 
+/// Quotes a word for a shell, if it needs that.
+pub(crate) fn shell_word(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "_-.=".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else if word.contains(char::is_control) {
+        format!("$'{}'", word.as_bytes().escape_ascii())
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
 /// Converts an error of the system's random number generator, which does not implement `Error`.
 pub fn randomness_error(error: getrandom::Error) -> anyhow::Error {
     anyhow::anyhow!("the operating system could not provide random numbers: {error}")
@@ -83,7 +95,15 @@ fn is_shell_command(words: &[String], word: Option<&str>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::split_line;
+    use super::{shell_word, split_line};
+
+    #[test]
+    fn a_quoted_word_is_split_off_as_it_was() {
+        for word in ["a.b", "", "_id.$oid", r#"it's \ "x""#] {
+            assert_eq!(split_line(&shell_word(word)).unwrap(), [word]);
+        }
+        assert_eq!(shell_word("a'\n"), r"$'a\'\n'");
+    }
 
     #[test]
     fn a_line_is_split_as_a_shell_splits_it() {

@@ -36,6 +36,8 @@ pub(super) struct CsvRow {
     pub(super) fields: Vec<String>,
     /// The spaces that were skipped around each field.
     pub(super) padding: Vec<Padding>,
+    /// Whether a backslash precedes a quote inside quotes, where it may be meant as an escape.
+    pub(super) has_backslash_quote: bool,
 }
 
 /// Parses a row, line by line.
@@ -105,22 +107,14 @@ impl CsvReader {
         let mut parser = RowParser::new(self.separator, self.padding.as_deref(), line.number);
         loop {
             if let Err(why) = parser.feed(&line) {
-                bail!(
-                    "{}:{}: {why}; {NOT_IMPORTED}",
-                    self.path.display(),
-                    parser.opened
-                );
+                bail!(parser.refusal(&self.path, &why));
             }
             if parser.state != ParserState::Quoted {
                 break;
             }
             line = match self.text.next_line()? {
                 Some(next) => next,
-                None => bail!(
-                    "{}:{}: a quote opens here and never closes; {NOT_IMPORTED}",
-                    self.path.display(),
-                    parser.opened
-                ),
+                None => bail!(parser.refusal(&self.path, "a quote opens here and never closes")),
             };
         }
         parser.end_field();
@@ -137,6 +131,7 @@ impl<'a> RowParser<'a> {
                 line,
                 fields: Vec::new(),
                 padding: Vec::new(),
+                has_backslash_quote: false,
             },
             field: String::new(),
             skipped: Padding::default(),
@@ -144,6 +139,14 @@ impl<'a> RowParser<'a> {
             opened: 0,
             size: 0,
         }
+    }
+
+    fn refusal(&self, path: &Path, why: &str) -> String {
+        let why = match self.row.has_backslash_quote {
+            true => BACKSLASH_ESCAPES,
+            false => why,
+        };
+        format!("{}:{}: {why}; {NOT_IMPORTED}", path.display(), self.opened)
     }
 
     fn feed(&mut self, line: &TextLine) -> Result<(), String> {
@@ -156,6 +159,11 @@ impl<'a> RowParser<'a> {
         }
         for letter in line.text.chars() {
             self.take(letter, line.number)?;
+            // An empty field takes one byte in the file, and many more in memory.
+            if self.row.fields.len() >= MAX_COLUMNS {
+                self.opened = line.number;
+                return Err(format!("a row has more than {MAX_COLUMNS} fields"));
+            }
         }
         if self.state == ParserState::Quoted {
             self.field.push_str(line.end);
@@ -181,7 +189,10 @@ impl<'a> RowParser<'a> {
                 self.opened = line;
                 ParserState::Quoted
             }
-            (ParserState::Quoted, '"') => ParserState::Closed,
+            (ParserState::Quoted, '"') => {
+                self.row.has_backslash_quote |= self.field.ends_with('\\');
+                ParserState::Closed
+            }
             (ParserState::Closed, '"') => {
                 self.field.push('"');
                 ParserState::Quoted
@@ -238,6 +249,13 @@ fn excerpt(text: &str) -> String {
     text.chars().skip(skipped).collect()
 }
 
+/// The cause of an error in a row with [`CsvRow::has_backslash_quote`].
+pub(super) const BACKSLASH_ESCAPES: &str = "the file seems to escape quotes with backslashes \
+    (\\\"), but CSV doubles them (\"\"): export it again with the quote as its escape character";
+
+/// More than the fields that one write can store.
+const MAX_COLUMNS: usize = 32_768;
+
 /// What every error of this file ends with.
 const NOT_IMPORTED: &str = "nothing was imported, because the rows after it cannot be separated";
 
@@ -245,7 +263,7 @@ const NOT_IMPORTED: &str = "nothing was imported, because the rows after it cann
 mod tests {
     use std::fs;
 
-    use super::{CsvReader, CsvRow, Padding};
+    use super::{CsvReader, CsvRow, MAX_COLUMNS, Padding};
 
     fn rows(content: &str) -> anyhow::Result<Vec<CsvRow>> {
         let directory = tempfile::tempdir().unwrap();
@@ -267,6 +285,7 @@ mod tests {
             line,
             fields,
             padding,
+            has_backslash_quote: false,
         }
     }
 
@@ -294,6 +313,13 @@ mod tests {
             ("id,size\n1,x\n2,\"5\" pipe\"\n", ":3:", "after \"5\""),
             ("id,name\n1,\"a\nb\"c\n", ":2:", "after \"a\nb\""),
             ("id,name\n1, \"a, b\"\n", ":2:", "space before"),
+            ("id,json\n1,\"{\\\"a\\\":1}\"\n", ":2:", "backslashes"),
+            ("id,size\n1,\"5\\\"\"\n", ":2:", "backslashes"),
+            (
+                &",".repeat(10 * MAX_COLUMNS),
+                ":1:",
+                "more than 32768 fields",
+            ),
         ] {
             let error = rows(content).unwrap_err().to_string();
             assert!(error.contains(line) && error.contains(why), "{error}");

@@ -1,11 +1,13 @@
 //! Reads JSON objects from a file: one on each line, or a document of many lines, which is an array
-//! of objects or a sequence of them.
+//! of objects or a sequence of them. The array may also be a member of an outer object
+//! (`envelope`).
 
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use serde::de::IgnoredAny;
 
+use super::envelope::Envelope;
 use crate::text_file::{MAX_RECORD, TextFile, TextLine};
 
 /// Reads the objects of a file.
@@ -13,6 +15,8 @@ pub(super) struct JsonReader {
     path: PathBuf,
     text: TextFile,
     state: ReaderState,
+    /// The outer objects, if the records are in an array inside them.
+    envelope: Option<Envelope>,
 }
 
 /// A piece of JSON that should be an object.
@@ -38,7 +42,7 @@ enum ReaderState {
     Element,
     /// Inside an array, after an object.
     AfterElement,
-    /// After the array.
+    /// After the array, or in an outer object.
     End,
 }
 
@@ -62,6 +66,17 @@ impl JsonReader {
             path: path.to_owned(),
             text: TextFile::open(path)?,
             state,
+            envelope: None,
+        })
+    }
+
+    /// Opens a file whose records are the elements of an array in each outer object.
+    pub(super) fn open_member(path: &Path, member: &str) -> anyhow::Result<Self> {
+        Ok(Self {
+            path: path.to_owned(),
+            text: TextFile::open(path)?,
+            state: ReaderState::End,
+            envelope: Some(Envelope::new(path, member)),
         })
     }
 
@@ -82,7 +97,7 @@ impl JsonReader {
     }
 
     fn next_in_document(&mut self) -> anyhow::Result<Option<RawObject>> {
-        while let Some((byte, line)) = self.text.next_byte()? {
+        while let Some((byte, line)) = self.next_byte()? {
             match (self.state, byte) {
                 (_, b' ' | b'\t' | b'\r' | b'\n') => {}
                 (ReaderState::ArrayStart, b'[') | (ReaderState::AfterElement, b',') => {
@@ -114,6 +129,17 @@ impl JsonReader {
             | ReaderState::ArrayStart
             | ReaderState::End => Ok(None),
         }
+    }
+
+    /// Returns the next byte, apart from those of the outer objects.
+    fn next_byte(&mut self) -> anyhow::Result<Option<(u8, u64)>> {
+        if let Some(envelope) = &mut self.envelope
+            && self.state == ReaderState::End
+            && envelope.enter_array(&mut self.text)?
+        {
+            self.state = ReaderState::Element;
+        }
+        self.text.next_byte()
     }
 
     /// Reads the rest of an object, after its opening brace.

@@ -15,6 +15,8 @@
 
 mod csv;
 mod document;
+mod duplicates;
+mod envelope;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod generation;
@@ -59,7 +61,7 @@ use views::text::{group_digits, per_second, quantity, seconds};
 /// What to import, and how.
 #[derive(Debug, Clone, Args)]
 pub struct ImportOptions {
-    /// The file.
+    /// The file, which may be compressed with gzip or zstd.
     file: PathBuf,
     /// The bucket to write to.
     #[arg(long)]
@@ -73,8 +75,11 @@ pub struct ImportOptions {
     /// Separator of the fields in a table, such as ';' or 'tab'; detected if omitted.
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<char>,
-    /// The field that holds the key. Without this and --key-template, the file must be one that
-    /// `starling export` wrote.
+    /// For JSON: the member of an outer object that holds the array of records, such as 'features'.
+    #[arg(long, value_name = "FIELD")]
+    records_in: Option<String>,
+    /// The field that holds the key, such as 'id' or 'Item.id.S'. Without this and --key-template,
+    /// the file must be one that `starling export` wrote.
     #[arg(long, value_name = "FIELD")]
     key_field: Option<String>,
     /// A key made from several fields, such as '{name}:{architecture}'.
@@ -216,9 +221,13 @@ async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<BucketK
 impl ImportOptions {
     fn source(&self) -> anyhow::Result<SourceFile> {
         let source = SourceFile::new(self.file.clone(), self.format)?;
-        let separator = self.separator;
+        if self.records_in.is_some() && source.format != Format::Jsonl {
+            let why = "--records-in is only for JSON; nothing was imported: remove the option";
+            return Err(UsageError(why.to_owned()).into());
+        }
         Ok(SourceFile {
-            separator,
+            separator: self.separator,
+            records_in: self.records_in.clone(),
             ..source
         })
     }
@@ -391,10 +400,11 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
         .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
-const NOT_WITH_REDIS: [&str; 18] = [
+const NOT_WITH_REDIS: [&str; 19] = [
     "kind",
     "format",
     "separator",
+    "records_in",
     "key_field",
     "key_template",
     "sort_field",

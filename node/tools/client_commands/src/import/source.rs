@@ -9,10 +9,12 @@ use std::path::PathBuf;
 use anyhow::Context;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::csv::CsvReader;
+use super::csv::{BACKSLASH_ESCAPES, CsvReader};
 use super::header::{self, RequiredFields};
 use super::json::JsonReader;
 use super::record::Record;
+use crate::compression::inner_name;
+use crate::export::{ESCAPED_CELLS, unescape_cells};
 use crate::format::Format;
 use crate::text_file::open;
 
@@ -25,6 +27,8 @@ pub struct SourceFile {
     pub(crate) format: Format,
     /// The separator of the fields; `None` to detect it.
     pub(crate) separator: Option<char>,
+    /// The member of an outer JSON object whose elements are the records.
+    pub(crate) records_in: Option<String>,
     /// Whether the headings of a table must match exactly, and its cells keep all spaces.
     pub(crate) is_verbatim: bool,
 }
@@ -55,6 +59,8 @@ enum RecordInput {
     Table {
         rows: CsvReader,
         header: Vec<String>,
+        /// Whether `export --records` has written the table, and escaped its formulas.
+        is_escaped: bool,
     },
     Json(JsonReader),
 }
@@ -64,12 +70,13 @@ impl SourceFile {
     pub fn new(file: PathBuf, format: Option<Format>) -> anyhow::Result<Self> {
         let format = match format {
             Some(format) => format,
-            None => Format::from_name(&file)?,
+            None => Format::from_name(&inner_name(&file))?,
         };
         Ok(Self {
             file,
             format,
             separator: None,
+            records_in: None,
             is_verbatim: false,
         })
     }
@@ -78,6 +85,8 @@ impl SourceFile {
     pub(super) fn digest(&self) -> anyhow::Result<ContentDigest> {
         let mut file = open(&self.file)?;
         let mut hasher = Xxh3::new();
+        // Another member has other records.
+        hasher.update(self.records_in.as_deref().unwrap_or_default().as_bytes());
         let mut buffer = vec![0; 64 * 1024];
         loop {
             let length = file.read(&mut buffer);
@@ -104,7 +113,13 @@ impl SourceFile {
     /// If the file cannot be read, or if the header lacks a required field.
     pub(super) fn records(&self, required: &RequiredFields<'_>) -> anyhow::Result<RecordReader> {
         let (input, notes) = match self.format {
-            Format::Jsonl => (RecordInput::Json(JsonReader::open(&self.file)?), Vec::new()),
+            Format::Jsonl => {
+                let objects = match &self.records_in {
+                    Some(member) => JsonReader::open_member(&self.file, member)?,
+                    None => JsonReader::open(&self.file)?,
+                };
+                (RecordInput::Json(objects), Vec::new())
+            }
             Format::Csv | Format::Tsv => {
                 let table = header::find(self, required)?;
                 let mut rows = self.rows(table.separator)?;
@@ -112,8 +127,17 @@ impl SourceFile {
                     && row.line < table.line
                 {}
                 rows.set_padding(table.padding);
-                let header = table.header;
-                (RecordInput::Table { rows, header }, table.notes)
+                let mut header = table.header;
+                let is_escaped = header.last().is_some_and(|name| name == ESCAPED_CELLS);
+                if is_escaped {
+                    unescape_cells(&mut header);
+                }
+                let table_input = RecordInput::Table {
+                    rows,
+                    header,
+                    is_escaped,
+                };
+                (table_input, table.notes)
             }
         };
         Ok(RecordReader {
@@ -131,10 +155,24 @@ impl RecordReader {
     /// If the rest of the file cannot be read.
     pub(super) fn next(&mut self) -> anyhow::Result<Option<NumberedRecord>> {
         let (line, record) = match &mut self.input {
-            RecordInput::Table { rows, header } => match rows.next_row()? {
-                Some(row) => (row.line, Record::from_row(header, row.fields)),
-                None => return Ok(None),
-            },
+            RecordInput::Table {
+                rows,
+                header,
+                is_escaped,
+            } => {
+                let Some(mut row) = rows.next_row()? else {
+                    return Ok(None);
+                };
+                if *is_escaped {
+                    unescape_cells(&mut row.fields);
+                }
+                let record = Record::from_row(header, row.fields);
+                let explain = |why| match row.has_backslash_quote {
+                    true => format!("{why}; {BACKSLASH_ESCAPES}"),
+                    false => why,
+                };
+                (row.line, record.map_err(explain))
+            }
             RecordInput::Json(objects) => match objects.next_object()? {
                 Some(object) => {
                     let record = object.text.and_then(|text| Record::from_json(&text));
@@ -184,7 +222,7 @@ mod tests {
             let places: Vec<_> = all.iter().map(|entry| (entry.number, entry.line)).collect();
             assert_eq!(places, [(1, 2), (2, 5), (3, 6)], "{end:?}");
             let first = all[0].record.as_ref().unwrap();
-            assert_eq!(first.field("note"), Ok(&*format!("a{end}b")));
+            assert_eq!(first.field("note").unwrap(), format!("a{end}b"));
             assert!(all[2].record.is_err());
             let (_, all) = read("a.jsonl", &format!("{{}}{end}{end}[1]{end}{{\"b\":1}}"));
             let places: Vec<_> = all.iter().map(|entry| (entry.number, entry.line)).collect();
@@ -200,6 +238,16 @@ mod tests {
     }
 
     #[test]
+    fn a_row_that_an_escaped_quote_has_split_is_refused_with_that_cause() {
+        let (_, all) = read("a.csv", "id,note\n1,\"5\\\", or more\"\n2,\"C:\\\"\n");
+        assert!(all[0].record.as_ref().unwrap_err().contains("backslashes"));
+        assert_eq!(
+            all[1].record.as_ref().unwrap().field("note").unwrap(),
+            r"C:\"
+        );
+    }
+
+    #[test]
     fn the_name_of_a_file_tells_its_format_in_any_case() {
         for (name, format) in [
             ("a.CSV", Format::Csv),
@@ -207,8 +255,10 @@ mod tests {
             ("a.JSONL", Format::Jsonl),
             ("a.NdJson", Format::Jsonl),
             ("a.json", Format::Jsonl),
+            ("a.json.gz", Format::Jsonl),
+            ("a.csv.ZST", Format::Csv),
         ] {
-            assert_eq!(Format::from_name(Path::new(name)).unwrap(), format);
+            assert_eq!(SourceFile::new(name.into(), None).unwrap().format, format);
         }
         assert!(Format::from_name(Path::new("a.txt")).is_err());
     }

@@ -5,8 +5,10 @@
 //! contains all required names, in any letter case and with any spaces around them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use anyhow::{anyhow, bail};
+use unicode_normalization::UnicodeNormalization;
 
 use super::csv::{CsvRow, Padding};
 use super::names::{self, is_same, is_same_trimmed, is_similar, missing_field};
@@ -253,11 +255,9 @@ fn default_separator(format: Format) -> char {
 
 /// Refuses a header in which two imported columns have the same name.
 fn check(header: &[String], required: &RequiredFields<'_>) -> Result<(), String> {
+    let mut columns = BTreeMap::new();
     for (index, name) in header.iter().enumerate() {
-        let same = header
-            .iter()
-            .take(index)
-            .position(|other| is_same(other, name));
+        let same = columns.insert(String::from_iter(name.nfc()), index);
         let is_imported =
             required.all_columns || required.names.iter().any(|own| is_same_trimmed(own, name));
         if let Some(first) = same.filter(|_| is_imported && !name.is_empty()) {
