@@ -13,9 +13,10 @@ use super::record::Record;
 use super::source::ContentDigest;
 use crate::exit::UsageError;
 use crate::export::{COLUMNS, ESCAPED, ExportRecord, parse_time, unescape};
+use crate::text::shell_word;
 use ring::ClusterId;
 use starling::wire::{Edit, Mutation};
-use starling::{BucketTtl, Durability, Key, Kind};
+use starling::{BucketTtl, Durability, Key, Kind, MapState, check_document_size};
 
 /// How records become writes.
 #[derive(Debug, Clone)]
@@ -121,15 +122,26 @@ impl KeySpec {
         for part in &self.parts {
             match part {
                 TemplatePart::Text(text) => key.push_str(text),
-                TemplatePart::Field(name) => key.push_str(record.field(name)?),
+                TemplatePart::Field(name) => key.push_str(&record.field(name)?),
             }
         }
         let sort = self.sort.as_ref().map(|name| record.field(name));
         if key.is_empty() {
             Err("the key is empty".to_owned())
         } else {
-            Ok(Key::new(key, sort.transpose()?.unwrap_or_default()))
+            Ok(Key::new(key, &*sort.transpose()?.unwrap_or_default()))
         }
+    }
+
+    /// Returns a warning if an object is a part of the key, where the user meant one of its values.
+    pub(super) fn object_warning(&self, record: &Record) -> Option<String> {
+        let member_of = |name| Some((name, record.first_member_of(name)?));
+        let (name, member) = self.fields().find_map(member_of)?;
+        Some(format!(
+            "the field {name} is an object, so the key contains its JSON: to use only a value, \
+             name its member {} instead, and import the file into a new bucket",
+            shell_word(&member)
+        ))
     }
 
     fn fields(&self) -> impl Iterator<Item = &str> {
@@ -181,14 +193,19 @@ impl ImportPlan {
                 return Ok(record);
             }
             ValueSpec::Record => of_key(&record.text()),
-            ValueSpec::Field(name) => of_key(record.field(name)?),
+            ValueSpec::Field(name) => of_key(&record.field(name)?),
             ValueSpec::One => of_key("1"),
             ValueSpec::Document(document) => document.edits(record),
         };
+        let (key, edits) = (key?, edits?);
+        if self.document().is_some() {
+            let size = check_document_size(&self.bucket, &key, &MapState::default(), &edits);
+            size.map_err(|error| error.to_string())?;
+        }
         Ok(ExportRecord {
-            key: key?,
+            key,
             kind: self.kind,
-            edits: edits?,
+            edits,
             expires_ms: None,
             is_sibling: false,
             key_expires_ms: None,
@@ -197,12 +214,32 @@ impl ImportPlan {
 
     /// Whether the file may have keys that expire as a whole, which the bucket could not keep so.
     pub(super) fn may_lose_expiry(&self) -> bool {
-        self.value == ValueSpec::Exported && !self.is_strong && self.bucket_ttl.key_expiry.is_none()
+        self.is_export() && !self.is_strong && self.bucket_ttl.key_expiry.is_none()
+    }
+
+    /// Whether the records are the lines of an export.
+    pub(super) fn is_export(&self) -> bool {
+        self.value == ValueSpec::Exported
+    }
+
+    /// Returns what becomes of records with the same key, unless they are meant to add up.
+    pub(super) fn effect_of_duplicates(&self) -> Option<&'static str> {
+        match (&self.value, self.kind) {
+            (ValueSpec::Exported, _) => None,
+            (ValueSpec::Document(_), _) => {
+                Some("They merge into one document, in the order of the file")
+            }
+            (_, Kind::Value) if self.has_siblings() && !self.replaces => {
+                Some("They become siblings, if the bucket keeps those")
+            }
+            (_, Kind::Value | Kind::Register) => Some("Any one of them may be the one that stays"),
+            _ => None,
+        }
     }
 
     /// Whether the records of one key must be written in the order of the file.
     pub(super) fn is_ordered(&self) -> bool {
-        self.value == ValueSpec::Exported || self.document().is_some()
+        self.is_export() || self.document().is_some()
     }
 
     /// Returns how records become documents, if they do.
@@ -279,7 +316,10 @@ fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String>
         Some(line) => ExportRecord::from_json(line)?,
         None => {
             let escaped = record.field(ESCAPED).unwrap_or_default();
-            let cell = |name| record.field(name).map(|text| unescape(name, text, escaped));
+            let cell = |name| {
+                let text = record.field(name)?;
+                Ok::<_, String>(unescape(name, &text, &escaped).to_owned())
+            };
             let [key, sort, own_kind, value, expires] = COLUMNS.map(cell);
             let own_kind = own_kind?
                 .parse::<Kind>()
@@ -290,9 +330,9 @@ fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String>
                 kind: own_kind,
                 edits: vec![Edit::of_key(
                     own_kind,
-                    mutation(own_kind, value?, whole_number)?,
+                    mutation(own_kind, &value?, whole_number)?,
                 )],
-                expires_ms: expires.map(parse_time).transpose()?,
+                expires_ms: expires.as_deref().map(parse_time).transpose()?,
                 is_sibling: false,
                 key_expires_ms: None,
             }

@@ -3,6 +3,7 @@
 //! JSON numbers are never converted to floating-point numbers, because two keys of twenty digits
 //! could become equal.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -10,13 +11,12 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::names;
+use views::column::{column_of, path_of};
 
 /// The fields of a record by name, and the whole record as text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
     fields: BTreeMap<String, String>,
-    /// The names of the fields that are null in JSON.
-    nulls: Vec<String>,
     /// The record as the file has it; `None` if the file is not JSON.
     text: Option<String>,
 }
@@ -30,6 +30,13 @@ impl Record {
                 row.len(),
                 header.len()
             ));
+        }
+        // Tables that were joined keep their headers, each perhaps with a byte-order mark.
+        let repeats = |(cell, name): (&String, &String)| {
+            names::is_similar(cell.trim_start_matches('\u{feff}'), name)
+        };
+        if header.len() > 1 && row.iter().zip(header).all(repeats) {
+            return Err("the row repeats the header".to_owned());
         }
         let mut fields: BTreeMap<String, String> = BTreeMap::new();
         for (name, value) in header.iter().zip(row) {
@@ -47,11 +54,7 @@ impl Record {
                 }
             }
         }
-        Ok(Self {
-            fields,
-            nulls: Vec::new(),
-            text: None,
-        })
+        Ok(Self { fields, text: None })
     }
 
     /// Parses the record of a JSON object.
@@ -59,26 +62,42 @@ impl Record {
         if !text.starts_with('{') && serde_json::from_str::<&RawValue>(text).is_ok() {
             return Err("the line is JSON, but not an object".to_owned());
         }
-        let JsonFields(fields, nulls) =
+        let JsonFields(fields) =
             serde_json::from_str(text).map_err(|e| format!("the line is not valid JSON: {e}"))?;
         Ok(Self {
             fields,
-            nulls,
             text: Some(text.to_owned()),
         })
     }
 
     /// Returns a field as text: strings as they are, numbers as the file writes them, and
-    /// everything else as JSON. The name may be spelled differently (`names`).
-    pub(super) fn field(&self, name: &str) -> Result<&str, String> {
+    /// everything else as JSON. The name may be spelled differently (`names`), or be a path.
+    pub(super) fn field(&self, name: &str) -> Result<Cow<'_, str>, String> {
         if let Some(value) = self.fields.get(name) {
-            return Ok(value);
+            return Ok(value.into());
         }
-        // With the nulls, so that a field that is null does not get the value of a similar one.
-        let existing = self.fields.keys().chain(&self.nulls);
-        let own = names::find(name, &existing.map(String::as_str).collect::<Vec<_>>())?;
-        let value = self.fields.get(own).map(String::as_str);
+        let value = match &self.text {
+            Some(json) => to_text(member(json, name)?.1).map_err(|error| error.to_string())?,
+            None => {
+                let existing = Vec::from_iter(self.fields.keys().map(String::as_str));
+                self.fields.get(names::find(name, &existing)?).cloned()
+            }
+        };
+        let value = value.map(Cow::from);
         value.ok_or_else(|| format!("there is no field {name}: it is null"))
+    }
+
+    /// Returns the path of the first value inside a field, if that field is a JSON object.
+    pub(super) fn first_member_of(&self, name: &str) -> Option<String> {
+        // Most keys are ruled out here, without parsing the record again.
+        self.field(name).ok().filter(|text| text.starts_with('{'))?;
+        let (mut path, mut json) = member(self.json()?, name).ok()?;
+        let depth = path.len();
+        while let Some((name, value)) = members(json).ok().and_then(|mut all| all.pop_first()) {
+            path.push(name);
+            json = value.get();
+        }
+        (path.len() > depth).then(|| column_of(&path))
     }
 
     /// Returns the cells of a row that are not blank, with their headings. JSON has no cells.
@@ -107,8 +126,47 @@ impl Record {
     }
 }
 
-/// The fields of a JSON object as text, and the names of those that are null.
-struct JsonFields(BTreeMap<String, String>, Vec<String>);
+/// The members of a JSON object, each as the file has it.
+pub(super) type JsonObject<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The path of a field, and its JSON.
+type Member<'a> = (Vec<String>, &'a str);
+
+pub(super) fn members(json: &str) -> Result<JsonObject<'_>, String> {
+    serde_json::from_str(json).map_err(|error| error.to_string())
+}
+
+/// Returns the field that a name means. A member of the record with that name wins over a path.
+fn member<'a>(mut json: &'a str, name: &str) -> Result<Member<'a>, String> {
+    let is_literal = members(json)?
+        .keys()
+        .any(|own| names::is_similar(own, name));
+    let mut path = match is_literal {
+        true => vec![name.to_owned()],
+        false => path_of(name),
+    };
+    for depth in 0..path.len() {
+        let parent = || column_of(&path[..depth]);
+        let Ok(all) = members(json) else {
+            return Err(format!(
+                "there is no field {name}: {} is no object",
+                parent()
+            ));
+        };
+        let existing = Vec::from_iter(all.keys().map(String::as_str));
+        let own = names::find(&path[depth], &existing).map_err(|why| match depth {
+            0 if path.len() > 1 => names::missing_field(name, &existing),
+            0 => why,
+            _ => format!("in the object {}, {why}", parent()),
+        })?;
+        json = all[own].get();
+        own.clone_into(&mut path[depth]);
+    }
+    Ok((path, json))
+}
+
+/// The fields of a JSON object as text, without those that are null.
+struct JsonFields(BTreeMap<String, String>);
 
 impl<'de> Deserialize<'de> for JsonFields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -123,7 +181,6 @@ impl<'de> Deserialize<'de> for JsonFields {
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonFields, A::Error> {
                 let mut fields = BTreeMap::new();
-                let mut nulls = Vec::new();
                 while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
                     let text = to_text(value.get()).map_err(Error::custom)?;
                     if fields.contains_key(&name) {
@@ -131,13 +188,9 @@ impl<'de> Deserialize<'de> for JsonFields {
                             "the field {name} appears twice"
                         )));
                     }
-                    if let Some(text) = text {
-                        fields.insert(name, text);
-                    } else {
-                        nulls.push(name);
-                    }
+                    fields.extend(text.map(|text| (name, text)));
                 }
-                Ok(JsonFields(fields, nulls))
+                Ok(JsonFields(fields))
             }
         }
 
@@ -218,16 +271,16 @@ mod tests {
             "-0",
         ] {
             let record = json(&format!("{{\"n\": {number}, \"m\": [ {number} ]}}"));
-            assert_eq!(record.field("n"), Ok(number));
-            assert_eq!(record.field("m"), Ok(&*format!("[{number}]")));
+            assert_eq!(record.field("n").unwrap(), number);
+            assert_eq!(record.field("m").unwrap(), format!("[{number}]"));
         }
     }
 
     #[test]
     fn values_other_than_strings_become_compact_json() {
         let record = json(r#"{"a": {"c": [1, "x\u0041 \n"], "b": true}, "d": true, "e": null}"#);
-        assert_eq!(record.field("a"), Ok(r#"{"b":true,"c":[1,"xA \n"]}"#));
-        assert_eq!(record.field("d"), Ok("true"));
+        assert_eq!(record.field("a").unwrap(), r#"{"b":true,"c":[1,"xA \n"]}"#);
+        assert_eq!(record.field("d").unwrap(), "true");
         assert!(record.field("e").unwrap_err().contains("no field e"));
         let deep = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
         assert!(Record::from_json(&deep).unwrap_err().contains("deep"));
@@ -249,6 +302,11 @@ mod tests {
         };
         assert_eq!(row(["1", "", "x"]).unwrap().text(), r#"{"":"x","a":"1"}"#);
         assert!(row(["1", "y", "x"]).unwrap_err().contains("two columns"));
+        assert!(
+            row(["A", "", ""])
+                .unwrap_err()
+                .contains("repeats the header")
+        );
         let short = Record::from_row(&header, Vec::new());
         assert!(short.unwrap_err().contains("0 fields"));
     }
@@ -256,12 +314,38 @@ mod tests {
     #[test]
     fn equivalent_unicode_names_are_the_same_field() {
         let record = json("{\"Gr\u{f6}\u{df}e\": 5}");
-        assert_eq!(record.field("Gro\u{308}\u{df}e"), Ok("5"));
+        assert_eq!(record.field("Gro\u{308}\u{df}e").unwrap(), "5");
+    }
+
+    #[test]
+    fn a_path_names_a_nested_field_unless_a_field_has_that_name() {
+        let record = json(r#"{"Item":{"id":{"S":"u1"},"a.b":7,"n":null},"a.b":1,"a":{"b":2}}"#);
+        assert_eq!(record.field("item.id.S").unwrap(), "u1");
+        assert_eq!(record.field(r"Item.a\.b").unwrap(), "7");
+        assert_eq!(record.field("a.b").unwrap(), "1");
+        for (name, why) in [
+            (
+                "Item.id.N",
+                "in the object Item.id, there is no field N; the fields are \"S\"",
+            ),
+            ("Item.n", "it is null"),
+            ("Item.n.x", "Item.n is no object"),
+            ("x.y", "there is no field x.y"),
+        ] {
+            assert!(record.field(name).unwrap_err().contains(why), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_object_is_told_from_a_string_with_braces() {
+        let record = json(r#"{"_id":{"$oid":"2a"},"text":"{\"a\":1}"}"#);
+        assert_eq!(record.first_member_of("_id").unwrap(), "_id.$oid");
+        assert_eq!(record.first_member_of("text"), None);
     }
 
     #[test]
     fn a_null_is_not_replaced_by_a_field_in_another_case() {
-        assert_eq!(json(r#"{"ID": 5}"#).field("id"), Ok("5"));
+        assert_eq!(json(r#"{"ID": 5}"#).field("id").unwrap(), "5");
         assert!(json(r#"{"ID": 5, "id": null}"#).field("id").is_err());
     }
 }

@@ -24,7 +24,7 @@ impl TotalFinder {
 
     /// Returns the line of the last record and a warning, if that record looks like a total.
     pub(super) fn warning(self, plan: &ImportPlan) -> Option<(u64, String)> {
-        let (line, record) = self.last.filter(|_| plan.value != ValueSpec::Exported)?;
+        let (line, record) = self.last.filter(|_| !plan.is_export())?;
         let key = plan.key.key(&record).ok()?;
         let key = String::from_utf8_lossy(&key.partition);
         let name = key.trim().trim_end_matches(':').to_lowercase();

@@ -2,8 +2,15 @@
 //!
 //! No type is guessed. That encoding stores the string `"36"` and the number 36 as the same text,
 //! so a cell is stored as written, and the struct that reads the cell decides its type.
+//!
+//! Files: `set_cell` the elements in a cell · `stored` the document that a key already has ·
+//! `types` the JSON types of the fields.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod set_cell;
+mod stored;
+mod types;
+
+use std::collections::BTreeSet;
 
 use clap::Args;
 use serde_bytes::ByteBuf;
@@ -11,10 +18,15 @@ use serde_json::value::RawValue;
 
 use super::names;
 use super::number::{whole_number, whole_number_of_table};
-use super::record::{Record, compact, to_text};
+use super::record::{JsonObject, Record, compact, members, to_text};
 use crate::exit::UsageError;
 use starling::Kind;
 use starling::wire::{Edit, FieldPath, MAX_ELEMENTS, Mutation, check_path};
+pub(super) use stored::fit_to;
+use types::Types;
+pub(super) use types::{FieldTypes, TypeSummary};
+use views::column::{self, column_of};
+use views::text::group_digits;
 
 /// The options that say how the fields of documents are stored.
 #[derive(Debug, Clone, Default, Args)]
@@ -22,14 +34,14 @@ pub(super) struct DocumentOptions {
     /// For documents: a field that is a `Counter`, such as 'visits' or 'stats.visits'. The counter
     /// is set to the number in the file. May be repeated.
     #[arg(long = "counter-field", value_name = "FIELD")]
-    counters: Vec<String>,
-    /// For documents: a field that is a `Set`. The file has a JSON array, or a cell with commas
-    /// between the elements. May be repeated.
+    pub(super) counters: Vec<String>,
+    /// For documents: a field that is a `Set`. The file has a JSON array, or a cell such as
+    /// 'a, b' or '{a,b}'. May be repeated.
     #[arg(long = "set-field", value_name = "FIELD")]
-    sets: Vec<String>,
+    pub(super) sets: Vec<String>,
     /// For documents: a field that is stored as one piece of JSON, like a `Whole`. May be repeated.
     #[arg(long = "whole-field", value_name = "FIELD")]
-    wholes: Vec<String>,
+    pub(super) wholes: Vec<String>,
 }
 
 /// How records become documents. By default, objects are nested maps, and other fields registers.
@@ -53,8 +65,6 @@ enum Storage {
     Set,
     Whole,
 }
-
-type JsonObject<'a> = BTreeMap<String, &'a RawValue>;
 
 impl DocumentOptions {
     pub(super) fn is_empty(&self) -> bool {
@@ -101,8 +111,12 @@ impl DocumentSpec {
     pub(super) fn edits(&self, record: &Record) -> Result<Vec<Edit>, String> {
         let mut edits = Vec::new();
         if let Some(json) = record.json() {
-            self.push_object(&[], Storage::Plain, json, &mut edits)?;
+            let mut push = |path: &[String], storage, json: &str| {
+                push_field(path, of_json(storage, json), &mut edits)
+            };
+            self.visit_values(&[], Storage::Plain, json, &mut push)?;
         }
+        let mut paths = Vec::new();
         for (heading, cell) in record.filled_cells() {
             if heading.is_empty() {
                 return Err(format!(
@@ -118,6 +132,16 @@ impl DocumentSpec {
                 (&field.path, field.storage)
             });
             push_field(path, of_cell(storage, cell), &mut edits)?;
+            paths.push((path.clone(), heading));
+        }
+        check_columns(paths)?;
+        let values: usize = edits.iter().map(rows_of).sum();
+        if values > MAX_ROWS {
+            return Err(format!(
+                "the record has {} fields and elements, and the limit is 20,000: pass a large \
+                 object to --whole-field, or split the record",
+                group_digits(values as u64)
+            ));
         }
         if edits.is_empty() {
             return Err("all fields are empty, so the document would not exist".to_owned());
@@ -125,13 +149,38 @@ impl DocumentSpec {
         Ok(edits)
     }
 
-    /// Members inherit the storage of their object, which is how a map of counters is named.
-    fn push_object(
+    /// Notes the types of the values of a valid JSON record.
+    pub(super) fn note_types(&self, record: &Record, types: &mut FieldTypes) {
+        let mut note = |path: &[String], storage, json: &str| {
+            let values = match storage {
+                Storage::Counter => Vec::new(),
+                Storage::Set => elements_of(json)?,
+                Storage::Plain | Storage::Whole => vec![json],
+            };
+            for value in values {
+                let has_text = value.starts_with('"') && storage != Storage::Whole;
+                let has_json = !has_text;
+                types.add(path, Types { has_text, has_json });
+            }
+            Ok(())
+        };
+        self.visit_values(
+            &[],
+            Storage::Plain,
+            record.json().unwrap_or("{}"),
+            &mut note,
+        )
+        .unwrap_or_default();
+    }
+
+    /// Calls `visit` for each value that becomes a field. Members inherit the storage of their
+    /// object, which is how a map of counters is named.
+    fn visit_values(
         &self,
         parent: &[String],
         inherited: Storage,
         json: &str,
-        edits: &mut Vec<Edit>,
+        visit: &mut impl FnMut(&[String], Storage, &str) -> Result<(), String>,
     ) -> Result<(), String> {
         for (name, value) in self.members(parent, json)? {
             let path = [parent, &[name]].concat();
@@ -139,9 +188,9 @@ impl DocumentSpec {
             let storage = named.map_or(inherited, |field| field.storage);
             let json = value.get();
             if json.starts_with('{') && storage != Storage::Whole {
-                self.push_object(&path, storage, json, edits)?;
+                self.visit_values(&path, storage, json, visit)?;
             } else if json != "null" {
-                push_field(&path, of_json(storage, json), edits)?;
+                visit(&path, storage, json)?;
             }
         }
         Ok(())
@@ -149,8 +198,7 @@ impl DocumentSpec {
 
     /// Parses an object. Members that an option names get the option's spelling, as columns do.
     fn members<'a>(&self, parent: &[String], json: &'a str) -> Result<JsonObject<'a>, String> {
-        let mut members: JsonObject<'_> =
-            serde_json::from_str(json).map_err(|error| error.to_string())?;
+        let mut members = members(json)?;
         let wanted = self
             .named
             .iter()
@@ -185,6 +233,22 @@ impl DocumentSpec {
         })
     }
 
+    /// Whether releases before 0.6.0 stored a cell of a row under another name, or as other
+    /// elements.
+    pub(super) fn was_read_differently(&self, record: &Record) -> bool {
+        record.filled_cells().any(|(heading, cell)| {
+            let path = path_of(heading);
+            let is_same = |former: FieldPath| {
+                let names = former.names().iter().map(|name| &name[..]);
+                names.eq(path.iter().map(String::as_bytes))
+            };
+            let former = names::trim(heading).parse::<FieldPath>();
+            let is_set = |field: &NamedField| field.storage == Storage::Set && field.path == path;
+            let is_quoted = !cell.trim_start().starts_with('[') && cell.contains(['{', '"', '\'']);
+            !former.map_or(path.len() == 1, is_same) || (is_quoted && self.named.iter().any(is_set))
+        })
+    }
+
     /// Returns a warning if a cell has a number or a boolean in a spreadsheet's notation. Such a
     /// cell is neither converted nor refused, because the field may be a string.
     pub(super) fn notation_warning(&self, record: &Record) -> Option<String> {
@@ -210,16 +274,31 @@ impl DocumentSpec {
     }
 }
 
-/// Splits a heading or an option at its dots. A text that is no path, such as `No.`, is one name.
-fn path_of(text: &str) -> Vec<String> {
-    let text = names::trim(text);
-    let path = text.parse::<FieldPath>().ok().and_then(|path| {
-        path.names()
-            .iter()
-            .map(|name| String::from_utf8(name.to_vec()).ok())
-            .collect()
-    });
-    path.unwrap_or_else(|| vec![text.to_owned()])
+/// Returns the path that a heading or an option stands for.
+pub(super) fn path_of(text: &str) -> Vec<String> {
+    column::path_of(names::trim(text))
+}
+
+/// Returns how many rows an edit of a record writes.
+pub(super) fn rows_of(edit: &Edit) -> usize {
+    match &edit.mutation {
+        Mutation::Add(elements) => elements.len(),
+        _ => 1,
+    }
+}
+
+/// Refuses a row in which one filled column is the same field as another, or the map around it.
+fn check_columns(mut columns: Vec<(Vec<String>, &str)>) -> Result<(), String> {
+    columns.sort();
+    let mut pairs = columns.iter().zip(columns.iter().skip(1));
+    match pairs.find(|((outer, _), (inner, _))| inner.starts_with(outer)) {
+        None => Ok(()),
+        Some(((path, first), (_, second))) => Err(format!(
+            "the columns {first:?} and {second:?} would be two fields called {}: rename one of \
+             them, or write \\. for a dot that does not nest",
+            column_of(path)
+        )),
+    }
 }
 
 /// The content of a field that is not a map.
@@ -239,16 +318,16 @@ fn of_json(storage: Storage, json: &str) -> Result<Content, String> {
         Storage::Whole => Content::Register(compact(json).map_err(|error| error.to_string())?),
         Storage::Counter => Content::Counter(whole_number(&text(json)?)?),
         Storage::Set => {
-            let elements: Vec<&RawValue> = serde_json::from_str(json)
-                .map_err(|error| format!("a set needs a JSON array ({error})"))?;
-            Content::Set(
-                elements
-                    .iter()
-                    .map(|element| text(element.get()))
-                    .collect::<Result<_, _>>()?,
-            )
+            let elements = elements_of(json)?.into_iter().map(text);
+            Content::Set(elements.collect::<Result<_, _>>()?)
         }
     })
+}
+
+fn elements_of(json: &str) -> Result<Vec<&str>, String> {
+    let elements: Vec<&RawValue> = serde_json::from_str(json)
+        .map_err(|error| format!("a set needs a JSON array ({error})"))?;
+    Ok(elements.into_iter().map(RawValue::get).collect())
 }
 
 fn of_cell(storage: Storage, cell: &str) -> Result<Content, String> {
@@ -262,17 +341,7 @@ fn of_cell(storage: Storage, cell: &str) -> Result<Content, String> {
             of_json(storage, json.get())
         }
         Storage::Set if cell.trim_start().starts_with('[') => of_json(storage, cell),
-        Storage::Set if cell.trim().contains([';', '|', '\n', '\r']) => Err(format!(
-            "{cell:?} could be one element or several: separate elements by commas, or write a \
-             JSON array"
-        )),
-        Storage::Set => {
-            let elements = cell
-                .split(',')
-                .map(str::trim)
-                .filter(|element| !element.is_empty());
-            Ok(Content::Set(elements.map(str::to_owned).collect()))
-        }
+        Storage::Set => set_cell::elements(cell).map(Content::Set),
     }
 }
 
@@ -313,6 +382,9 @@ fn push_field(
     }
     Ok(())
 }
+
+/// The rows of a conditional write: twice the default of `limits.rows_per_operation`.
+pub(super) const MAX_ROWS: usize = 20_000;
 
 #[cfg(test)]
 mod tests;

@@ -50,6 +50,9 @@ fn a_cell_and_its_json_are_stored_alike() {
             "a/zip = 01067",
         ),
         ("No.", "1.50", r#"{"No.":1.50,"b":null}"#, "No. = 1.50"),
+        ("Avg. price", "4", r#"{"Avg. price":4}"#, "Avg. price = 4"),
+        (r"from\to", "4", r#"{"from\\to":4}"#, r"from\to = 4"),
+        ("tags", "{'b', '1'}", r#"{"tags":["b",1]}"#, "tags has 1/b"),
         (r"a\.b", "{x}", r#"{"a.b":"{x}","tags":[]}"#, "a.b = {x}"),
         ("stats.n", " 7", r#"{"Stats":{"N":7.0}}"#, "stats/n + 7"),
         ("tags", "b, 1,b,", r#"{"tags":["b",1]}"#, "tags has 1/b"),
@@ -91,6 +94,22 @@ fn an_invalid_field_is_refused_with_the_cause() {
         let error = spec().edits(&record).unwrap_err();
         assert!(error.contains(why), "{error}");
     }
+}
+
+#[test]
+fn a_row_must_not_fill_both_a_field_and_a_member_of_it() {
+    let header = ["x", "x 1", "x.1"].map(str::to_owned);
+    let row = |cells: [&str; 3]| Record::from_row(&header, cells.map(str::to_owned).to_vec());
+    assert_eq!(stored(&row(["", "", "3"]).unwrap()), "x/1 = 3");
+    let error = spec().edits(&row(["1", "2", "3"]).unwrap()).unwrap_err();
+    assert!(error.contains("two fields called x"), "{error}");
+}
+
+#[test]
+fn cells_that_earlier_releases_have_misread_are_recognised() {
+    let differs = |heading, text| spec().was_read_differently(&cell(heading, text));
+    assert!(differs("Avg. price", "1") && differs(r"a\tb", "1") && differs("tags", "{a}"));
+    assert!(!differs("a.b", "{a}") && !differs("No.", "1") && !differs("tags", "a, b"));
 }
 
 #[test]
