@@ -6,12 +6,14 @@
 //! that is sent again counts once, for as long as the cluster remembers operation ids. The progress
 //! file is removed when all records are imported. After that, the same command is a new import.
 //!
-//! Files:  `csv`, `json` splitting a file into records · `header`
-//! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
-//! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck`,
-//! `total` checks before the first write · `progress` the progress file · `write` one write · `run`
-//! the loop · `document` from a record to the fields of a document · `generation` whether the
-//! bucket still has the imported records.
+//! | files | job |
+//! |---|---|
+//! | `source`, `csv`, `header`, `json`, `envelope` | split a file into records |
+//! | `record`, `names`, `number` | a record, and finding and parsing its fields |
+//! | `plan`, `document` | from a record to a write |
+//! | `precheck`, `remarks`, `duplicates`, `total` | checks before the first write |
+//! | `run`, `write` | the loop, and one write |
+//! | `progress`, `generation` | the progress file, and whether the bucket still has its records |
 
 mod csv;
 mod document;
@@ -28,9 +30,9 @@ mod plan;
 mod precheck;
 mod progress;
 mod record;
+mod remarks;
 mod run;
 mod source;
-
 mod total;
 mod write;
 
@@ -52,6 +54,7 @@ use document::DocumentOptions;
 pub use document::DocumentSpec;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
 use redis_front::Existing;
+use remarks::Remarks;
 pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
 use starling::{BucketTtl, Client, Kind};
@@ -182,8 +185,9 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     if existing.is_none() {
         kind.create(client, &bucket).await?;
     }
+    let remarks = prepared.remarks().clone();
     let summary = prepared.run(client, max_errors, output).await?;
-    let printed = print(&summary, output);
+    let printed = print(&summary, &remarks, &bucket, output);
     if summary.errors > 0 || !summary.is_complete {
         return printed.map(|()| Exit::Failed);
     }
@@ -343,9 +347,14 @@ fn value_spec(
     }
 }
 
-fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
+fn print(
+    summary: &ImportSummary,
+    remarks: &Remarks,
+    bucket: &str,
+    output: Output,
+) -> anyhow::Result<()> {
     if output.is_json() {
-        output.json(&serde_json::json!({
+        let mut json = serde_json::json!({
             "v": 1,
             "written": summary.written,
             "repeated": summary.repeated,
@@ -354,8 +363,9 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
             "errors": summary.errors,
             "complete": summary.is_complete,
             "seconds": summary.elapsed.as_secs_f64(),
-        }))?;
-        return Ok(());
+        });
+        remarks.add_to(&mut json);
+        return Ok(output.json(&json)?);
     }
     let rate = per_second(summary.written, summary.elapsed);
     output.line(format_args!(
@@ -366,13 +376,17 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
         group_digits(summary.skipped),
         quantity(summary.errors, "error")
     ))?;
+    if summary.written > 0 {
+        let notes = remarks.notes(bucket);
+        notes.iter().for_each(|note| output.note(note));
+    }
     advice(summary).for_each(|advice| output.note(advice));
     Ok(())
 }
 
 /// Returns what to do about each reason why records are missing.
 fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
-    let refused = summary.errors > summary.invalid + summary.conflicts;
+    let refused = summary.errors > summary.invalid + summary.conflicts + summary.misfits;
     let all = [
         (
             !summary.is_complete,
@@ -389,6 +403,12 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
             summary.conflicts > 0,
             "strong keys that have other values were left as they are: run the command again with \
              --replace to overwrite them",
+        ),
+        (
+            summary.misfits > 0,
+            "documents that have a field as another kind were left as they are: run the command \
+             with --restart and the --counter-field and --set-field options of the first import, \
+             or import into a new bucket",
         ),
         (
             refused,

@@ -3,49 +3,76 @@
 //! After a correction, a file counts as a new one, and all of its records are written again. So
 //! errors that concern the whole file must be found while nothing is in the cluster yet.
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 
 use super::document::DocumentSpec;
+use super::envelope;
 use super::header::RequiredFields;
-use super::plan::{ImportPlan, ValueSpec};
+use super::plan::ImportPlan;
+use super::remarks::{RemarkFinder, Remarks};
 use super::source::SourceFile;
-use super::total::TotalFinder;
 use crate::export::{COLUMNS, ExportRecord};
+use crate::format::Format;
 use starling::Kind;
 
 /// What the check of a file has found.
 pub(super) struct Checked {
     /// The number of records.
     pub(super) count: u64,
-    /// What may be a mistake, but does not stop the import.
-    pub(super) warnings: Vec<String>,
+    pub(super) remarks: Remarks,
 }
 
-/// Reads all records.
+/// Reads all records. `is_older_import` says that a release before 0.6.0 has written some of them.
 ///
 /// # Errors
 /// If the file cannot be read to its end, or if none of its records can be imported.
-pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Checked> {
+pub(super) fn check(
+    source: &SourceFile,
+    plan: &ImportPlan,
+    is_older_import: bool,
+) -> anyhow::Result<Checked> {
+    let may_be_envelope = source.format == Format::Jsonl && source.records_in.is_none();
+    let advice = || may_be_envelope.then(|| envelope::advice(&source.file))?;
+    let checked = read_all(source, plan, is_older_import);
+    let mut checked = checked.map_err(|error| match advice() {
+        Some(advice) => anyhow!("{error:#}. {advice}"),
+        None => error,
+    })?;
+    let file = source.file.display();
+    checked.remarks.warnings.extend(match checked.count {
+        0 => Some(format!(
+            "{file} has no records, so there is nothing to import"
+        )),
+        1 if !plan.is_export() => advice().map(|it| format!("{file} is only one record. {it}")),
+        _ => None,
+    });
+    Ok(checked)
+}
+
+fn read_all(
+    source: &SourceFile,
+    plan: &ImportPlan,
+    is_older_import: bool,
+) -> anyhow::Result<Checked> {
+    let file = source.file.display();
     let mut records = source.records(&plan.required_fields())?;
     let mut count = 0;
     let mut has_valid = false;
     let mut first_error = None;
-    let mut total = TotalFinder::default();
+    let mut remarks = RemarkFinder::new();
     let mut unseen: Vec<&str> = plan
         .document()
         .into_iter()
         .flat_map(DocumentSpec::names)
         .collect();
-    let mut notation = None;
     while let Some(entry) = records.next()? {
         count += 1;
         if !has_valid || plan.may_lose_expiry() {
             let record = entry.record.as_ref().map_err(String::clone);
             match record.and_then(|record| plan.convert(record)) {
                 Ok(record) if plan.may_lose_expiry() && record.expires_as_whole() => bail!(
-                    "{}:{}: the key expires as a whole; nothing was imported: first create a \
+                    "{file}:{}: the key expires as a whole; nothing was imported: first create a \
                      bucket for it with `starling bucket create --key-expiry`",
-                    source.file.display(),
                     entry.line
                 ),
                 Ok(_) => has_valid = true,
@@ -57,19 +84,24 @@ pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Ch
         if let Ok(record) = entry.record {
             if let Some(document) = plan.document() {
                 unseen.retain(|name| !document.has_field(&record, name));
-                notation =
-                    notation.or_else(|| Some((entry.line, document.notation_warning(&record)?)));
+                if is_older_import && document.was_read_differently(&record) {
+                    bail!(
+                        "{file}:{}: an earlier version began this import, and has misread a \
+                         heading or a set in this row; nothing more was imported: import the \
+                         file into a new bucket with --restart",
+                        entry.line
+                    );
+                }
             }
-            total.handle_record(entry.line, record, plan);
+            remarks.handle_record(entry.line, record, plan);
         }
     }
-    let file = source.file.display();
     if let Some((line, why)) = first_error.filter(|_| !has_valid) {
         let others = match count {
             1 => "the file has no other record",
             _ => "none of the other records can be imported either",
         };
-        let advice = if plan.value == ValueSpec::Exported {
+        let advice = if plan.is_export() {
             format!("; {NO_EXPORT}")
         } else {
             String::new()
@@ -83,15 +115,8 @@ pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Ch
              option that names this field"
         );
     }
-    let empty =
-        (count == 0).then(|| format!("{file} has no records, so there is nothing to import"));
-    let warnings = notation
-        .into_iter()
-        .chain(total.warning(plan))
-        .map(|(line, warning)| format!("{file}:{line}: {warning}"))
-        .chain(empty)
-        .collect();
-    Ok(Checked { count, warnings })
+    let remarks = remarks.finish(&source.file, plan);
+    Ok(Checked { count, remarks })
 }
 
 /// Returns the kind of an exported bucket, from the first record; `None` if there is none.

@@ -12,8 +12,9 @@ use super::generation;
 use super::plan::ImportPlan;
 use super::precheck::{self, Checked};
 use super::progress::{self, Progress, RecordEnding, RecordStatus};
+use super::remarks::Remarks;
 use super::source::{RecordReader, SourceFile};
-use super::write::{RecordWrite, WriteFailure, WriteOutcome};
+use super::write::{DocumentReads, RecordWrite, WriteFailure, WriteOutcome};
 use crate::concurrency::ConcurrencyLimit;
 use crate::export::ExportRecord;
 use crate::output::Output;
@@ -57,6 +58,8 @@ pub struct ImportSummary {
     pub invalid: u64,
     /// Those of them whose strong keys have other values.
     pub conflicts: u64,
+    /// Those of them whose documents have a field as another kind.
+    pub misfits: u64,
     /// Whether the whole file was read.
     pub is_complete: bool,
     /// How long the import took.
@@ -84,6 +87,7 @@ struct ImportRun<'a> {
     /// Keys with a record that could not be written. Later records of these keys wait for the next
     /// run.
     failed_keys: BTreeSet<Key>,
+    reads: DocumentReads,
     bar: ProgressBar,
     watch: Stopwatch,
     saved_at: Duration,
@@ -120,10 +124,11 @@ impl Import {
                 .load_progress(in_forming)
                 .or_else(|_| self.load_progress(id))?;
             self.source.is_verbatim = progress.is_verbatim();
+            let is_older_import = progress.generation.is_none() && !progress.has_written_nothing();
             Ok(PreparedImport {
                 progress,
                 records: self.source.records(&self.plan.required_fields())?,
-                checked: precheck::check(&self.source, &self.plan)?,
+                checked: precheck::check(&self.source, &self.plan, is_older_import)?,
                 import: self,
             })
         };
@@ -149,6 +154,10 @@ impl Import {
 }
 
 impl PreparedImport {
+    pub(super) fn remarks(&self) -> &Remarks {
+        &self.checked.remarks
+    }
+
     /// Imports the records. Saves the progress and stops after `max_errors` records with errors, on
     /// Ctrl-C, or if the cluster accepts no writes for [`OuterRetries::LIMIT`].
     pub async fn run(
@@ -166,12 +175,13 @@ impl PreparedImport {
         for note in &records.notes {
             output.note(format_args!("{}: {note}", import.source.file.display()));
         }
-        for warning in &checked.warnings {
+        for warning in &checked.remarks.warnings {
             output.note(format_args!("warning: {warning}"));
         }
         if progress.generation.is_none() {
             progress.generation = Generation::of(client, &import.plan.bucket).await?;
         }
+        let reads = document_reads(client, &import.plan, &checked.remarks).await;
         let watch = Stopwatch::start();
         let mut run = ImportRun {
             import: &import,
@@ -182,6 +192,7 @@ impl PreparedImport {
             writes: JoinSet::new(),
             keys: BTreeSet::new(),
             failed_keys: BTreeSet::new(),
+            reads,
             bar: progress_bar::draw(
                 Some(checked.count),
                 "{bar:40} {human_pos} of {human_len}  {eta} left",
@@ -204,6 +215,18 @@ impl PreparedImport {
         read.and(finished)?;
         run.summary.elapsed = watch.elapsed();
         Ok(run.summary)
+    }
+}
+
+/// Finds out whether a record could meet an existing document, and whether the client may read.
+async fn document_reads(client: &Client, plan: &ImportPlan, remarks: &Remarks) -> DocumentReads {
+    if plan.document().is_none() {
+        return DocumentReads::None;
+    }
+    match client.bucket(&plan.bucket).keys().try_next().await {
+        Err(error) if error.kind() == ErrorKind::Denied => DocumentReads::None,
+        Ok(None) if remarks.has_unique_keys => DocumentReads::Large,
+        Ok(_) | Err(_) => DocumentReads::All,
     }
 }
 
@@ -285,6 +308,7 @@ impl ImportRun<'_> {
             strong: self.client.strong(&self.import.plan.bucket),
             plan: self.import.plan.clone(),
             record,
+            reads: self.reads,
             operation: OperationId {
                 client: self.progress.operation_client(),
                 sequence: number,
@@ -317,8 +341,16 @@ impl ImportRun<'_> {
             may_be_applied,
             lacks_owner,
         } = match finished.result {
+            Ok(WriteOutcome::Misfit(why)) => {
+                self.failed_keys.insert(finished.key);
+                self.summary.misfits += 1;
+                return self.record_error(number, line, RecordEnding::Failed, &why);
+            }
             Ok(outcome) => {
-                self.count(outcome);
+                let is_expired = outcome == WriteOutcome::Expired;
+                self.summary.written += u64::from(!is_expired);
+                self.summary.repeated += u64::from(outcome == WriteOutcome::Repeated);
+                self.summary.expired += u64::from(is_expired);
                 self.progress.finish(number, RecordEnding::Written);
                 return Ok(());
             }
@@ -359,17 +391,6 @@ impl ImportRun<'_> {
             _ => {}
         }
         self.record_error(number, line, ending, &error.to_string())
-    }
-
-    fn count(&mut self, outcome: WriteOutcome) {
-        match outcome {
-            WriteOutcome::Written => self.summary.written += 1,
-            WriteOutcome::Repeated => {
-                self.summary.written += 1;
-                self.summary.repeated += 1;
-            }
-            WriteOutcome::Expired => self.summary.expired += 1,
-        }
     }
 
     fn record_error(

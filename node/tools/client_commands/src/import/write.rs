@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use super::document::{MAX_ROWS, fit_to, rows_of};
 use super::plan::ImportPlan;
 use crate::export::ExportRecord;
-use starling::wire::{Edit, Expiry, Mutation, Outcome};
+use starling::wire::{Edit, Expiry, MAX_EDITS, Mutation, Outcome};
 use starling::{
-    Bucket, Error, ErrorKind, Kind, MapState, OperationId, OuterRetries, Scope, StrongBucket,
+    Bucket, Error, ErrorKind, Found, Kind, MapState, OperationId, OuterRetries, Scope,
+    StrongBucket, check_document_size,
 };
 use views::clock::wall;
 use views::text::milliseconds;
@@ -19,11 +21,22 @@ pub(super) struct RecordWrite {
     pub(super) strong: StrongBucket,
     pub(super) plan: ImportPlan,
     pub(super) record: ExportRecord,
+    pub(super) reads: DocumentReads,
     pub(super) operation: OperationId,
     /// How long ago an earlier run may have sent the record; zero if none has.
     pub(super) tried_before: Duration,
     /// The w that includes all owners, if an earlier run may have sent the record.
     pub(super) all_owners: Option<u8>,
+}
+
+/// Which documents an import reads before it writes them, besides those that cannot do without.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DocumentReads {
+    /// None: the records are no documents, or the client may not read.
+    None,
+    /// Only large ones, because no record will meet an existing document.
+    Large,
+    All,
 }
 
 /// Why a record was not written.
@@ -50,7 +63,7 @@ struct Attempts {
 }
 
 /// The outcome of a write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum WriteOutcome {
     /// The record was written.
     Written,
@@ -58,6 +71,8 @@ pub(super) enum WriteOutcome {
     Repeated,
     /// The record has expired, and was not written.
     Expired,
+    /// The record does not fit the stored document for this reason, and was not written.
+    Misfit(String),
 }
 
 impl WriteOutcome {
@@ -106,7 +121,7 @@ impl RecordWrite {
         let has_time_left = ttl.is_some() && ttl != self.plan.ttl;
         attempts.may_differ = self.all_owners.is_some() && self.plan.is_additive() && has_time_left;
         let mut conflicts = 0;
-        let sets_counters = self.sets_counters();
+        let is_document = self.plan.document().is_some();
         loop {
             // The cluster counts the time to live of a retry from the first attempt.
             let ttl = match has_time_left && !self.is_probe(attempts) {
@@ -115,13 +130,13 @@ impl RecordWrite {
             };
             match self.attempt(attempts, ttl).await {
                 // The cluster knows the operation id, but from a write with a longer time to live,
-                // or with other differences for its counters: it is the same record.
-                Err(error) if is_reused(&error) && (expiry.is_some() || sets_counters) => {
+                // or from one that was fitted to another document: it is the same record.
+                Err(error) if is_reused(&error) && (expiry.is_some() || is_document) => {
                     return Ok(WriteOutcome::Repeated);
                 }
                 Err(error)
                     if error.kind() == ErrorKind::NotCurrent
-                        && sets_counters
+                        && is_document
                         && conflicts < MAX_CONFLICTS =>
                 {
                     conflicts += 1;
@@ -140,7 +155,7 @@ impl RecordWrite {
                 // of a first attempt does. A document can safely be written again in both cases.
                 Err(error)
                     if error.kind() == ErrorKind::BadOperation
-                        && self.plan.document().is_some()
+                        && is_document
                         && conflicts < MAX_CONFLICTS =>
                 {
                     conflicts += 1;
@@ -168,7 +183,7 @@ impl RecordWrite {
     /// Whether the next attempt must first look for an earlier one. It then has the condition that
     /// the key is missing, so it is safe at any age, and is refused if an owner knows its id.
     fn is_probe(&self, attempts: &Attempts) -> bool {
-        attempts.may_differ && !self.sets_counters()
+        attempts.may_differ && !self.is_conditional()
     }
 
     /// Whether writing the record would only add a sibling that the key has already.
@@ -183,14 +198,19 @@ impl RecordWrite {
         }))
     }
 
-    /// Whether the record is a document with counters, which must end at the record's numbers.
-    fn sets_counters(&self) -> bool {
-        self.plan.document().is_some()
-            && self
-                .record
-                .edits
-                .iter()
-                .any(|edit| edit.kind == Kind::Counter)
+    /// Whether the record is a document whose write has the condition that the key is unchanged.
+    ///
+    /// Counters need that, or two imports at once would both add their difference. Only such a
+    /// write may have as many fields as a save. And such a write is not hedged: a second attempt
+    /// would store each value twice, which can make a large document too large to read.
+    fn is_conditional(&self) -> bool {
+        let edits = &self.record.edits;
+        let rows: usize = edits.iter().map(rows_of).sum();
+        let is_wide = edits.len() > MAX_EDITS || rows > MAX_ROWS / 2;
+        let bytes = edits.iter().map(|edit| edit.mutation.bytes());
+        let is_large = self.reads != DocumentReads::None && bytes.sum::<usize>() > LARGE_DOCUMENT;
+        let has_counters = edits.iter().any(|edit| edit.kind == Kind::Counter);
+        self.plan.document().is_some() && (has_counters || is_wide || is_large)
     }
 
     /// Returns the expiry of the record's key, if the keys of the bucket expire as a whole.
@@ -222,7 +242,7 @@ impl RecordWrite {
         } else {
             attempts.retries.age()
         };
-        let sets_counters = self.sets_counters();
+        let is_conditional = self.is_conditional();
         let Self {
             bucket,
             plan,
@@ -258,23 +278,28 @@ impl RecordWrite {
             }
             attempts.has_position = true;
         }
-        let mut write = if sets_counters {
-            let stored = bucket.map(&record.key).read().await?;
-            let edits = record
-                .edits
-                .iter()
-                .flat_map(|edit| relative_to(stored.value(), edit));
-            let edits = Vec::from_iter(edits);
+        let stored = match is_conditional || self.reads == DocumentReads::All {
+            true => read_document(bucket, record).await?,
+            false => None,
+        };
+        let mut write = if let Some(stored) = stored {
+            let edits = match fit_to(stored.value(), &record.edits) {
+                Ok(edits) => edits,
+                Err(why) => return Ok(WriteOutcome::Misfit(why)),
+            };
+            check_document_size(&plan.bucket, &record.key, stored.value(), &edits)?;
             // Counters at zero lead to the same write in every run, and those at their final
             // numbers get nothing added.
             let adds = |edit: &Edit| matches!(edit.mutation, Mutation::Increment(n) if n != 0);
             attempts.may_differ =
                 self.all_owners.is_some() && edits != record.edits && edits.iter().any(adds);
-            // Without the condition, two imports at once would both add their difference.
-            bucket
-                .change_all(&record.key, edits)
-                .context(stored.context())
-                .only_if_unchanged()
+            let removes = edits.iter().any(|edit| edit.mutation == Mutation::Delete);
+            let write = bucket.change_all(&record.key, edits);
+            // Without a context, every attempt is the same write, whatever it has read.
+            match is_conditional || removes {
+                true => write.context(stored.context()).only_if_unchanged(),
+                false => write,
+            }
         } else {
             bucket.change_all(&record.key, record.edits.clone())
         };
@@ -316,26 +341,17 @@ impl Attempts {
     }
 }
 
-/// Turns an increment from zero into one from the stored count. Other edits stay the same.
-fn relative_to(stored: &MapState, edit: &Edit) -> Vec<Edit> {
-    let (&Mutation::Increment(wanted), Some((name, parents))) =
-        (&edit.mutation, edit.path.split_last())
-    else {
-        return vec![edit.clone()];
-    };
-    let parent = parents.iter().try_fold(stored, MapState::map);
-    let mut count = parent.map_or(0, |map| map.counter(name));
-    let mut edits = Vec::new();
-    // A difference beyond 64 bits takes several steps, so that the node reports the overflow.
-    while edits.is_empty() || count != wanted {
-        let step = wanted.saturating_sub(count);
-        count += step;
-        edits.push(Edit {
-            mutation: Mutation::Increment(step),
-            ..edit.clone()
-        });
+/// Reads the document of a record. One that is too large for that is written without the read if
+/// possible, because the new values may make it readable again.
+async fn read_document(
+    bucket: &Bucket,
+    record: &ExportRecord,
+) -> Result<Option<Found<MapState>>, Error> {
+    let has_counters = record.edits.iter().any(|edit| edit.kind == Kind::Counter);
+    match bucket.map(&record.key).read().await {
+        Err(error) if error.kind() == ErrorKind::TooLarge && !has_counters => Ok(None),
+        read => read.map(Some),
     }
-    edits
 }
 
 /// Returns the time until an expiry, which is in milliseconds since the Unix epoch.
@@ -348,6 +364,8 @@ fn is_reused(error: &Error) -> bool {
     error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
 }
 
+/// Three copies of a smaller document still fit into one read.
+const LARGE_DOCUMENT: usize = 1 << 20;
 /// How often a document is sent again after a conflict with another writer or an earlier attempt.
 const MAX_CONFLICTS: u32 = 30;
 /// How much the longest pause grows with each conflict.
