@@ -1,4 +1,4 @@
-//! Runs `node/tools/client_commands/src/import/fuzz.rs` under libFuzzer.
+//! Runs `node/tools/client_commands/src/import/fuzz/mod.rs` under libFuzzer.
 
 #![no_main]
 

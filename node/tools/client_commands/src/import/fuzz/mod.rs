@@ -1,4 +1,5 @@
 //! The fuzz target for the readers of the import. It is here because they are private.
+//! `documents` has the target for the import of documents.
 //!
 //! ```text
 //!   input = u8 format | u8 kind | u8 what is written | the file
@@ -6,11 +7,14 @@
 
 #![expect(clippy::expect_used, reason = "a panic reports a finding")]
 
+pub mod documents;
+
 use std::io::Write;
 use std::path::Path;
 
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
+use tempfile::NamedTempFile;
 
 use super::csv::CsvReader;
 use super::json::JsonReader;
@@ -26,17 +30,16 @@ pub fn check(input: &[u8]) {
     let Some((&[format, kind, value], content)) = input.split_first_chunk() else {
         return;
     };
-    let mut file = tempfile::NamedTempFile::new().expect("a temporary file can be created");
-    file.write_all(content)
-        .expect("a temporary file can be written");
-    let format = choose(&[Format::Csv, Format::Tsv, Format::Jsonl], format);
-    let source = SourceFile::new(file.path().to_owned(), Some(format));
-    let source = source.expect("the format is given");
+    let (file, source) = source_with(format, content);
     convert_all(&source, &plan(kind, value));
 
-    // The other parsers know no byte-order marks.
+    // The other parsers know no byte-order marks, and no compression.
     let text = str::from_utf8(content).ok();
-    match (text.filter(|text| !text.starts_with('\u{feff}')), format) {
+    let text = text.filter(|text| !text.contains(['\x03', '\x18']) && !text.starts_with("BZh"));
+    match (
+        text.filter(|text| !text.starts_with('\u{feff}')),
+        source.format,
+    ) {
         (Some(text), Format::Csv) => compare_rows(file.path(), text, b','),
         (Some(text), Format::Tsv) => compare_rows(file.path(), text, b'\t'),
         (Some(text), Format::Jsonl) => compare_objects(file.path(), text),
@@ -73,6 +76,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let utf16 = "\u{feff}id,n\n🦜,1\n".encode_utf16();
     let utf16 = [0; 3].into_iter().chain(utf16.flat_map(u16::to_le_bytes));
     utf8.into_iter().chain([utf16.collect()]).collect()
+}
+
+/// Saves the content in a file, which is removed when the first result is dropped.
+fn source_with(format: u8, content: &[u8]) -> (NamedTempFile, SourceFile) {
+    let mut file = NamedTempFile::new().expect("a temporary file can be created");
+    file.write_all(content)
+        .expect("a temporary file can be written");
+    let format = choose(&[Format::Csv, Format::Tsv, Format::Jsonl], format);
+    let source = SourceFile::new(file.path().to_owned(), Some(format));
+    (file, source.expect("the format is given"))
 }
 
 fn plan(kind: u8, value: u8) -> ImportPlan {
