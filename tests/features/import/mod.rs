@@ -6,9 +6,13 @@ mod exports;
 mod inputs;
 mod mishaps;
 mod other_files;
+mod real_files;
+mod records;
 mod runs;
 
 use std::path::PathBuf;
+
+use serde_json::Value;
 
 use starling_tests::cluster::{Cluster, CommandOutput, Engine, Options};
 
@@ -34,4 +38,13 @@ fn file(cluster: &Cluster, name: &str, content: impl AsRef<[u8]>) -> anyhow::Res
     let path = cluster.directory().join(name);
     std::fs::write(&path, content)?;
     Ok(path)
+}
+
+/// Runs a command that prints plain records, and returns them in a fixed order.
+async fn records(cluster: &Cluster, line: &str) -> anyhow::Result<Vec<Value>> {
+    let output = expect(cluster, line).await?;
+    let records = output.out.lines().map(serde_json::from_str);
+    let mut records = records.collect::<Result<Vec<Value>, _>>()?;
+    records.sort_by_key(Value::to_string);
+    Ok(records)
 }
