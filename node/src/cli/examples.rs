@@ -199,7 +199,9 @@ pub const GROUPS: &[Group] = &[
             "import packages.jsonl --bucket pkgs --kind value --key-template '{name}:{arch}'",
             "import sizes.csv --bucket sizes --kind counter --key-field section --value-field kib",
             "import carts.jsonl --bucket carts",
+            "import parks.json.gz --bucket parks --kind map --records-in features --key-field id",
             "export carts --output carts.jsonl",
+            "export parks --records --json-field properties.area",
         ],
     },
     Group {
