@@ -136,10 +136,12 @@ async fn benchmarks_find_their_documents_and_refill_their_queue() -> anyhow::Res
         ("document-get --prefix a --no-load", 123, 0),
         ("indexed-update --prefix a --bucket bench-indexed", 0, 0),
         ("document-update", 0, 0),
+        // Each of the 100 teams has one open ticket among the first 100.
+        ("find-page", 123, 123),
         // Each round has one find, and two writes for each of its twenty jobs.
         ("find-queue --concurrency 1", 3, 60),
     ] {
-        let line = format!("bench --keys 30 --count 123 --json --workload {flags}");
+        let line = format!("bench --keys 100 --count 123 --json --workload {flags}");
         let output = cluster.run_line(&line).await?;
         ensure!(output.code == 0, "{line}: {output:?}");
         let report: Value = serde_json::from_str(&output.out)?;

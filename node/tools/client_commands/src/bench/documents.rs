@@ -1,17 +1,20 @@
 //! The workloads on documents and their index.
 //!
 //! A document has two registers: a body of `--value-size`, and the indexed tag. The tag is unique,
-//! except in `find-queue`, where it says whether a job is new or done.
+//! except in `find-queue`, where it says whether a job is new or done. In `find-page` it has the
+//! team, state and time of a ticket.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use chrono::{DateTime, TimeDelta};
+use serde_json::json;
 use tokio::sync::{Mutex, mpsc};
 
 use super::operations::{OperationResult, OperationRunner};
 use super::workload::Workload;
 use starling::wire::State;
-use starling::{Client, Error, Find, Found, Key};
+use starling::{Client, Error, Find, Found, Key, ValueOrder};
 
 /// The operations of `find-queue` that may start. The workers together act as one consumer, which
 /// finds the next jobs only when it has finished the previous ones. Each finished job is replaced.
@@ -75,22 +78,38 @@ impl JobQueue {
 }
 
 /// Declares the index, and waits for its build, which must not be measured.
-pub(super) async fn prepare_index(client: &Client, bucket: &str) -> Result<(), Error> {
-    client.create_index(bucket, TAG).await?;
-    client
-        .bucket(bucket)
-        .find(TAG)
-        .eq("")
-        .timeout(BUILD_TIMEOUT)
-        .first()
-        .await?;
+pub(super) async fn prepare_index(
+    client: &Client,
+    bucket: &str,
+    workload: Workload,
+) -> Result<(), Error> {
+    let index = client.create_index(bucket, TAG);
+    let name = if workload == Workload::FindPage {
+        let index = index.named(INBOX).member("team", ValueOrder::Text);
+        let index = index.member("is_open", ValueOrder::Text);
+        index.member("opened", ValueOrder::Times).await?;
+        INBOX
+    } else {
+        index.await?;
+        TAG
+    };
+    let find = client.bucket(bucket).find(name).eq("");
+    find.timeout(BUILD_TIMEOUT).first().await?;
     Ok(())
 }
 
 impl OperationRunner<'_> {
-    pub(super) async fn create_document(&self, key: String) -> Result<OperationResult, Error> {
+    pub(super) async fn create_document(&self, number: u64) -> Result<OperationResult, Error> {
+        let key = self.benchmark.key(number);
         let tag = match self.benchmark.workload {
             Workload::FindQueue => self.job_tag("new"),
+            Workload::FindPage => json!({
+                "team": self.team(number),
+                "is_open": (number / TEAMS).is_multiple_of(2),
+                "opened": (DateTime::UNIX_EPOCH + TimeDelta::seconds(number.cast_signed()))
+                    .to_rfc3339(),
+            })
+            .to_string(),
             _ => key.clone(),
         };
         let write = self.bucket.map(key).update(|map| {
@@ -100,8 +119,9 @@ impl OperationRunner<'_> {
         self.send(write).await
     }
 
-    pub(super) async fn read_document(&self, key: String) -> Result<OperationResult, Error> {
+    pub(super) async fn read_document(&mut self, key: String) -> Result<OperationResult, Error> {
         let is_not_found = match self.benchmark.workload {
+            Workload::FindPage => return self.find_page().await,
             Workload::Find => self.find(key).first().await?.is_none(),
             _ => self
                 .with_r(self.bucket.map(key).read())
@@ -115,6 +135,19 @@ impl OperationRunner<'_> {
         })
     }
 
+    async fn find_page(&mut self) -> Result<OperationResult, Error> {
+        let team = self.random.u64(..TEAMS);
+        let find = self.bucket.find(INBOX).eq(self.team(team)).eq(true);
+        let find = self.benchmark.r.into_iter().fold(find, Find::r);
+        let mut result = OperationResult::default();
+        for (_, ticket) in find.descending().page_size(PAGE).next_page().await? {
+            ticket?;
+            result.elements += 1;
+        }
+        result.is_not_found = result.elements == 0;
+        Ok(result)
+    }
+
     /// Assigns a new tag, because an unchanged value would leave the index untouched. The worker's
     /// own generator would repeat the tags of an earlier run.
     pub(super) async fn update_document(&self, key: String) -> Result<OperationResult, Error> {
@@ -125,7 +158,7 @@ impl OperationRunner<'_> {
     pub(super) async fn run_step(&self, step: &QueueStep) -> Result<OperationResult, Error> {
         match step {
             QueueStep::Find => {
-                let mut jobs = self.find(self.job_tag("new")).page_size(JOBS_PER_FIND);
+                let mut jobs = self.find(self.job_tag("new")).page_size(PAGE);
                 let mut result = OperationResult::default();
                 for (key, job) in jobs.next_page().await? {
                     result.hits.push(job.map(|_| key)?);
@@ -136,7 +169,7 @@ impl OperationRunner<'_> {
             QueueStep::Finish(key) => self.set_tag(key.clone(), self.job_tag("done")).await,
             QueueStep::Add => {
                 let number = self.benchmark.keys + self.benchmark.appended.fetch_add(1, Relaxed);
-                self.create_document(self.benchmark.key(number)).await
+                self.create_document(number).await
             }
         }
     }
@@ -156,9 +189,16 @@ impl OperationRunner<'_> {
     fn job_tag(&self, state: &str) -> String {
         format!("{state}-{}", self.benchmark.prefix)
     }
+
+    fn team(&self, ticket: u64) -> String {
+        format!("team-{}-{}", ticket % TEAMS, self.benchmark.prefix)
+    }
 }
 
 pub(super) const TAG: &str = "bench-tag";
 pub(super) const BODY: &str = "bench-body";
-const JOBS_PER_FIND: u32 = 20;
+const INBOX: &str = "bench-inbox";
+/// Enough that the first pages are not all in a small cache.
+const TEAMS: u64 = 100;
+const PAGE: u32 = 20;
 const BUILD_TIMEOUT: Duration = Duration::from_secs(60);

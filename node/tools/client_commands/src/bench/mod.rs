@@ -115,7 +115,7 @@ pub struct BenchOptions {
     /// Replicas of each key, if the bucket is created.
     #[arg(long, value_name = "COUNT")]
     n: Option<u8>,
-    /// The bucket, created if it does not exist; bench-KIND or bench-indexed if omitted.
+    /// The bucket, created if it does not exist; one that begins with bench- if omitted.
     #[arg(long)]
     bucket: Option<String>,
     /// Prefix of all keys; random if omitted, so that runs do not share keys.
@@ -191,8 +191,9 @@ pub async fn run(
     other_data::check(client, &options, &bucket).await?;
     let log = options.latency_log.as_deref().map(LatencyLog::create);
     let log = log.transpose()?;
-    if options.workload.has_index() {
-        documents::prepare_index(client, &bucket)
+    let only_gets = options.workload == Workload::DocumentGet && options.no_load;
+    if options.workload.has_index() && !only_gets {
+        documents::prepare_index(client, &bucket, options.workload)
             .await
             .context("nothing was measured, because the index is not ready")?;
     }
@@ -246,6 +247,7 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
     let name = options.bucket.clone();
     let name = name.unwrap_or_else(|| match options.workload {
         Workload::RateLimit => "bench-limits".to_owned(),
+        Workload::FindPage => "bench-tickets".to_owned(),
         workload if workload.has_index() => "bench-indexed".to_owned(),
         _ => format!("bench-{kind}"),
     });

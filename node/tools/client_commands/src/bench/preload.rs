@@ -108,7 +108,7 @@ async fn write(
     } else if benchmark.workload.is_ycsb() {
         runner.write_record(number).await
     } else if matches!(benchmark.workload, documents!()) {
-        runner.create_document(benchmark.key(number)).await
+        runner.create_document(number).await
     } else {
         runner.write(benchmark.key(number), None).await
     }

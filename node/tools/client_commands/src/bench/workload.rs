@@ -58,6 +58,8 @@ pub(super) enum Workload {
     Watch,
     /// Find single documents by a unique field. Declares an index of the field `bench-tag`.
     Find,
+    /// Find the newest twenty open tickets of a team. Declares the compound index `bench-inbox`.
+    FindPage,
     /// Read the documents of `find` by their keys.
     DocumentGet,
     /// Assign a new value to one field of documents.
@@ -98,6 +100,7 @@ pub(super) use ycsb;
 macro_rules! documents {
     () => {
         Workload::Find
+            | Workload::FindPage
             | Workload::DocumentGet
             | Workload::DocumentUpdate
             | Workload::IndexedUpdate
@@ -138,7 +141,7 @@ impl Workload {
             Self::Put | Self::Get | Self::Mixed | Self::StrongPut | Self::StrongGet => {
                 ("get", "put")
             }
-            Self::Find | Self::FindQueue => ("find", "write"),
+            Self::Find | Self::FindPage | Self::FindQueue => ("find", "write"),
             Self::DocumentGet | Self::DocumentUpdate | Self::IndexedUpdate => ("get", "update"),
             Self::Lock => ("holder", "lock"),
             Self::Watch => ("get", "watch"),
@@ -175,6 +178,7 @@ impl Workload {
             | Self::Estimate
             | Self::YcsbC
             | Self::Find
+            | Self::FindPage
             | Self::DocumentGet
             | Self::StrongGet => true,
             Self::YcsbA | Self::YcsbF => percentile < 50,
