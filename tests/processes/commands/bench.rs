@@ -1,5 +1,7 @@
 //! `starling bench` against real nodes.
 
+use std::collections::BTreeSet;
+
 use anyhow::ensure;
 use serde_json::Value;
 
@@ -23,6 +25,31 @@ async fn a_benchmark_warns_of_gets_that_find_no_value() -> anyhow::Result<()> {
         let warns = output.err.contains("50 of 50 gets found no value");
         ensure!(warns == (not_found > 0), "{line}: {}", output.err);
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overwrites_leave_one_random_value_and_only_a_seed_repeats_the_keys() -> anyhow::Result<()>
+{
+    let cluster = Cluster::start(in_memory()).await?;
+    let mut written = Vec::new();
+    for (run, seed) in ["", "", "--random-seed 7", "--random-seed 7"]
+        .iter()
+        .enumerate()
+    {
+        let line = format!(
+            "bench --workload overwrite --bucket b{run} --prefix k --keys 40 --count 60 \
+             --concurrency 1 --no-load {seed}"
+        );
+        cluster.run_line(&line).await?.expect(0, &[])?;
+        let export = cluster.run_line(&format!("export b{run}")).await?.out;
+        let lines = export.lines().map(serde_json::from_str);
+        let lines = lines.collect::<Result<Vec<Value>, _>>()?;
+        let distinct = |name| BTreeSet::from_iter(lines.iter().map(|it| it[name].to_string()));
+        ensure!([distinct("key").len(), distinct("value").len()] == [lines.len(); 2]);
+        written.push(distinct("key"));
+    }
+    ensure!(written[0] != written[1] && written[2] == written[3]);
     cluster.finish()
 }
 

@@ -1,4 +1,4 @@
-//! CPU time and memory of processes, as the kernel accounts them.
+//! CPU time, memory and disk writes of processes, as the kernel accounts them.
 //!
 //! `/proc/PID/stat` counts user and system time in ticks of 10 ms (`USER_HZ` is 100 on every Linux
 //! that Starling supports), so a run of a few seconds is exact to a few parts in a thousand.
@@ -30,6 +30,8 @@ pub(super) struct ResourceUsage {
     pub(super) client: Option<Duration>,
     /// Resident memory of all nodes together at the moment, in bytes.
     pub(super) nodes_memory: Option<u64>,
+    /// Bytes that all nodes together have written to their disks, with those of compactions.
+    pub(super) nodes_written: Option<u64>,
     /// How many node processes were found.
     pub(super) processes: usize,
 }
@@ -56,23 +58,27 @@ impl ProcessMonitor {
         let is_all = self.pids.len() == self.node_count;
         let nodes = self.pids.iter().map(|pid| cpu_time(&pid.to_string())).sum();
         let memory = self.pids.iter().map(|pid| memory(*pid)).sum();
+        let written = self.pids.iter().map(|pid| written(*pid)).sum();
         ResourceUsage {
             nodes: if is_all { nodes } else { None },
             client: cpu_time("self"),
             nodes_memory: if is_all { memory } else { None },
+            nodes_written: if is_all { written } else { None },
             processes: self.pids.len(),
         }
     }
 }
 
 impl ResourceUsage {
-    /// Returns the CPU time since an earlier reading, and the memory of this one. The time is
-    /// unknown if a process has restarted in between.
+    /// Returns the CPU time and the writes since an earlier reading, and the memory of this one.
+    /// They are unknown if a process has restarted in between.
     pub(super) fn since(&self, earlier: &Self) -> Self {
         let between = |now: Option<Duration>, then: Option<Duration>| now?.checked_sub(then?);
         Self {
             nodes: between(self.nodes, earlier.nodes),
             client: between(self.client, earlier.client),
+            nodes_written: (self.nodes_written.zip(earlier.nodes_written))
+                .and_then(|(now, then)| now.checked_sub(then)),
             ..*self
         }
     }
@@ -125,6 +131,13 @@ fn memory(pid: u32) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
     let pages: u64 = text.split_whitespace().nth(1)?.parse().ok()?;
     Some(pages * 4096)
+}
+
+/// Returns the bytes that a process has sent towards a disk. Only its own user may read that.
+fn written(pid: u32) -> Option<u64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+    let mut lines = text.lines();
+    lines.find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
 }
 
 const TICK: Duration = Duration::from_millis(10);

@@ -114,7 +114,7 @@ impl OperationRunner<'_> {
         };
         let write = self.bucket.map(key).update(|map| {
             map.register(TAG).set(tag);
-            map.register(BODY).set(self.benchmark.value.clone());
+            map.register(BODY).set(self.benchmark.values.draw());
         });
         self.send(write).await
     }

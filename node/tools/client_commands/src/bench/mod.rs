@@ -10,7 +10,7 @@
 //! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
 //! processes · `report` the result · `latency_log` the single latencies · `other_data` keys that
 //! a benchmark must not change · `distribution` the choice of keys · `ycsb` its workloads ·
-//! `documents` the workloads on documents and their index.
+//! `documents` the workloads on documents and their index · `values` what is written.
 
 mod cpu;
 mod distribution;
@@ -21,6 +21,7 @@ mod other_data;
 mod preload;
 mod report;
 mod schedule;
+mod values;
 mod worker;
 mod workload;
 mod ycsb;
@@ -47,7 +48,7 @@ use latency_log::LatencyLog;
 use report::BenchReport;
 use schedule::StopAfter;
 use starling::wire::MAX_VALUE;
-use starling::{Client, Context};
+use starling::{Client, Context, Siblings};
 use views::bucket::BucketKind;
 use views::clock::Stopwatch;
 use worker::{Benchmark, KeyContexts};
@@ -84,6 +85,12 @@ pub struct BenchOptions {
     /// Size of a value, at most 1MiB.
     #[arg(long, default_value = "100B", value_name = "SIZE", value_parser = value_size)]
     value_size: ByteSize,
+    /// Write the same value every time, instead of random ones. The store then compresses them.
+    #[arg(long)]
+    equal_values: bool,
+    /// Draw the same keys as another run with this number. They are then likely to be cached.
+    #[arg(long, value_name = "NUMBER")]
+    random_seed: Option<u64>,
     /// Number of keys; 100,000 if omitted, 1,000 for `watch` and `find-queue`, and 1 for workloads
     /// on --elements.
     #[arg(long, value_name = "COUNT",
@@ -248,13 +255,17 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
     let name = name.unwrap_or_else(|| match options.workload {
         Workload::RateLimit => "bench-limits".to_owned(),
         Workload::FindPage => "bench-tickets".to_owned(),
+        Workload::Overwrite => "bench-latest".to_owned(),
         workload if workload.has_index() => "bench-indexed".to_owned(),
         _ => format!("bench-{kind}"),
     });
     let topology = client.topology();
     let existing = topology.bucket(&name);
+    let overwrites = options.workload == Workload::Overwrite;
     let suits = existing.is_some_and(|bucket| {
-        BucketKind::of(bucket) == kind && options.n.is_none_or(|n| n == bucket.n)
+        BucketKind::of(bucket) == kind
+            && options.n.is_none_or(|n| n == bucket.n)
+            && (!overwrites || bucket.siblings == Siblings::Latest)
     });
     if !suits {
         let mut create = kind.create(client, &name);
@@ -263,6 +274,9 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
         }
         if options.workload == Workload::RateLimit {
             create = create.key_expiry(starling::KeyExpiry::Fixed);
+        }
+        if overwrites {
+            create = create.siblings(Siblings::Latest);
         }
         create.await?;
     }

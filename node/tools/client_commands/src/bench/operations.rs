@@ -46,6 +46,7 @@ impl OperationRunner<'_> {
                 ..OperationResult::default()
             }),
             Workload::Put
+            | Workload::Overwrite
             | Workload::Get
             | Workload::Mixed
             | Workload::Counter
@@ -90,7 +91,7 @@ impl OperationRunner<'_> {
             }
             Workload::MapUpdate => {
                 let field = field(self.existing_number());
-                let value = self.benchmark.value.clone();
+                let value = self.benchmark.values.draw();
                 let write = self.bucket.map(key).register(field).set(value);
                 self.send(write).await
             }
@@ -109,11 +110,15 @@ impl OperationRunner<'_> {
             }
             Workload::ListPush => {
                 let list = self.bucket.list(key);
-                list.push_back(self.benchmark.value.clone()).await?;
+                list.push_back(self.benchmark.values.draw()).await?;
                 Ok(OperationResult::default())
             }
             ycsb!() => self.run_ycsb(false).await,
             documents!() => self.update_document(key).await,
+            Workload::Overwrite => {
+                let value = self.benchmark.values.draw();
+                self.send(self.bucket.put(key, value)).await
+            }
             Workload::Queue => self.work(key).await,
             Workload::Watch => self.put_watched(key, context).await,
             Workload::Put
@@ -132,7 +137,7 @@ impl OperationRunner<'_> {
     }
 
     async fn put(&self, key: String, context: Option<&Context>) -> Result<OperationResult, Error> {
-        let mut write = self.bucket.put(key, self.benchmark.value.clone());
+        let mut write = self.bucket.put(key, self.benchmark.values.draw());
         if let Some(context) = context {
             write = write.context(context);
         }
@@ -159,7 +164,7 @@ impl OperationRunner<'_> {
         if self.benchmark.workload == Workload::Lock {
             self.strong().lease(key).await?.release().await?;
         } else {
-            self.strong().put(key, self.benchmark.value.clone()).await?;
+            self.strong().put(key, self.benchmark.values.draw()).await?;
         }
         Ok(OperationResult::default())
     }
@@ -176,12 +181,12 @@ impl OperationRunner<'_> {
     ) -> Result<OperationResult, Error> {
         let to = self.benchmark.elements.count.min(from + ELEMENTS_PER_WRITE);
         let numbers = (from..to).map(|number| 2 * number);
-        let value = &self.benchmark.value;
+        let values = &self.benchmark.values;
         match self.benchmark.workload {
             Workload::Scan | Workload::Queue => {
                 let batch = self.bucket.batch(key, |keys| {
                     for number in numbers {
-                        keys.key(element(number)).value().put(value.clone());
+                        keys.key(element(number)).value().put(values.draw());
                     }
                 });
                 batch.await?;
@@ -189,7 +194,7 @@ impl OperationRunner<'_> {
             Workload::MapUpdate | Workload::MapGet | Workload::MapRemove => {
                 let write = self.bucket.map(key).update(|map| {
                     for number in numbers {
-                        map.register(field(number)).set(value.clone());
+                        map.register(field(number)).set(values.draw());
                     }
                 });
                 write.await?;
@@ -203,6 +208,7 @@ impl OperationRunner<'_> {
                 write.await?;
             }
             Workload::Put
+            | Workload::Overwrite
             | Workload::Get
             | Workload::Mixed
             | Workload::Counter
@@ -278,13 +284,14 @@ impl OperationRunner<'_> {
         let jobs = self.first_jobs(key.clone()).await?;
         let count = u64::try_from(jobs.0.len()).unwrap_or(u64::MAX);
         let first = self.benchmark.appended.fetch_add(count, Ordering::Relaxed);
-        let first = self.benchmark.elements.count + first;
+        // An earlier run with this prefix has left jobs with later numbers.
+        let first = (self.benchmark.elements.count + first).max(jobs.next_number());
         let batch = self.bucket.batch(key, |keys| {
             for (job, context) in &jobs.0 {
                 keys.key(&job.sort).context(context).delete();
             }
             for number in first..first + count {
-                let value = self.benchmark.value.clone();
+                let value = self.benchmark.values.draw();
                 keys.key(element(2 * number)).value().put(value);
             }
         });
@@ -373,6 +380,16 @@ impl OperationRunner<'_> {
 struct Jobs(Vec<(Key, Context)>);
 
 impl Jobs {
+    /// Returns the number of the job that would follow these.
+    fn next_number(&self) -> u64 {
+        let number = |(job, _): &(Key, Context)| {
+            let digits = job.sort_text()?.strip_prefix(ELEMENT)?;
+            digits.parse::<u64>().ok()
+        };
+        let last = self.0.iter().filter_map(number).max();
+        last.map_or(0, |last| last / 2 + 1)
+    }
+
     fn result(&self) -> OperationResult {
         OperationResult {
             elements: u64::try_from(self.0.len()).unwrap_or(u64::MAX),

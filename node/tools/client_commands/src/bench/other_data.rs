@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 use super::BenchOptions;
 use super::documents::{BODY, TAG};
 use super::operations::{ELEMENT, FIELD};
-use super::worker::{Benchmark, value_text};
+use super::values::is_own_value;
+use super::worker::Benchmark;
 use super::workload::Workload;
 use starling::wire::{Edit, Mutation};
 use starling::{Bucket, Client, Error, Kind};
@@ -115,13 +116,6 @@ fn is_own(edit: &Edit) -> bool {
                 false
             }
         }
-}
-
-fn is_own_value(value: &[u8]) -> bool {
-    value
-        .iter()
-        .zip(value_text())
-        .all(|(byte, own)| char::from(*byte) == own)
 }
 
 /// Keys that are read at a time.

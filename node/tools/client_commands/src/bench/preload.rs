@@ -65,7 +65,7 @@ async fn write_all(
         while in_flight.len() < limit.current()
             && let Some(number) = numbers.next()
         {
-            limit.record_size(benchmark.value.len());
+            limit.record_size(benchmark.values.size());
             let client = client.clone();
             let benchmark = Arc::clone(benchmark);
             in_flight.spawn(async move { (number, write(&client, &benchmark, number).await) });

@@ -153,6 +153,10 @@ impl<'a> BenchReport<'a> {
             micros(self.used.client),
             micros(self.total_cpu())
         ))?;
+        if let Some(bytes) = self.written_per_operation() {
+            let bytes = group_digits(bytes);
+            output.line(format_args!("bytes to disk per operation   nodes {bytes}"))?;
+        }
         if self.used.nodes.is_none() {
             output.note(format_args!(
                 "the CPU time of the nodes is unknown: {} of their processes were found on this \
@@ -165,8 +169,9 @@ impl<'a> BenchReport<'a> {
 
     fn row(&self, name: &str, latencies: &Histogram<u64>) -> Vec<TableCell> {
         let mut row = vec![name.into(), self.rate(latencies.len()).into()];
-        for quantile in QUANTILES {
-            row.push(latency(latencies.value_at_quantile(quantile)).into());
+        for (quantile, least) in QUANTILES {
+            let value = latency(latencies.value_at_quantile(quantile));
+            row.push(if latencies.len() < least { "-" } else { &value }.into());
         }
         row.push(latency(latencies.max()).into());
         row
@@ -183,6 +188,11 @@ impl<'a> BenchReport<'a> {
     /// Returns the CPU time per successful operation, in microseconds.
     fn per_operation(&self, used: Option<Duration>) -> Option<f64> {
         micros_per(used, self.tally.operations())
+    }
+
+    fn written_per_operation(&self) -> Option<u64> {
+        let written = self.used.nodes_written?;
+        written.checked_div(self.tally.operations())
     }
 
     /// Returns the CPU time per thousand elements read, in microseconds.
@@ -230,6 +240,7 @@ impl<'a> BenchReport<'a> {
                 "together": self.per_thousand_elements(self.total_cpu()),
             },
             "nodes_memory_bytes": self.used.nodes_memory,
+            "disk_bytes_per_operation": self.written_per_operation(),
         })
     }
 }
@@ -247,7 +258,8 @@ fn latency(micros: u64) -> String {
     }
 }
 
-const QUANTILES: [f64; 4] = [0.5, 0.95, 0.99, 0.999];
+/// Each with the operations that it needs: ten of them lie beyond a high percentile.
+const QUANTILES: [(f64, u64); 4] = [(0.5, 1), (0.95, 200), (0.99, 1_000), (0.999, 10_000)];
 
 #[cfg(test)]
 mod tests {

@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 
@@ -21,6 +20,7 @@ use super::documents::{JobQueue, QueueStep};
 use super::latency_log::LatencyLog;
 use super::operations::{OperationResult, OperationRunner};
 use super::schedule::{Schedule, ScheduledOperation};
+use super::values::Values;
 use super::workload::{KeyElements, Workload};
 use starling::{Bucket, Client, Context, Durability, Error, Live};
 use views::clock::Stopwatch;
@@ -33,7 +33,9 @@ pub(super) struct Benchmark {
     pub(super) elements: KeyElements,
     /// How many elements are requested at a time.
     pub(super) page_size: u32,
-    pub(super) value: Bytes,
+    pub(super) values: Values,
+    /// Decides which keys and operations the workers draw.
+    seed: u64,
     pub(super) r: Option<u8>,
     pub(super) w: Option<u8>,
     pub(super) durability: Option<Durability>,
@@ -96,7 +98,8 @@ impl Benchmark {
             workload,
             elements: workload.elements(options.elements),
             page_size: options.page_size,
-            value: value_text().take(size).collect::<String>().into(),
+            values: Values::new(size, options.equal_values),
+            seed: options.random_seed.unwrap_or_else(|| fastrand::u64(..)),
             r: options.r,
             w: options.w,
             durability: options.durability.map(Into::into),
@@ -170,6 +173,7 @@ impl Benchmark {
             own_contexts.extend(own.cloned());
             own_contexts.resize(index(key_count)?, None);
         }
+        let random = fastrand::Rng::with_seed(self.seed.wrapping_add(number));
         let worker = BenchWorker {
             bucket: client.bucket(&self.bucket),
             client,
@@ -178,7 +182,7 @@ impl Benchmark {
             step,
             key_count,
             contexts: own_contexts,
-            random: fastrand::Rng::with_seed(number),
+            random,
         };
         worker.run().await;
         Ok(())
@@ -356,12 +360,6 @@ impl OperationTally {
         };
         *self.errors.entry(message).or_default() += 1;
     }
-}
-
-/// Returns the text with which the values of all benchmarks start, whatever their size.
-pub(super) fn value_text() -> impl Iterator<Item = char> {
-    let mut random = fastrand::Rng::with_seed(1);
-    std::iter::repeat_with(move || random.alphanumeric())
 }
 
 /// Returns a prefix for keys, which is the same for preloading and measuring, and differs between

@@ -9,8 +9,10 @@ use views::bucket::BucketKind;
 /// A kind of operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Workload {
-    /// Write values.
+    /// Write values. With --no-load, the first put of an existing key adds a sibling.
     Put,
+    /// Replace values that exist, without contexts, in a bucket with `--siblings latest`.
+    Overwrite,
     /// Read values.
     Get,
     /// Read and write values.
@@ -114,9 +116,13 @@ impl Workload {
     pub(super) fn kind(self) -> BucketKind {
         BucketKind::Of(match self {
             Self::StrongPut | Self::StrongGet | Self::Lock => return BucketKind::Strong,
-            Self::Put | Self::Get | Self::Mixed | Self::Scan | Self::Queue | Self::Watch => {
-                Kind::Value
-            }
+            Self::Put
+            | Self::Overwrite
+            | Self::Get
+            | Self::Mixed
+            | Self::Scan
+            | Self::Queue
+            | Self::Watch => Kind::Value,
             Self::Counter | Self::RateLimit => Kind::Counter,
             Self::SetAdd
             | Self::SetRemove
@@ -138,9 +144,12 @@ impl Workload {
     /// Returns the names of the operations in the report.
     pub(super) fn names(self) -> OperationNames {
         let (read, write) = match self {
-            Self::Put | Self::Get | Self::Mixed | Self::StrongPut | Self::StrongGet => {
-                ("get", "put")
-            }
+            Self::Put
+            | Self::Overwrite
+            | Self::Get
+            | Self::Mixed
+            | Self::StrongPut
+            | Self::StrongGet => ("get", "put"),
             Self::Find | Self::FindPage | Self::FindQueue => ("find", "write"),
             Self::DocumentGet | Self::DocumentUpdate | Self::IndexedUpdate => ("get", "update"),
             Self::Lock => ("holder", "lock"),
@@ -185,6 +194,7 @@ impl Workload {
             Self::YcsbB | Self::YcsbD | Self::YcsbE => percentile < 95,
             Self::Mixed | Self::Queue => percentile < reads,
             Self::Put
+            | Self::Overwrite
             | Self::Counter
             | Self::RateLimit
             | Self::SetAdd
@@ -227,6 +237,7 @@ impl Workload {
                 },
             },
             Self::Put
+            | Self::Overwrite
             | Self::Get
             | Self::Mixed
             | Self::Counter
@@ -256,7 +267,7 @@ impl Workload {
     pub(super) fn loads_keys(self) -> bool {
         matches!(
             self,
-            Self::Get | Self::Mixed | Self::StrongGet | ycsb!() | documents!()
+            Self::Overwrite | Self::Get | Self::Mixed | Self::StrongGet | ycsb!() | documents!()
         )
     }
 

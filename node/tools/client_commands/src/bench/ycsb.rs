@@ -48,7 +48,7 @@ impl OperationRunner<'_> {
 
     pub(super) async fn write_record(&self, number: u64) -> Result<OperationResult, Error> {
         let register = self.bucket.register(self.benchmark.record(number));
-        self.send(register.set(self.benchmark.value.clone())).await
+        self.send(register.set(self.benchmark.values.draw())).await
     }
 
     async fn read_record(&self, number: u64) -> Result<OperationResult, Error> {
