@@ -210,7 +210,7 @@ impl Read {
             catch_up.update(&mut self.replies);
         }
         if let Some(session) = &mut self.session {
-            session.judge_by(self.replies.values().map(|reply| reply.clock.dots()));
+            session.judge_by(&self.replies);
         }
         let r = Quorum::Read(self.operation.r);
         self.counted = self.live.count(r, |node| self.has_counted(node));

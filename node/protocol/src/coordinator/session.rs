@@ -8,9 +8,10 @@
 //! it: a disk or a machine has failed. An event from a stand-in may still arrive. Owners in other
 //! regions are asked last but never skipped, since an event may still be crossing the link.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::base::messages::RowsRead;
 use crate::coordinator::OperationError;
 use crate::coordinator::outbox::Outbox;
 use crate::mutants::mutant;
@@ -86,8 +87,9 @@ impl MissingEvents {
 
     /// Judges by the clocks of the replies that the read would join now. An earlier reply does not
     /// count, because a late one from an older round may have replaced it.
-    pub(crate) fn judge_by<'a>(&mut self, clocks: impl Iterator<Item = &'a DotSet>) {
+    pub(crate) fn judge_by(&mut self, replies: &BTreeMap<NodeId, RowsRead>) {
         mutant!(SessionCountsReplacedReply => self.seen = self.dots.clone());
+        let clocks = replies.values().map(|reply| reply.clock.dots());
         self.dots = clocks.fold(self.seen.clone(), |dots, holds| dots.difference(holds));
     }
 
