@@ -24,6 +24,7 @@ struct Queue {
 }
 
 #[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 struct Ticket {
     queue: Option<Whole<Queue>>,
 }

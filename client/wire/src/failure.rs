@@ -60,7 +60,7 @@ impl FailureCode {
     pub const LAGGING: Self = Self::of("lagging");
     /// The node has only just started. Another owner can serve the request at once.
     pub const STARTING: Self = Self::of("starting");
-    /// The field of a find has no index.
+    /// No index has the name that a find gives.
     pub const UNKNOWN_INDEX: Self = Self::of("unknown_index");
     /// Too few owners have finished building the index of a find.
     pub const INDEX_BUILDING: Self = Self::of("index_building");

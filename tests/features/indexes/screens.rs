@@ -115,6 +115,7 @@ async fn a_compound_index_serves_pages_and_counts_beside_a_dead_node() -> anyhow
         (open().eq(minute(2)).eq(1), "one for each member"),
         (tickets.find("inbox").prefix("b").eq(true), "only the last"),
         (open().eq("yesterday"), "search for times"),
+        (tickets.find("queue"), "the name of this field's index"),
     ] {
         let error = find.first().await.unwrap_err();
         ensure!(error.to_string().contains(cause), "{error}");

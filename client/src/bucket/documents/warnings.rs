@@ -57,5 +57,5 @@ pub(super) fn report_unknown_field(client: &ClientCore, type_name: &'static str,
     }
 }
 
-const UNKNOWN_FIELD: &str = "a find uses this field, which the type does not have, so the find may \
-    stay empty; index the name under which serde stores the field";
+const UNKNOWN_FIELD: &str = "a find uses this field, which the type does not have, so every \
+    document may lack it; index the name under which serde stores the field";

@@ -79,5 +79,5 @@ pub(super) const NO_DEFAULT: &str = "a concurrent delete can remove any field, s
     default; add `#[serde(default)]` to the struct, or wrap the struct in `Whole<T>`";
 pub(super) const TWO_NAMES: &str =
     "the field is stored under two names; do not use `alias` beside `flatten`";
-pub(crate) const NEEDS_WHOLE: &str = "tagged or untagged enums, `flatten` and other \
+pub(crate) const NEEDS_WHOLE: &str = "tagged or untagged enums, `flatten`, `Decimal` and other \
     self-describing types need one register; wrap the type in `Whole<T>`";

@@ -21,7 +21,7 @@ impl ClientApi {
         let bucket = cluster.bucket(&find.bucket)?;
         let declared = bucket
             .index_named(&find.field)
-            .ok_or_else(|| failure::unknown_index(find))?;
+            .ok_or_else(|| failure::unknown_index(find, bucket.index_definitions()))?;
         let is_plain = declared.to_plain().is_some();
         if !is_plain && find.extension.is_none() {
             return Err(failure::index_of_later_release(&declared));

@@ -199,7 +199,9 @@ impl Part {
             }
             ValueOrder::Times => class.is_time() || class == Class::Text,
             ValueOrder::Numbers if self.has_quotes() && self.field.class.is_some() => {
-                return Err(self.wrong_order("is stored in quotes", Class::Decimal));
+                return Err(
+                    self.wrong_order("is stored in quotes, and so is skipped", Class::Decimal)
+                );
             }
             _ => class.is_number() || class == Class::Text,
         };

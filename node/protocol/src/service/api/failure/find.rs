@@ -5,12 +5,17 @@ use super::{bad_request, with_code};
 use crate::base::messages::Refusal;
 use wire::{Condition, Failure, FailureCode, FindRequest, IndexDefinition, ValueOrder};
 
-pub(crate) fn unknown_index(FindRequest { bucket, field, .. }: &FindRequest) -> Failure {
-    let message = format!(
-        "bucket {bucket} has no index named {field}; nothing was read: compare the spelling \
-         with `starling index list`, or create the index with `starling index create` \
-         (`create_index` in a program)"
-    );
+pub(crate) fn unknown_index(
+    FindRequest { bucket, field, .. }: &FindRequest,
+    mut indexes: impl Iterator<Item = IndexDefinition>,
+) -> Failure {
+    let advice = match indexes.find(|index| index.field == *field) {
+        Some(index) => format!("find by {}, the name of this field's index", index.name),
+        None => "compare the spelling with `starling index list`, or create the index with \
+                 `starling index create` (`create_index` in a program)"
+            .to_owned(),
+    };
+    let message = format!("bucket {bucket} has no index named {field}; nothing was read: {advice}");
     with_code(FailureCode::UNKNOWN_INDEX, bad_request(&message))
 }
 
@@ -41,7 +46,7 @@ pub(crate) fn unsuitable_index(find: &FindRequest, index: &IndexDefinition) -> F
         }
         Some(ValueOrder::Text) => "for a range of numbers, create an index of numbers",
         Some(ValueOrder::Times) => "search for times such as 2027-01-04 or 2027-01-04T09:30:00Z",
-        _ => "search for a number or a range of numbers",
+        _ => "search for a number or a range of numbers, or create an index of text",
     };
     bad_request(&format!("{index}; nothing was read: {advice}"))
 }
