@@ -20,10 +20,8 @@ const SMALL: SeedRunner = SeedRunner {
 #[test]
 fn fixed_seeds_violate_no_invariant_and_take_the_rare_paths() {
     let mut coverage = SMALL.run_all(0..SMALL_SEEDS);
-    coverage.join(&LARGE.run_all(0..LARGE_SEEDS));
-    let mut unreached = coverage.unreached(SOMETIMES);
-    unreached.retain(|path| !RAREST.contains(path));
-    assert_eq!(unreached, [""; 0]);
+    coverage.join(&LARGE.run_all((0..LARGE_SEEDS).chain(SEEDS_OF_RARE_PATHS)));
+    assert_eq!(coverage.unreached(SOMETIMES), [""; 0]);
 }
 
 #[test]
@@ -36,7 +34,7 @@ fn further_seeds_draw_the_remaining_pairs_of_features() {
         }
         pairs.len() > known
     };
-    let mut seeds = Vec::from_iter((0..10 * LARGE_SEEDS).filter(has_new_pair));
+    let mut seeds = Vec::from_iter((0..20 * LARGE_SEEDS).filter(has_new_pair));
     seeds.retain(|&seed| seed >= LARGE_SEEDS);
     LARGE.run_all(seeds);
 }
@@ -77,12 +75,7 @@ fn a_seed_always_gives_the_same_trace() {
 
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
-const LARGE_SEEDS: u64 = 200;
-/// The paths that so few seeds may miss.
-const RAREST: &[&str] = &[
-    "a backup has failed",
-    "a key could not be restored",
-    "a key was too large for a watcher",
-    "a removed node was refused",
-    "a session was lost",
-];
+const LARGE_SEEDS: u64 = 100;
+/// Large seeds that lose a session, and that refuse a removed node. If a path is no longer taken,
+/// `make sim WORLD=large` prints other seeds that take it.
+const SEEDS_OF_RARE_PATHS: [u64; 2] = [294, 304];
