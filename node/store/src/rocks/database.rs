@@ -78,12 +78,16 @@ impl Database {
 
     /// Writes all write buffers to files. A log is deleted once no buffer has rows of it.
     pub(super) fn flush(&self) -> Result<(), StoreError> {
-        let translate = |failure: Failure<'_>| failure.to("flush");
-        for table in Table::ALL {
-            let family = self.family(table)?;
-            self.use_log(|| self.db.flush_cf(family), translate)?;
-        }
-        self.use_log(|| self.db.flush(), translate)
+        Table::ALL
+            .into_iter()
+            .try_for_each(|table| self.flush_table(table))?;
+        self.use_log(|| self.db.flush(), |failure| failure.to("flush"))
+    }
+
+    /// Writes the write buffers of one table to files.
+    pub(super) fn flush_table(&self, table: Table) -> Result<(), StoreError> {
+        let family = self.family(table)?;
+        self.use_log(|| self.db.flush_cf(family), |failure| failure.to("flush"))
     }
 
     /// Returns the error with which a flush or a compaction has stopped the database. RocksDB tells

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   a write    ──> adds what it makes obsolete to the garbage of its table     (`garbage`)
-//!   enough     ──> flush all tables: the logs are deleted                      (`policy`)
+//!   enough     ──> flush the table, or all tables if the logs must go too      (`policy`)
 //!              ──> compact the table: small rows go, and blob files without a live row
 //!   blob files that are partly garbage
 //!              ──> copy the live rows of the oldest files, as many as the free space allows
@@ -137,8 +137,15 @@ impl Worker {
         for table in Table::ALL {
             // Read before the flush: later garbage is in no file yet.
             let counted = self.garbage.counted()[table.index()];
-            if turn.urgency[table.index()].compacts(counted, sizes(&self.database, table)) {
-                self.database.flush()?;
+            let urgency = turn.urgency[table.index()];
+            if urgency.compacts(counted, sizes(&self.database, table)) {
+                // The event log has garbage all the time. Flushing the rows along with it would
+                // turn their large buffer into many small files.
+                if table == Table::Data || urgency == Urgency::Full {
+                    self.database.flush()?;
+                } else {
+                    self.database.flush_table(table)?;
+                }
                 self.compact(table, None)?;
                 self.schedule.handle_freed(table, counted);
                 self.garbage.handle_freed(&self.database, table, counted)?;
