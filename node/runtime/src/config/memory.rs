@@ -45,12 +45,13 @@ impl StorageSection {
             fitted.reserve = size(((free >> 20) / 50).clamp(256, 256 * (cores.clamp(2, 33) - 1)));
         }
         if self.write_buffer == Size::AUTO {
-            // The logs take eight buffers, and have to fit into a quarter of the reserve.
+            // The logs take two such buffers or 64 MiB, and have to fit into a quarter of the
+            // reserve. A burst of writes fills eight buffers, which is a sixteenth of the memory.
             let fitting =
-                (memory.unwrap_or(ASSUMED_MEMORY) / 512).min(fitted.reserve.bytes() as u64 / 32);
-            fitted.write_buffer = fitted
-                .write_buffer
-                .max(size((fitting >> 20).min(4 * cores).min(128)));
+                (memory.unwrap_or(ASSUMED_MEMORY) / 128).min(fitted.reserve.bytes() as u64 / 8);
+            if fitted.reserve >= Size::mebibytes(256) {
+                fitted.write_buffer = fitted.write_buffer.max(size((fitting >> 20).min(128)));
+            }
         }
         fitted
     }
@@ -129,9 +130,11 @@ mod tests {
             [fitted.reserve, fitted.write_buffer].map(|size| size.bytes() >> 20)
         };
         let default = StorageSection::default();
-        assert_eq!(sizes(&default, 2, 1_000), [256, 8]);
+        assert_eq!(sizes(&default, 2, 1_000), [256, 32]);
         assert_eq!(sizes(&default, 32, 1_000), [7_936, 128]);
-        assert_eq!(sizes(&default, 32, 1), [256, 8]);
+        assert_eq!(sizes(&default, 32, 1), [256, 32]);
+        let small = default.scaled(32, Some(1 << 30), 1_000 << 30);
+        assert_eq!(small.write_buffer, Size::mebibytes(8));
         let chosen = StorageSection {
             reserve: Size::mebibytes(256),
             write_buffer: Size::mebibytes(8),

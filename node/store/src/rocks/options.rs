@@ -21,9 +21,9 @@ pub struct RocksConfig {
     /// Bytes of blocks, indexes and filters, of all tables together; 128 MiB by default. More
     /// makes reads faster once the rows outgrow it. It is filled by use, not at the start.
     pub cache_bytes: usize,
-    /// Bytes of newest rows of one large table before they are written to a file; 8 MiB by
-    /// default. All tables together hold four times as much, and up to eight times in a burst of
-    /// writes. More means fewer, larger files, and a longer start after a crash.
+    /// Bytes of newest rows before they are written to a file; 8 MiB by default. All tables
+    /// together hold up to four times as much, and eight times in a burst of writes. More means
+    /// less compaction, and a longer start after a crash.
     pub write_buffer_bytes: usize,
     /// Bytes of the disk that stay free; 256 MiB by default. One compaction has to fit into them,
     /// so less means more and smaller files.
@@ -136,11 +136,12 @@ impl RocksConfig {
         let write_buffer = match table {
             // Events are trimmed within seconds. The longer they stay in memory, the fewer of them
             // are ever written to a file.
-            Table::Dotlog => self.write_buffer().saturating_mul(3),
+            Table::Dotlog => self.small_buffer().saturating_mul(3),
+            Table::Data => self.write_buffer(),
             // Every file of new records is merged with most of the old ones. Few large files cost
             // 10 % less than many small ones.
-            Table::Data | Table::Records | Table::Meta => self.write_buffer(),
-            Table::Hints => self.write_buffer() / 4,
+            Table::Records | Table::Meta => self.small_buffer(),
+            Table::Hints => self.small_buffer() / 4,
         };
         options.set_write_buffer_size(write_buffer);
         // RocksDB slows its writers down while all but one are full, and the node refuses writes
@@ -191,12 +192,20 @@ impl RocksConfig {
         options.set_target_file_size_base(file);
         options.set_blob_file_size(file);
         options.set_max_compaction_bytes(half.min(25 * file));
-        // Each new file overlaps the whole of this level.
-        options.set_max_bytes_for_level_base(half.min(256 << 20));
+        // Four flushed buffers are merged with the whole of this level, whatever the limit above.
+        let room = (self.reserve_bytes / 4 * 3).saturating_sub(4 * size(self.write_buffer()));
+        options.set_max_bytes_for_level_base(room.clamp(half / 2, half).min(256 << 20));
     }
 
     fn write_buffer(self) -> usize {
         self.write_buffer_bytes.max(Self::LEAST_BYTES)
+    }
+
+    /// The unit of the other tables' buffers, and of the logs. Only rows gain from a larger buffer,
+    /// because only they stay in the store.
+    fn small_buffer(self) -> usize {
+        let buffer = self.write_buffer();
+        buffer.min((buffer / 4).max(8 << 20))
     }
 
     fn set_durability(self, options: &mut Options) {
@@ -205,13 +214,14 @@ impl RocksConfig {
         options.set_track_and_verify_wals_in_manifest(true);
         options.set_paranoid_checks(true);
         // Bounds the log, and with it the time of a start after a crash.
-        options.set_max_total_wal_size(8 * size(self.write_buffer()));
+        options.set_max_total_wal_size(8 * size(self.small_buffer()));
         // Spreads the writing of large files, so that a sync of the log does not wait for them.
         options.set_bytes_per_sync(1 << 20);
     }
 
     fn set_limits(self, options: &mut Options) {
-        options.set_db_write_buffer_size(self.write_buffer().saturating_mul(4));
+        let buffers = self.write_buffer().saturating_add(self.small_buffer());
+        options.set_db_write_buffer_size(buffers.saturating_mul(2));
         options.set_max_open_files(open_files());
         options.set_max_file_opening_threads(2);
         // The threads of one compaction share its files, so they need no more of the reserve.
@@ -329,6 +339,18 @@ const RESERVE_OF_A_COMPACTION: u64 = 256 << 20;
 mod tests {
     use super::RocksConfig;
     use crate::RocksEngine;
+
+    #[test]
+    fn a_larger_buffer_for_rows_needs_no_longer_logs_up_to_four_times_the_default() {
+        let small = [2, 8, 32, 128].map(|mebibytes| {
+            let config = RocksConfig {
+                write_buffer_bytes: mebibytes << 20,
+                ..RocksConfig::default()
+            };
+            config.small_buffer() >> 20
+        });
+        assert_eq!(small, [2, 8, 8, 32]);
+    }
 
     #[test]
     fn jobs_follow_the_cores_as_far_as_the_reserve_has_room() {
