@@ -22,19 +22,43 @@ pub(super) struct RowCounter {
     thread: Option<JoinHandle<()>>,
 }
 
+/// The state of the database at the last count.
+struct LastCount {
+    /// Rises by one for each changed entry of any table.
+    sequence: u64,
+    rows: u64,
+    /// The ticks since then.
+    ticks: u32,
+}
+
+impl LastCount {
+    /// Counts a tick, and returns whether the rows are worth counting again.
+    fn is_stale(&mut self, sequence: u64) -> bool {
+        self.ticks = self.ticks.saturating_add(1);
+        // A write changes about five entries, so this is a tenth of the rows.
+        let changes = sequence.saturating_sub(self.sequence);
+        changes > self.rows / 2 || (changes > 0 && self.ticks >= STALE_TICKS)
+    }
+}
+
 impl RowCounter {
     pub(super) fn start(database: &Arc<Database>) -> io::Result<Self> {
         let (sender, ticks) = mpsc::sync_channel(1);
         let rows = Arc::new(Mutex::new(None));
         let (database, result) = (Arc::clone(database), Arc::clone(&rows));
         let work = move || {
-            let mut counted_at = None;
+            let mut last: Option<LastCount> = None;
             while ticks.recv().is_ok() {
                 let sequence = database.db.latest_sequence_number();
-                if counted_at.replace(sequence) == Some(sequence) {
+                if last.as_mut().is_some_and(|last| !last.is_stale(sequence)) {
                     continue;
                 }
                 let count = count(&database, MOST_BYTES);
+                last = Some(LastCount {
+                    sequence,
+                    rows: count.map_or(0, |count| count.rows),
+                    ticks: 0,
+                });
                 if let Ok(mut result) = result.lock() {
                     *result = count.map(|count| count.rows);
                 }
@@ -119,3 +143,24 @@ fn extrapolate(database: &Database, family: &ColumnFamily, rows: u64, last: &[u8
 const MOST_BYTES: usize = 32 << 20;
 /// A count that has read more is repeated less often, so counting takes under 1 % of a core.
 const BYTES_PER_TICK: usize = 1 << 20;
+/// After so many seconds even a single change is counted, so that a store at rest is exact.
+const STALE_TICKS: u32 = 30;
+
+#[cfg(test)]
+mod tests {
+    use super::{LastCount, STALE_TICKS};
+
+    #[test]
+    fn a_few_changes_are_counted_late_and_none_never() {
+        let ticks_until_count = |changes: u64| {
+            let mut last = LastCount {
+                sequence: 7,
+                rows: 1_000,
+                ticks: 0,
+            };
+            (1..100).find(|_| last.is_stale(7 + changes))
+        };
+        let ticks = [0, 500, 501].map(ticks_until_count);
+        assert_eq!(ticks, [None, Some(STALE_TICKS), Some(1)]);
+    }
+}
