@@ -64,7 +64,9 @@ pub(crate) struct RequestHandler {
 /// What a handler has to remember between two events.
 #[derive(Debug)]
 pub(crate) struct HandlerState {
-    probes: Probes,
+    /// Apart, because a load may read cached keys while it writes others.
+    read_probes: Probes,
+    write_probes: Probes,
     buckets: SeriesOfBuckets,
     dispatcher: Dispatcher,
     /// The inputs for each committer, which gets them at the end of the turn.
@@ -80,7 +82,8 @@ impl HandlerState {
     /// Begins without a request.
     pub(crate) fn new(shard: Shard) -> Self {
         Self {
-            probes: Probes::default(),
+            read_probes: Probes::default(),
+            write_probes: Probes::default(),
             buckets: SeriesOfBuckets::default(),
             dispatcher: Dispatcher::new(shard.count()),
             inputs: Shard::all(shard.count()).map(|_| Vec::new()).collect(),

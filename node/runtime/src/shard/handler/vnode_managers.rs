@@ -103,10 +103,10 @@ impl RequestHandler {
         let selection = input.as_read().map(|read| &read.selection);
         let is_uncached = matches!(selection, Some(Selection::Row(row)) if self.store.lacks(row));
         let mut rows = None;
-        if !is_uncached || !self.state.probes.skips() {
+        if !is_uncached || !self.state.read_probes.skips() {
             rows = self.read_memory(&input);
             if is_uncached {
-                self.state.probes.record(rows.is_some());
+                self.state.read_probes.record(rows.is_some());
             }
         }
         let now = self.clock.now();
@@ -153,7 +153,7 @@ impl RequestHandler {
     }
 
     /// Returns whether the rows that an input changes or scans are in memory.
-    fn is_in_memory(&self, input: &Input) -> bool {
+    fn is_in_memory(&mut self, input: &Input) -> bool {
         // While the store is being reopened, committers wait for it.
         let Some(engine) = self.store.try_borrow() else {
             return true;
@@ -163,7 +163,13 @@ impl RequestHandler {
             is_cached &= engine.has_in_memory(row) || engine.overwritten(row, overwrites).is_some();
         });
         input.visit_scanned_keys(|key| is_cached &= engine.has_in_memory(key.as_bytes()));
-        is_cached || engine.read_memory(&mut |source| input.read_ahead(source))
+        let probes = &mut self.state.write_probes;
+        if is_cached || probes.skips() {
+            return is_cached;
+        }
+        let is_found = engine.read_memory(&mut |source| input.read_ahead(source));
+        probes.record(is_found);
+        is_found
     }
 
     fn read_from_disk(&mut self, queued: Queued, range: Option<ReadAhead>) {
