@@ -1,7 +1,7 @@
 //! The scrub pass: checks all stored bytes, so that damage is found before a request needs them.
 //!
 //! ```text
-//!   the round    every vnode in turn, from the first entry to the last
+//!   the round    every vnode in turn, from the first entry to the last; then a rest
 //!   suspects     vnodes that had a read error, checked in turn alongside the round
 //! ```
 //!
@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::time::Duration;
 
 use crate::base::storage::{ReadAhead, Source, SourceError};
 use crate::node::lifecycle::verify::{Position, Verified, Verifier};
@@ -33,6 +34,8 @@ pub(crate) struct Pass {
     pub(super) checked: Vec<VnodeId>,
     /// When the last round ended.
     pub(crate) completed: Time,
+    /// When the current round began, or when the next one may begin.
+    begins: Time,
 }
 
 impl Pass {
@@ -57,11 +60,19 @@ impl Pass {
             return Ok(None);
         }
         self.check_suspect(now, rows, vnodes, source)?;
+        if self.round.is_none() {
+            if now < self.begins {
+                return Ok(None);
+            }
+            self.begins = now;
+        }
         let mut left = rows;
         loop {
             let error = self.check_round(&mut left, vnodes, source)?;
             if self.round.is_none() {
                 self.completed = now;
+                let rest = now.since(self.begins).saturating_mul(REST_PER_ROUND);
+                self.begins = now.after(rest.min(LONGEST_REST));
             }
             // Continue only at the start of another vnode, so that small vnodes share a step.
             if error.is_some() || left == 0 || !matches!(self.round, Some((_, None))) {
@@ -219,3 +230,8 @@ fn first(vnodes: &Slots<Vnode, Quarantine>, from: Bound<VnodeId>) -> Option<Vnod
 
 /// The cost of seeking to all ranges of a vnode, in row reads.
 const ROWS_PER_VNODE: usize = 256;
+/// The rest after a round, as a multiple of its duration. Without one, a small store would be read
+/// over and over.
+const REST_PER_ROUND: u32 = 4;
+/// The round of a large store takes hours, and a long rest would delay the finding of damage.
+const LONGEST_REST: Duration = Duration::from_secs(600);
