@@ -64,15 +64,10 @@ impl ClocksFirst {
         for peer in awaited.iter() {
             out.read(now, ticket, peer, request.clone(), operation.deadline);
         }
-        // A hung peer must not delay a single-key read for longer than the usual hedge delay.
-        let is_of_row = matches!(operation.selection, Selection::Row(_) | Selection::Key(_));
         let until = until.min(operation.deadline);
         Self {
-            clocks_until: if is_of_row {
-                until.min(now.after(out.pace.hedge_delay()))
-            } else {
-                until
-            },
+            // A clock is as cheap for a scan as for one key, so a hung peer gets no more time.
+            clocks_until: until.min(now.after(out.pace.hedge_delay())),
             ticket,
             here: out.node(),
             until,

@@ -37,6 +37,7 @@ impl ClientApi {
         let deadline = deadline(now, scan.timeout_ms)?;
         let operation = ReadOperation {
             scope: Some(scan.scope),
+            is_costly: scan.page.limit > SHORT_PAGE,
             with_windows: location.bucket.has_key_expiry(),
             ..ReadOperation::new(vnode, selection, r, deadline)
         };
@@ -165,5 +166,7 @@ fn last_sort_key<T>(by_key: &[(KeyPrefix, T)]) -> Option<ByteBuf> {
     Some(ByteBuf::from(last.keys().1))
 }
 
+/// So few rows cost a peer no more than its whole clock.
+const SHORT_PAGE: u32 = 4;
 /// Leaves room in a message for the framing of 10,000 keys, and for the token of a session.
 const MAX_PAGE_BYTES: usize = wire::MAX_MESSAGE - (512 << 10);
