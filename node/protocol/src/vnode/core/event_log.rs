@@ -194,7 +194,7 @@ impl EventLog {
     }
 
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
-    pub(super) fn remove(&mut self, dot: Dot, stage: &mut Stage<'_>) {
+    fn remove(&mut self, dot: Dot, stage: &mut Stage<'_>) {
         stage.delete(Table::Dotlog, event_key(self.vnode, dot));
         self.unlogged.insert(dot);
         self.size.remove(1);

@@ -85,6 +85,7 @@ impl Trimmer<'_> {
         let trimmable = self.trimmable();
         let removable = self.removable(trimmable.clone(), limits, stage)?;
         done.has_more = removable != trimmable;
+        let mut trimmed = DotSet::default();
         for entry in self.state.log.entries(&removable, limit, stage)? {
             let event = &entry.event;
             if !self
@@ -115,15 +116,16 @@ impl Trimmer<'_> {
                 }
                 Collection::Wait => continue,
             }
-            self.trim_entry(event, stage);
+            self.state.counters.handle_trimmed(event);
+            trimmed.insert(event.dot);
             done.entries += 1;
         }
         if done.entries > 0 {
+            self.remove_entries(&trimmed, limits, stage);
             debug_assert!(
                 self.state.clock.covers(self.state.log.unlogged()),
                 "the checkpoint is a subset of the clock"
             );
-            self.state.log.checkpoint(stage);
         }
         self.state.log.free_history_index();
         done.has_more |= done.entries >= limit;
@@ -149,7 +151,7 @@ impl Trimmer<'_> {
             .filter(|&dot| self.state.owners.is_durable_everywhere(dot))
             .for_each(|dot| safe.insert(dot));
         let safe = self.removable(safe, limits, stage)?;
-        let mut has_released = false;
+        let mut released = DotSet::default();
         for entry in self
             .state
             .log
@@ -161,14 +163,14 @@ impl Trimmer<'_> {
                 .may_forget(&entry.event, &self.state.records)?
                 && settle(self.state, self.full_sync, &entry, stage)?
             {
-                self.trim_entry(&entry.event, stage);
-                has_released = true;
+                self.state.counters.handle_trimmed(&entry.event);
+                released.insert(entry.event.dot);
             }
         }
-        if has_released {
-            self.state.log.checkpoint(stage);
+        if !released.is_empty() {
+            self.remove_entries(&released, limits, stage);
         }
-        Ok(has_released)
+        Ok(!released.is_empty())
     }
 
     /// Range-deletes the trimmable entries that need no inspection, and leaves the rest to
@@ -218,14 +220,14 @@ impl Trimmer<'_> {
         self.state.records.store_deferred(dots, limit, stage)
     }
 
-    /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
-    fn trim_entry(&mut self, event: &Event, stage: &mut Stage<'_>) {
+    /// Deletes the entries of events that were inspected, and stages the checkpoint.
+    fn remove_entries(&mut self, dots: &DotSet, limits: &Limits, stage: &mut Stage<'_>) {
         debug_assert!(
-            self.state.owners.durable().contains(event.dot),
+            self.state.owners.durable().dots().covers(dots),
             "an event is trimmed only after a disk sync"
         );
-        self.state.counters.handle_trimmed(event);
-        self.state.log.remove(event.dot, stage);
+        let shortest = limits.events_per_range;
+        self.state.log.remove_all(dots, shortest, stage);
     }
 }
 
