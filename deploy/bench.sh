@@ -23,10 +23,11 @@ done
 STARLING_URL=$(cut -d "'" -f 2 "$work/ready")
 export STARLING_URL
 
-# Prints operations per second, p50 and p99 in ms, and the CPU-µs of the nodes. The latencies are
-# those of reads, if there are any.
+# Prints operations per second, p50 and p99 in ms, and the CPU-µs and disk bytes of the nodes. The
+# latencies are those of reads, if there are any.
 measure() {
-    "$starling" --json bench --duration "${seconds}s" "$@" 2>"$work/notes" | awk '
+    [[ " $* " == *' --count '* ]] || set -- --duration "${seconds}s" "$@"
+    "$starling" --json bench "$@" 2>"$work/notes" | awk '
         function number(text, name) {
             match(text, "\"" name "\":[0-9.]+")
             return substr(text, RSTART + length(name) + 3, RLENGTH - length(name) - 3) + 0
@@ -34,12 +35,16 @@ measure() {
         {
             kind = substr($0, index($0, "\"reads\":{"))
             if (number(kind, "operations") == 0) kind = substr($0, index($0, "\"writes\":{"))
-            printf "%.0f %.2f %.1f %.0f\n", number($0, "operations") / number($0, "seconds"),
-                number(kind, "p50_us") / 1e3, number(kind, "p99_us") / 1e3, number($0, "nodes")
+            printf "%.0f %.2f %.1f %.0f %d\n", number($0, "operations") / number($0, "seconds"),
+                number(kind, "p50_us") / 1e3, number(kind, "p99_us") / 1e3, number($0, "nodes"),
+                number($0, "disk_bytes_per_operation")
         }' || { cat "$work/notes" >&2 && return 1; }
 }
 
-table() { printf '\n| %s | per second | p50, ms | p99, ms | CPU-µs |\n|---|--:|--:|--:|--:|\n' "$1"; }
+table() {
+    printf '\n| %s | per second | p50, ms | p99, ms | CPU-µs | bytes to disk |\n' "$1"
+    echo '|---|--:|--:|--:|--:|--:|'
+}
 
 row() {
     local name=$1 figures
@@ -72,8 +77,10 @@ awk -f "$(dirname "${BASH_SOURCE[0]}")/plot.awk" "$work/points" >"$plot"
 
 if [ "$many" -gt 0 ]; then
     table "$many keys"
-    row '`get`' --workload get --keys "$many" --prefix many
-    row '`put` to keys that exist' --workload put --keys "$many" --prefix many --no-load
-    row '`put` of new keys' --workload put --keys "$many"
+    large=(--bucket bench-latest --keys "$many" --prefix many)
+    # Half of the keys fill several write buffers, so the run pays for its compactions.
+    row '`overwrite`' --workload overwrite "${large[@]}" --count $((many / 2))
+    row '`get`' --workload get "${large[@]}" --no-load --count $((many / 10))
+    row '`put` of new keys' --workload put --keys $((5 * many)) --count $((many / 2))
 fi
 printf '\nThe plot is %s.\n' "$plot"
