@@ -331,6 +331,8 @@ pub enum Mutant {
     EntriesAwaitPolicies,
     /// The delta of an alias is applied before a version that the alias has overwritten.
     AliasOvertakes,
+    /// A removal is applied as a delta, although an alias then stays for lack of evidence.
+    RemovalLeavesAlias,
     /// A full sync stores a row unchecked, although the vnode has deleted an alias of its version.
     SyncKeepsNewAlias,
     /// A sender's row is no evidence that an overwritten version is gone.

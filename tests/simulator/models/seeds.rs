@@ -48,6 +48,8 @@ const FAILED: &[(World, u64)] = &[
     // A pulled row kept a context that no log entry settled.
     (World::Duplicates, 151_227_045_775_126),
     (World::Duplicates, 4_064),
+    // A delete removed one attempt of a write, and left another that had overwritten a version.
+    (World::Duplicates, 700_007_040),
     // A creation left the lifetime of the deleted key, and reported its end.
     (World::Lifetimes, 169_514_688_061_811),
     // A strong key reached a new proposer without the record of its write.

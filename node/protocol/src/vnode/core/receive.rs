@@ -142,8 +142,8 @@ impl Vnode {
     }
 
     /// Returns the first key to pull instead of applying `changes`. A delta is unsafe if earlier
-    /// increments are missing, or if the delta may be an alias that has overtaken the versions it
-    /// overwrote.
+    /// increments are missing, if the delta may be an alias that has overtaken the versions it
+    /// overwrote, or if the delta removes one alias and says too little about another.
     pub(crate) fn must_pull(
         &self,
         changes: &[Change],
@@ -153,13 +153,17 @@ impl Vnode {
             self.state.clock.contains(dot) || changes.iter().any(|change| change.event.dot == dot)
         };
         let mut copied = DotSet::default();
-        for Change { event, .. } in changes {
+        for change @ Change { event, .. } in changes {
             // Totals copied by a full sync count as present, although their dots enter the clock
             // only when the sync ends.
             if self.full_sync.is_under_way() && event.row.leaf().is_total() {
                 copied.join(versions_of(&stage.row(&event.row)?).dots());
             }
-            if self.state.records.may_overtake(event, is_seen, stage)? && self.is_new(event) {
+            let records = &self.state.records;
+            if self.is_new(event)
+                && (records.may_overtake(event, is_seen, stage)?
+                    || records.needs_senders_row(change, stage)?)
+            {
                 return Ok(Some(event.row.prefix()));
             }
         }

@@ -27,13 +27,15 @@
 //!
 //! **Cause first.** The evidence depends on the order of arrival. So the removal of an alias must
 //! not overtake its cause: other owners pull that removal together with its row. Nor may an alias
-//! overtake a version that it overwrote ([`Records::may_overtake`]).
+//! overtake a version that it overwrote ([`Records::may_overtake`]). A client's removal is pulled
+//! too if only the sender's row can hold the evidence ([`Records::needs_senders_row`]).
 
 use std::collections::BTreeSet;
 
 use crate::base::event::Event;
 use crate::base::keys::RowKey;
-use crate::base::storage::{SourceError, Stage};
+use crate::base::messages::Change;
+use crate::base::storage::{Source, SourceError, Stage};
 use crate::mutants::mutant;
 use crate::vnode::retries::{Record, Records};
 use crdt::dots::DotSet;
@@ -86,6 +88,35 @@ impl Records {
             }
             Some(_) | None => Ok(false),
         }
+    }
+
+    /// Returns true if `change` removes one alias and leaves another, which overwrote a version
+    /// that the delta does not mention.
+    ///
+    /// A delta lacks the versions that were already gone at the sender. Without the sender's row,
+    /// the surviving alias would stay for *no lost writes*, and reads would show a deleted value.
+    pub(crate) fn needs_senders_row(
+        &self,
+        change: &Change,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        mutant!(RemovalLeavesAlias => return Ok(false));
+        let key = &change.event.row;
+        let overwrites = |dot| change.overwrites(dot);
+        if !self.may_have_aliases(key) || stage.overwritten(key.as_bytes(), &overwrites).is_some() {
+            return Ok(false);
+        }
+        let row = stage.row(key)?;
+        for (&dot, version) in row.versions().iter().filter(|(dot, _)| !overwrites(**dot)) {
+            if let Some(id) = version.op.filter(|id| self.duplicates.contains(*id))
+                && let Some(record) = self.get(id, stage)?
+                && record.aliases_of(dot, key).into_iter().any(overwrites)
+                && !covered_by(&record, &[dot]).iter().all(overwrites)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns true if a peer's `row` has an unseen version whose operation is recorded here under

@@ -1,6 +1,8 @@
 //! Owners that lack more events than one pull can bring.
 
-use super::{Owners, add_elements, delete, shows_nothing, with_context};
+use super::{Owners, add_elements, delete, offer, shows_nothing, with_context};
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
 use crdt::{Context, Row};
 use protocol::messages::{Absorb, Bundle, PeerReply, PeerRequest, Pull};
 use protocol::mutants::{Mutant, assert_catches};
@@ -75,6 +77,31 @@ fn an_overwritten_value_that_arrives_after_a_short_pull_stays_overwritten() {
         let late = PeerRequest::Replicate(old);
         owners.cluster.ask(owners.third, owners.absent, late);
         stored_row(&owners).versions().len() == 1
+    });
+}
+
+#[test]
+fn an_owner_that_missed_a_delete_keeps_no_first_try_when_it_acknowledges_the_next_delete() {
+    assert_catches(Mutant::RemovalLeavesAlias, || {
+        let mut owners = Owners::new(0);
+        let (absent, other) = (owners.absent, owners.other);
+        owners.write(other, &offer(1, 5));
+        owners.cluster.advance(10);
+        // The first try overwrites the offer whose delete its owner misses.
+        owners.try_first(&offer(3, 7));
+        owners.cluster.write(other, 2, Action::Clear(None));
+        let offered = Action::one(Leaf::Max, Update::Offer(7));
+        let retried = owners.cluster.write(other, 3, offered);
+        let deleted = owners.cluster.write(other, 4, Action::Clear(None));
+        let replies = [retried, deleted].map(|write| {
+            owners
+                .cluster
+                .ask(other, absent, PeerRequest::Replicate(write))
+        });
+        let is_acknowledged = replies[1] == Some(PeerReply::Acked);
+        let is_wrong = is_acknowledged && !stored_row(&owners).versions().is_empty();
+        owners.cluster.heal();
+        !is_wrong && shows_nothing(&owners.read_at_rest())
     });
 }
 
