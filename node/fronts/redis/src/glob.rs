@@ -1,6 +1,6 @@
 //! The patterns of `KEYS` and `SCAN`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a literal byte.
 
-/// Only the last `*` is ever tried again, so no pattern takes exponential time.
+/// Backtracks only to the last `*`, so no pattern takes exponential time.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let mut state = (pattern, text);
     let mut last_star = None;

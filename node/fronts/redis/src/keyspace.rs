@@ -1,4 +1,4 @@
-//! The keys of fronts, for commands that read and write them as Redis would.
+//! Access to the keys that Redis fronts store, for tools that read and write them as Redis would.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use starling::Client;
 use starling::wire::{MAX_ELEMENT, MAX_FIELD_NAME, MAX_KEY, MAX_VALUE};
 use views::generation::Generation;
 
-/// The databases of the fronts that have one name. It knows which of their keys are strong.
+/// The databases shared by all fronts with the same name, including which keys are strong.
 #[derive(Debug)]
 pub struct Keyspace {
     pub(crate) store: Arc<Store>,
@@ -79,7 +79,7 @@ impl Keyspace {
         Ok(snapshot.await.map_err(Reply::into_error)?.record)
     }
 
-    /// Writes a key. Returns false if it has another value, and may not be replaced.
+    /// Writes a key. Returns false if the key has a different value that must not be replaced.
     pub async fn put(
         &self,
         database: u8,
@@ -124,7 +124,7 @@ impl Keyspace {
         ))
     }
 
-    /// Counts the keys of the visible databases, but no further than necessary.
+    /// Returns whether the visible databases have more than `limit` keys. Stops counting early.
     pub(crate) async fn has_more_keys_than(&self, limit: u64) -> anyhow::Result<bool> {
         let mut count = 0;
         for database in (0..DATABASES).filter(|&number| self.store.sees_database(number)) {
@@ -139,16 +139,16 @@ impl Keyspace {
     }
 }
 
-/// What becomes of a key that exists already.
+/// How a write treats a key that already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Existing {
-    /// It stays.
+    /// Keeps the existing key.
     Keep,
-    /// It is overwritten.
+    /// Overwrites the existing key.
     Replace,
 }
 
-/// Says which limit a key exceeds, in the same words for all such keys.
+/// Fails if a key exceeds a limit. All keys that exceed the same limit get the same message.
 pub fn check_limits(key: &[u8], contents: &Contents) -> anyhow::Result<()> {
     ensure!(
         is_valid_key(key),

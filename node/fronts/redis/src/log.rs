@@ -33,7 +33,7 @@ impl Log {
         }
     }
 
-    /// Logs the refusals in a reply. A library may hide them from its program.
+    /// Logs the refusals in a reply, because a client library may hide them from the application.
     pub(crate) fn refusals_in(&self, reply: &Reply, client: &ClientInfo) {
         match reply {
             Reply::Array(all) => all.iter().for_each(|reply| self.refusals_in(reply, client)),
@@ -73,7 +73,7 @@ impl ClientInfo {
         }
     }
 
-    /// Takes `NAME`, or an attribute of `CLIENT SETINFO`. It ignores others.
+    /// Sets `NAME`, or an attribute of `CLIENT SETINFO`. Unknown attributes are ignored.
     pub(crate) fn set(&mut self, attribute: &str, value: &[u8]) {
         let value = Some(excerpt(value, NAME_WIDTH));
         match attribute {

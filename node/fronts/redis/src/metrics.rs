@@ -1,4 +1,4 @@
-//! What a front counts.
+//! The metrics of a front.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Metrics {
         }
     }
 
-    /// Returns how often a command was answered, and after how many microseconds in all.
+    /// Returns how often a command was answered, and its total time in microseconds.
     pub(crate) fn of_command(&self, name: &'static str) -> (u64, u64) {
         let read = |family: &ByLabel| family.get(&[("command", name)]).map_or(0, |it| it.get());
         (read(&self.commands), read(&self.microseconds))

@@ -57,7 +57,7 @@ impl Server {
         })
     }
 
-    /// Returns its address.
+    /// Returns the address that the front listens on.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.listener.address()
@@ -69,7 +69,7 @@ impl Server {
         self.front.store.is_upgraded()
     }
 
-    /// Serves `/livez`, `/readyz` and `/metrics` at an address, and returns that.
+    /// Serves `/livez`, `/readyz` and `/metrics`. Returns the bound address.
     pub async fn bind_http(&mut self, address: SocketAddr) -> anyhow::Result<SocketAddr> {
         let listener = TcpListener::bind(address)
             .await
@@ -129,7 +129,7 @@ async fn probe(store: &Store, readiness: &Readiness) -> anyhow::Result<()> {
                 .unwrap_or(Ok(()))?;
         }
     };
-    // Without a quorum the settings take long to fail, which must not delay this.
+    // Without a quorum, reading the settings takes long to fail. That must not delay readiness.
     let nodes = readiness.probe(|| store.reach_node(), || store.has_quorums());
     tokio::select! {
         result = settings => result,

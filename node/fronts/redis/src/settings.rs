@@ -7,15 +7,16 @@ use crate::glob;
 /// The settings of a front.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The beginning of the names of its buckets.
+    /// The prefix of the names of the front's buckets.
     pub name: String,
     /// Keys that begin with one of these are linearizable.
     pub strong_prefixes: BTreeSet<String>,
-    /// So are keys that match one of these, which are patterns as for `KEYS`.
+    /// Keys that match one of these `KEYS`-style patterns are linearizable too.
     pub strong_patterns: BTreeSet<String>,
-    /// Whether it turns on what fronts of version 0.2.0 would misread, which locks those out.
+    /// Whether to enable the features that fronts of version 0.2.0 would misread. Enabling them
+    /// locks those fronts out.
     pub finishes_upgrade: bool,
-    /// Whether it runs scripts.
+    /// Whether the front runs Lua scripts.
     pub runs_scripts: bool,
     /// The bytes of requests and replies that all connections may hold, if not the default.
     pub client_memory: Option<usize>,

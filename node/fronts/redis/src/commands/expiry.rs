@@ -31,7 +31,7 @@ impl TimeUnit {
         ..Self::UNIX_SECONDS
     };
 
-    /// Returns the time from now. `None` if its end is beyond 64 bits.
+    /// Converts `time` to milliseconds from now. `None` if the expiry time overflows 64 bits.
     pub(super) fn ttl_ms(self, time: i64, entry: &Entry) -> Option<i64> {
         let ms = time.checked_mul(self.milliseconds)?;
         if self.is_since_epoch {

@@ -32,7 +32,8 @@ pub(crate) use watch::{Look, Watch};
 
 /// A reply, or the error that takes its place.
 pub(crate) type Outcome = Result<Reply, Reply>;
-/// Takes the words behind the key, as many as the command's arity demands.
+/// A command's implementation. Takes the arguments after the key, already checked against the
+/// arity.
 pub(crate) type Function = fn(&mut Entry, &[Bytes]) -> Outcome;
 
 /// The part of a key that a command reads.
@@ -105,7 +106,7 @@ pub(crate) enum Combine {
     Only,
     Sum,
     Array,
-    /// Each key has a value behind it, and the reply is `OK`.
+    /// Each key is followed by a value, and the reply is `OK`.
     Pairs,
 }
 
@@ -201,7 +202,7 @@ impl From<Call> for Plan {
 }
 
 impl Call {
-    /// The first word is its key.
+    /// Creates a call whose key is the first of `words`.
     fn new((reads, writes): Access, function: Function, words: &[Bytes]) -> Self {
         Self {
             key: words[0].clone(),
@@ -244,8 +245,8 @@ impl Call {
         matches!(self.work, Work::Watch(..))
     }
 
-    /// Guesses from a condition on a key with such a name, or from `SET NX` of a random token that
-    /// expires.
+    /// Guesses whether the call takes a lock: a conditional write to a key named like a lock, or a
+    /// `SET NX` of a random token that expires.
     pub(crate) fn looks_like_lock(&self) -> bool {
         if self.writes != Writes::Conditional {
             return false;
@@ -262,7 +263,7 @@ impl Call {
 }
 
 impl Combine {
-    /// If one key has failed, the command has.
+    /// Combines the replies of all keys. The command fails if any key has failed.
     pub(crate) fn apply(self, mut replies: Vec<Reply>) -> Reply {
         if let Some(failure) = self.failure(&replies) {
             return failure;
@@ -280,7 +281,8 @@ impl Combine {
         }
     }
 
-    /// The error of one key may say that nothing was written, which need not hold for the others.
+    /// Returns the command's error if a key has failed. That key's error may say that nothing was
+    /// written, which need not be true of the other keys.
     fn failure(self, replies: &[Reply]) -> Option<Reply> {
         let errors = Vec::from_iter(replies.iter().filter_map(|it| Some((it, it.error_text()?))));
         let uncertain = errors
@@ -299,8 +301,8 @@ impl Combine {
     }
 }
 
-/// Runs the calls of a key. After a refusal, the entry must not be written: what Redis would have
-/// done as a whole is never done in part.
+/// Runs the calls of a key. After a refusal the entry must not be written, so that calls which
+/// Redis would run atomically are never applied in part.
 pub(crate) fn run_all(calls: &[Call], entry: &mut Entry) -> Result<Vec<Reply>, Reply> {
     let mut replies = Vec::with_capacity(calls.len());
     let mut listed = 0;
@@ -358,7 +360,7 @@ pub(crate) fn upper_case(word: &[u8]) -> String {
 
 const CALL_OVERHEAD: usize = 256;
 const LONGEST_NAME: usize = 32;
-/// The beginning of every error after which a write may count.
+/// The prefix of every error after which the write may still have been applied.
 pub(crate) const MAY_BE_APPLIED: &str = "ERR the command may have been applied:";
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ impl Call {
         )
     }
 
-    /// Refuses itself and the calls beside it after this time.
+    /// Returns a call that refuses itself and the other calls of its job once `at_ms` has passed.
     pub(crate) fn deadline(key: Bytes, at_ms: i64) -> Self {
         Self::new(
             (Reads::Nothing, Writes::Never),

@@ -25,13 +25,14 @@ pub(super) enum Order {
 enum Range<'a> {
     Ranks(i64, i64),
     Scores(Bound<f64>, Bound<f64>),
-    /// `None` if it begins at `+` or ends at `-`.
+    /// `None` if the range begins at `+` or ends at `-`.
     Members(Option<Ends<'a>>),
 }
 
 type Ends<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// Carries out `ZRANGE`, or one of the older commands whose name says what its options would.
+/// Runs `ZRANGE`, or an older command such as `ZRANGEBYSCORE`, whose name implies the options in
+/// `named`.
 pub(super) fn range(entry: &Entry, words: &[Bytes], named: Option<(By, Order)>) -> Outcome {
     let (mut by, mut order) = named.unzip();
     let (mut has_scores, mut offset, mut count) = (false, 0, -1);
@@ -82,7 +83,7 @@ pub(super) fn remove(entry: &mut Entry, words: &[Bytes], by: By) -> Outcome {
     })
 }
 
-/// Returns the members by their scores, and those of one score by their bytes.
+/// Returns the members sorted by score, with ties broken by their bytes.
 pub(super) fn in_order(members: &SortedSet) -> Vec<(Bytes, f64)> {
     let scored = members
         .iter()

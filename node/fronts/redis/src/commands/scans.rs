@@ -1,5 +1,5 @@
-//! The options of all scans, and the scans of one key. Those return all matches at once, as Redis
-//! does for a small key.
+//! The options of all scan commands, and the scans within one key. A scan within a key returns all
+//! matches at once, as Redis does for a small key.
 
 use std::str::FromStr;
 
@@ -20,7 +20,7 @@ pub(crate) struct ScanOptions {
 }
 
 impl ScanOptions {
-    /// Returns those that find all matches at once.
+    /// Returns options that find all matches in one call.
     pub(crate) fn all(pattern: Option<&Bytes>) -> Result<Self, Reply> {
         Ok(Self {
             pattern: pattern.map(checked_pattern).transpose()?,
@@ -30,7 +30,7 @@ impl ScanOptions {
         })
     }
 
-    /// Parses the words behind a cursor. `own` is the option that only this command has.
+    /// Parses the words after the cursor. `own` is the option that only this command has.
     pub(crate) fn parse(words: &[Bytes], own: Option<&str>) -> Result<Self, Reply> {
         let mut options = Self {
             count: 10,

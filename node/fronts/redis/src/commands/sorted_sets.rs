@@ -41,7 +41,7 @@ pub(super) fn zadd(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     })
 }
 
-/// Do these words of a `ZADD` make it depend on what the key holds?
+/// Returns whether these arguments make a `ZADD` depend on the key's current contents.
 pub(super) fn has_condition(words: &[Bytes]) -> bool {
     options_of(words).iter().any(|option| option != "CH")
 }

@@ -1,4 +1,4 @@
-//! The commands on strings and numbers. Each gets the words behind its key.
+//! The commands on strings and numbers. Each function takes the arguments after the key.
 
 use std::mem::discriminant;
 
@@ -98,7 +98,7 @@ pub(super) fn set(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     Ok(old.map_or(if holds { Reply::OK } else { Reply::Nil }, Reply::from))
 }
 
-/// Returns what a `SET` with these options needs of its key.
+/// Returns how a `SET` with these options reads and writes its key.
 pub(super) fn access_of_set(options: &[Bytes]) -> Access {
     let options = Options::parse(options).unwrap_or_default();
     if options.condition.is_some() || options.returns_old {
@@ -110,7 +110,7 @@ pub(super) fn access_of_set(options: &[Bytes]) -> Access {
     }
 }
 
-/// Do these words of a `SET` store a random token for some time, if the key is missing?
+/// Returns whether these `SET` arguments store an expiring random token only if the key is missing.
 pub(super) fn sets_token(words: &[Bytes]) -> bool {
     let [value, options @ ..] = words else {
         return false;

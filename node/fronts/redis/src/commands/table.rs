@@ -11,21 +11,21 @@ use crate::resp::Reply;
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) name: &'static str,
-    /// Its words, with its name; a negative number is their minimum.
+    /// The number of words, including the command's name. A negative number gives the minimum.
     pub(crate) arity: i8,
     pub(crate) action: Action,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Action {
-    /// It works on its first argument.
+    /// The first argument is the only key.
     OneKey(Access, Function),
-    /// It works on each argument, or on every second one with the one behind it.
+    /// Every argument is a key, or the arguments are pairs of a key and a value.
     EachKey(Access, Function, Combine),
-    /// It takes several steps, or uses all keys. So it waits for the commands before it, and those
-    /// behind it wait too.
+    /// The command takes several steps or uses all keys, so it runs alone: it waits for earlier
+    /// commands, and later commands wait for it.
     Database,
-    /// The connection carries it out.
+    /// The connection handles the command itself.
     Connection,
 }
 

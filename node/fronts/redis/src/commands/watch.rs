@@ -26,7 +26,7 @@ pub(crate) enum Look {
     Begin,
     /// A command uses the key.
     Observe,
-    /// The calls behind this one run only if the key is unchanged.
+    /// The calls after this one run only if the key is unchanged.
     Guard,
 }
 

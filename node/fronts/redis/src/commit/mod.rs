@@ -32,11 +32,11 @@ use crate::resp::Reply;
 pub(crate) use size::{Growth, MAX_BYTES, MAX_ENTRIES};
 use starling::wire::{Edit, Kind, MAX_EDITS, Mutation, Pick, Requirement, State};
 
-/// One try of some calls on a key that is not strong.
+/// One attempt to commit some calls on a key that is not strong.
 pub(crate) struct Commit<'a> {
     key: &'a Bytes,
     calls: &'a [Call],
-    /// The cluster reads excerpts, and checks requirements.
+    /// Whether the cluster supports excerpts and requirements.
     has_excerpts: bool,
     basis: Basis,
     fields: Fields,
@@ -65,7 +65,7 @@ pub(crate) enum Step {
     /// Another front has changed the key.
     StartOver,
     Finish(Vec<Reply>),
-    /// Nothing was written, because of what one of the calls asks for.
+    /// One of the calls was refused, so nothing was written.
     Refuse(Reply),
 }
 
@@ -91,11 +91,11 @@ pub(crate) struct Stored {
 /// Why the cluster has certainly not carried out a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The key is not as the write demands.
+    /// The key does not meet the write's condition.
     Conflict,
     /// The cluster's upgrade is not finished.
     Unsupported,
-    /// The write would change more rows than one may.
+    /// The write would exceed the limit on rows per operation.
     TooManyRows,
     /// The request, the answer or the key exceeds another limit.
     TooLarge,
@@ -150,7 +150,8 @@ impl<'a> Commit<'a> {
         (commit, step)
     }
 
-    /// `None` stands for an excerpt that could not tell what else the key holds.
+    /// Handles the result of a read. `stored` is `None` if the excerpt could not tell what else the
+    /// key holds, so that the whole key must be read.
     pub(crate) fn handle_read(&mut self, stored: Option<Stored>, missing: Entry) -> Step {
         let Some(stored) = stored else {
             return self.read_whole();
@@ -213,7 +214,8 @@ impl<'a> Commit<'a> {
                     .begin_removal()
                     .unwrap_or_else(|| Step::Refuse(Reply::limit(OVERGROWN)));
             }
-            // A condition must cover all that its write removes. DEL removes whatever there is.
+            // The condition must cover everything that the write removes. A lone DEL is exempt,
+            // because it removes the key whatever its contents.
             Basis::Excerpt(..)
                 if !self.is_lone(Writes::Delete)
                     && (entry.is_deleted() || edits.iter().any(removes_all_of_a_type)) =>
@@ -239,7 +241,7 @@ impl<'a> Commit<'a> {
         Step::Write(write)
     }
 
-    /// `after` is what the write has returned.
+    /// Handles a successful write. `after` is the state that the write returned, if any.
     pub(crate) fn handle_written(
         &mut self,
         write: &Write,
@@ -274,7 +276,7 @@ impl<'a> Commit<'a> {
         self.after_delete.take().map_or_else(finish, Step::Write)
     }
 
-    /// Returns another way after a step was refused. `None` if the calls have failed.
+    /// Returns a fallback step after a refusal, or `None` if there is none and the calls fail.
     pub(crate) fn handle_refusal(&mut self, step: Step, refusal: Refusal) -> Option<Step> {
         use Refusal::{Conflict, Full, Malformed, TooLarge, TooManyRows, Unsupported};
         self.has_excerpts &= refusal != Unsupported;
@@ -328,7 +330,7 @@ impl<'a> Commit<'a> {
         (has_many_counters && self.has_only(Writes::Delete)).then_some(Step::Delete)
     }
 
-    /// Is the old value gone, although the calls have not succeeded yet?
+    /// Returns whether the old value is already deleted, although the calls have not succeeded yet.
     pub(crate) fn has_deleted(&self) -> bool {
         self.has_deleted
     }
@@ -389,10 +391,12 @@ impl<'a> Commit<'a> {
     }
 }
 
-/// Returns how many of the waiting jobs of a key are committed together. Increments need no
-/// condition unless they are committed with reads. So those two are kept apart, unless a write
-/// needs the condition anyway. A watch stays alone, because a copy keeps its version when calls
-/// change it. So does a DEL or a trim, for its weaker condition.
+/// Returns how many of a key's waiting jobs to commit together.
+///
+/// Increments need no condition unless they are committed with reads, so increments and reads are
+/// batched separately unless another write needs the condition anyway. A watch is committed alone,
+/// because a copy keeps its version when calls change it. A lone DEL or trim is also committed
+/// alone, to keep its weaker condition.
 #[expect(
     single_use_lifetimes,
     reason = "an anonymous lifetime is not allowed here"
@@ -420,7 +424,7 @@ fn removes_all_of_a_type(edit: &Edit) -> bool {
     edit.mutation == Mutation::Delete && (edit.path.len() <= 1 || edit.kind == Kind::Map)
 }
 
-/// Could a sum of increments be added to any small number without an overflow?
+/// Returns whether a sum of increments can be added to any small number without overflow.
 fn is_small(reply: &Reply) -> bool {
     matches!(reply, Reply::Integer(sum) if sum.unsigned_abs() < 1 << 60)
 }

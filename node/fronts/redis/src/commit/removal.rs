@@ -13,7 +13,7 @@ use starling::wire::{Edit, MAX_EDITS, Pick};
 pub(super) struct Removal {
     /// One edit for each entry that is left to remove.
     left: Vec<Edit>,
-    /// How many entries are removed.
+    /// How many entries have been removed so far.
     pub(super) done: usize,
     conflicts: usize,
 }

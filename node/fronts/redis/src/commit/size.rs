@@ -1,4 +1,4 @@
-//! The limits of a collection. One that outgrew a read could not be listed again.
+//! The size limits of a collection. A collection too large for one read could not be listed again.
 
 use crate::resp::Reply;
 use starling::wire::Requirement;
@@ -21,8 +21,9 @@ impl Growth {
         Ok(Self { entries, bytes })
     }
 
-    /// Returns what lets the node confirm that a key has room for it, if the front has not seen all
-    /// of the key. Near a limit the node cannot, and the front counts by itself.
+    /// Returns the requirement with which the node checks that a key has room for this growth, for
+    /// when the front has not read the whole key. Near a limit the node cannot confirm that, and
+    /// the front counts the entries itself.
     pub(super) fn requirement(self) -> Option<Requirement> {
         let room = |limit: usize, added: usize| match added {
             0 => u32::MAX,

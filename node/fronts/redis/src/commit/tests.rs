@@ -261,7 +261,7 @@ fn a_trim_beside_other_writes_depends_only_on_the_items_that_it_removes() {
         let next = commit.handle_refusal(whole, Refusal::Conflict);
         assert!(matches!(next, Some(Step::ReadExcerpt(picks)) if picks.len() == 2));
         match read(&mut commit, list(found)) {
-            // A delete of the key would take concurrent pushes along.
+            // Deleting the whole key would also remove concurrently pushed items.
             Step::Write(write) => assert!(is_written && write.edits.len() == 2),
             other => assert!(!is_written && other == Step::StartOver),
         }

@@ -46,7 +46,7 @@ fn sections(front: &Front, user: &User) -> [(&'static str, String); 9] {
     );
     let connections = metrics.connections.get();
     let clients = format!("connected_clients:{connections}\nmaxclients:{MAX_CONNECTIONS}\n");
-    // Of the fields that exporters know, this one means that writes fail.
+    // Exporters already read `aof_last_write_status` as a sign that writes fail.
     let status = front
         .readiness
         .check(Some("quorum"))
@@ -55,7 +55,7 @@ fn sections(front: &Front, user: &User) -> [(&'static str, String); 9] {
         "total_commands_processed:{processed}\ntotal_error_replies:{}\nevicted_keys:0\n",
         metrics.errors()
     );
-    // Exporters skip a line without `expires`, which is not known.
+    // Exporters skip a line without `expires`, so the unknown count is given as `nan`.
     let keys = front.store.key_counts().into_iter();
     let keys = keys.filter(|&(number, _)| user.has_database(number, Access::Read));
     let keys = keys.map(|(number, keys)| format!("db{number}:keys={keys},expires=nan\n"));

@@ -1,4 +1,4 @@
-//! What clients ask when they connect.
+//! The commands that clients send when they connect, to learn about the server.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ pub(super) fn answer(command: &Command, words: &[Bytes]) -> Reply {
         ("PING", _, []) => Reply::Status("PONG".into()),
         ("PING" | "ECHO", _, [text]) => Reply::Bulk(text.clone()),
         ("TIME", ..) => time(),
-        // It concerns only the replicas of a Redis cluster, but `valkey-cli` sends it anywhere.
+        // READONLY concerns only replicas of a Redis cluster, but `valkey-cli` sends it anywhere.
         ("READONLY", ..) => Reply::OK,
         ("COMMAND", _, []) | ("COMMAND", "INFO", [_]) => {
             Reply::Array(Command::all().map(describe).collect())
@@ -51,7 +51,7 @@ pub(super) fn client(words: &[Bytes], client: &mut ClientInfo) -> Reply {
     match (&*upper_case(&words[0]), &words[1..]) {
         ("SETINFO", [attribute, value]) => client.set(&upper_case(attribute), value),
         ("SETNAME", [name]) => client.set("NAME", name),
-        // A client that overlooked this would never learn that its cache is stale.
+        // A client that ignored this refusal would never learn that its cache is stale.
         ("TRACKING" | "CACHING" | "REPLY", _) => return Reply::unsupported(unknown),
         _ => return Reply::error(unknown),
     }
@@ -76,7 +76,7 @@ pub(super) fn hello(protocol: Protocol) -> Reply {
     )
 }
 
-/// Returns its name, arity and flags, and its first key, last key and the step between them.
+/// Returns a command's name, arity, flags, first key, last key and the step between keys.
 fn describe(command: &Command) -> Reply {
     let (access, keys) = match command.action {
         Action::OneKey(access, _) => (Some(access), [1, 1, 1]),
@@ -109,5 +109,5 @@ fn describe(command: &Command) -> Reply {
     )
 }
 
-/// Libraries choose their commands by it. `EXPIRE NX` needs version 7.
+/// Libraries choose their commands by this version. `EXPIRE NX` needs version 7.
 pub(super) const REDIS_VERSION: &str = "7.2.4";

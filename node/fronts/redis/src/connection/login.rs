@@ -1,4 +1,4 @@
-//! Who a connection is, and what that user may do.
+//! Authenticates a connection, and checks the rights of its user.
 
 use std::sync::Arc;
 

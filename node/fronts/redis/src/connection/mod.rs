@@ -33,7 +33,7 @@ use request::Request;
 use session::Session;
 use views::clock::Stopwatch;
 
-/// What all connections share.
+/// The state that all connections share.
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(crate) store: Arc<Store>,
@@ -42,7 +42,7 @@ pub(crate) struct Front {
     credentials: Credentials,
     scripts: Mutex<ScriptCache>,
     log: Log,
-    /// Those that have keys at the store.
+    /// The number of connections with work in flight at the store.
     busy_connections: AtomicUsize,
 }
 
@@ -53,11 +53,11 @@ struct Connection {
     input: BytesMut,
     output: BytesMut,
     memory: Held,
-    /// The client has closed its side. What it has sent is still carried out.
+    /// The client has closed its side. Requests already received are still carried out.
     has_ended: bool,
     /// No further request is begun.
     is_closing: bool,
-    /// Runs while the client owes its token or the rest of a request.
+    /// Runs while the front waits for the client to authenticate or to complete a request.
     awaited: Option<Stopwatch>,
     /// Runs while the client neither takes replies nor sends anything.
     stalled: Option<Stopwatch>,
@@ -99,7 +99,7 @@ impl Front {
             awaited: None,
             stalled: None,
         };
-        // Its failure concerns only its client, which knows of it.
+        // An I/O error affects only this client, which sees the error too, so it is not logged.
         let has_ended_well = connection.run(&mut *stream, &account, stop).await.is_ok();
         let (mut pipeline, _memory) = connection.close();
         self.store.metrics.connections.dec();
@@ -162,7 +162,7 @@ impl Connection {
         }
     }
 
-    /// Returns whether it has stopped for lack of input.
+    /// Parses and starts requests. Returns whether parsing stopped for lack of input.
     fn begin_requests(&mut self) -> bool {
         if self.is_closing {
             self.input.clear();
@@ -196,7 +196,7 @@ impl Connection {
                 Err(error) => self.refuse(error),
             }
         }
-        // The time in which the front does not read is not the client's.
+        // Time in which the front does not read must not count against the client's timeout.
         self.awaited.take_if(|_| self.session.is_authenticated());
         false
     }
@@ -231,7 +231,7 @@ impl Connection {
         self.is_closing = true;
     }
 
-    /// Frees all but the requests that have begun.
+    /// Frees everything except the requests that have begun.
     fn close(mut self) -> (Pipeline, Held) {
         self.memory.resize(self.pipeline.size());
         (self.pipeline, self.memory)
@@ -250,15 +250,16 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), output: &mut BytesMut) ->
 }
 
 pub(crate) const MAX_CONNECTIONS: usize = 10_000;
-/// The name under which other commands are counted.
+/// The name under which unknown commands are counted.
 const UNKNOWN: &str = "unknown";
-/// How long a client may take for its token or a request, or not read.
+/// How long a client may take to authenticate, to complete a request, or to read pending replies.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// A client that takes no replies for this long may be waiting to send.
+/// A client that reads no replies for this long may be blocked on sending, so the front reads
+/// ahead.
 const STALL: Duration = Duration::from_millis(100);
 const TOO_SLOW: ProtocolError =
     ProtocolError("a command, or AUTH, did not arrive within 30 seconds");
 const READ_SIZE: usize = 4 << 10;
 const KEPT_BUFFER: usize = 64 << 10;
-/// Beyond this, no work begins.
+/// No new work begins while this many bytes of replies wait for the client.
 const MAX_OUTPUT: usize = 1 << 20;

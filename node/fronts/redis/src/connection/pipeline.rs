@@ -1,7 +1,7 @@
 //! The requests of one connection: they begin in order, run concurrently, and end in order.
 //!
-//! Only some keys of a connection are at the store at a time, and fewer while many connections are
-//! busy. So connections take turns, however large their requests are.
+//! A connection has a limited number of keys in flight at the store, and fewer while many
+//! connections are busy. So connections take turns, however large their requests are.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,14 +29,14 @@ pub(super) struct Asked {
 
 pub(super) struct Pipeline {
     front: Arc<Front>,
-    /// Only the last one can have parts that have not begun.
+    /// Only the last request can have parts that have not begun.
     requests: VecDeque<(Request, Asked)>,
-    /// The number of the first one.
+    /// The sequence number of the first request in `requests`.
     first: usize,
     running: FuturesUnordered<BoxFuture<'static, Ended>>,
     /// Whether this connection is counted as busy.
     is_busy: bool,
-    /// No request may begin beside the last one.
+    /// The last request must run alone, so no other may begin.
     is_alone: bool,
     bytes: usize,
 }
@@ -58,7 +58,7 @@ impl Pipeline {
         self.requests.is_empty()
     }
 
-    /// Returns about how much memory its requests and replies take.
+    /// Estimates the memory of the pending requests and their replies.
     pub(super) fn size(&self) -> usize {
         self.bytes
     }
@@ -85,10 +85,10 @@ impl Pipeline {
         ));
     }
 
-    /// Begins as many parts as it is this connection's turn to.
+    /// Starts as many parts as this connection's share of the store allows.
     pub(super) fn start(&mut self) {
         let count = self.requests.len();
-        // The first request has to end, however large it is.
+        // The first request always proceeds, however large, or the pipeline would never drain.
         if count > 1 && (self.is_alone || self.bytes >= MAX_BYTES) {
             return;
         }
@@ -110,7 +110,8 @@ impl Pipeline {
         self.set_busy(!self.running.is_empty());
     }
 
-    /// Waits until a part has ended, and takes all that have. `None` at once if none is running.
+    /// Waits until a part has ended, and handles all ended parts. Returns `None` at once if no part
+    /// is running.
     pub(super) async fn wait(&mut self) -> Option<()> {
         let mut next = Some(self.running.next().await?);
         while let Some((number, places, answer)) = next {
@@ -156,6 +157,7 @@ impl Pipeline {
 
 const MAX_REQUESTS: usize = 128;
 const MAX_BYTES: usize = 16 << 20;
-/// The keys at the store: of one connection, and of all that have more than one.
+/// The most keys that one connection has in flight at the store. Busy connections also divide
+/// `KEYS_OF_ALL` among themselves, but each gets at least one.
 const KEYS_OF_ONE: usize = 128;
 const KEYS_OF_ALL: usize = 512;

@@ -31,7 +31,7 @@ pub(super) struct Request {
     reply_bytes: usize,
 }
 
-/// Work whose replies belong into some places of a request.
+/// One part of a request: its work, and the positions of its replies.
 pub(super) struct Part {
     pub(super) work: Work,
     pub(super) places: Places,
@@ -148,7 +148,7 @@ impl Request {
             }
             Err(error) => error,
         };
-        // Each of the other keys would take as long to fail.
+        // Fail the unstarted keys too: each would take just as long to fail at the cluster.
         let others = std::mem::take(&mut self.unstarted);
         for places in others.iter().map(|part| &part.places).chain([places]) {
             self.fill(places, std::iter::repeat(error.clone()));
@@ -178,13 +178,13 @@ impl Request {
         self.missing == 0
     }
 
-    /// Returns about how much memory it takes.
+    /// Estimates the memory of the request and its replies.
     pub(super) fn size(&self) -> usize {
         self.request_bytes + self.reply_bytes
     }
 
-    /// Returns the error of a transaction that Starling has failed. Clients take an array for
-    /// success, and nil for a conflict that is worth another try.
+    /// Returns the error of a transaction that failed in Starling. The reply must be an error,
+    /// because clients treat an array as success, and nil as a conflict that is worth a retry.
     fn failure(&self) -> Option<Reply> {
         let uncertain = self.replies.iter().find(|reply| is_uncertain(reply));
         let failed = uncertain.or_else(|| self.replies.iter().find(|reply| reply.is_refusal()))?;

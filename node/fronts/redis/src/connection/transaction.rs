@@ -1,4 +1,4 @@
-//! What a connection has queued since `MULTI`, and what it watches.
+//! The commands that a connection has queued since `MULTI`, and the key that it watches.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::resp::{Limits, Reply};
 #[derive(Default)]
 pub(super) struct Transaction {
     steps: Vec<Step>,
-    /// What counts towards its limit.
+    /// The bytes that count towards the size limit of a transaction.
     size: usize,
     memory: usize,
     has_refused: bool,
@@ -20,14 +20,14 @@ pub(super) struct Transaction {
 pub(super) enum Watched {
     #[default]
     Nothing,
-    /// A key of this database.
+    /// The number of a database, and the watch on one of its keys.
     Key(u8, Watch),
     /// `WATCH` was refused. A client may have overlooked that, so its `EXEC` must not run.
     SeveralKeys,
 }
 
 impl Transaction {
-    /// Returns about how much memory it takes.
+    /// Estimates the memory of the queued commands.
     pub(super) fn memory(&self) -> usize {
         self.memory
     }
@@ -38,7 +38,7 @@ impl Transaction {
 
     pub(super) fn queue(&mut self, step: Step, words: &[Bytes]) -> Outcome {
         let step = match step {
-            // The others must not run without it.
+            // The other commands of the transaction must not run without the refused one.
             Err(refusal) if refusal.is_refusal() => return Err(refusal),
             step => step,
         };
@@ -118,7 +118,7 @@ impl Watched {
         Request::watched(database, look, vec![step])
     }
 
-    /// Returns about how much memory it takes.
+    /// Estimates the memory of the watch.
     pub(super) fn memory(&self) -> usize {
         match self {
             Self::Key(_, watch) => watch.key().len(),
@@ -127,7 +127,7 @@ impl Watched {
     }
 }
 
-/// About what a queued word takes beside its bytes.
+/// The approximate memory of a queued word in addition to its bytes.
 const WORD_OVERHEAD: usize = 64;
 const HAS_REFUSED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const ONE_KEY: &str = "WATCH takes one key, and its MULTI can use only that key, because other \

@@ -10,7 +10,7 @@ use super::fields::{COUNTER, HASH, HASH_COUNTERS, MEMBERS, STRING, TOUCHED};
 use super::ordered::{LIST, ORDERED, SORTED_SET, name_of};
 use starling::wire::{Edit, Pick, Requirement};
 
-/// Returns what tells whether a key exists, and its type.
+/// Returns the picks that show whether a key exists, and its type.
 pub(crate) fn picks_of_type() -> Vec<Pick> {
     let fields = [STRING, COUNTER, HASH, HASH_COUNTERS, MEMBERS, TOUCHED];
     let ordered = [SORTED_SET, LIST].map(|name| path(&[ORDERED, name]));
@@ -36,9 +36,9 @@ pub(crate) fn picks_of_increments(increments: &[Edit]) -> Vec<Pick> {
     names.flat_map(|name| picks_of_field(name)).collect()
 }
 
-/// Returns what must hold of a key so that increments which were made for a missing one are right
-/// for it too: it has their type or none, its numbers cannot overflow, and a new key would inherit
-/// no time to live.
+/// Returns the requirements under which increments computed for a missing key are also correct for
+/// the stored key: the key has the increments' type or none, its numbers cannot overflow, and a new
+/// key would inherit no time to live.
 pub(crate) fn requirements_of_increments(increments: &[Edit]) -> Vec<Requirement> {
     let mut numbers = Vec::from_iter(
         picks_of_increments(increments)

@@ -84,7 +84,8 @@ impl Fields {
         }
     }
 
-    /// Returns a missing key with what these fields show.
+    /// Builds the entry that these fields represent, starting from `missing`, the entry of a
+    /// missing key.
     pub(crate) fn show(&self, missing: Entry, ttl_ms: Option<i64>) -> Entry {
         let hash = || {
             Value::Hash(
@@ -94,8 +95,8 @@ impl Fields {
                     .collect(),
             )
         };
-        // An increment has no condition, so it can arrive just after its key has changed its type.
-        // Counters alone therefore hide nothing that was assigned.
+        // An increment has no condition, so it can arrive just after its key has changed type. A
+        // value that consists only of counters therefore never hides an assigned value.
         let value = if self.hash.values().any(|cell| cell.base.is_some()) {
             hash()
         } else if !self.members.is_empty() {
@@ -282,7 +283,8 @@ impl StoredCell {
         self.base.is_some() || self.counter.is_some()
     }
 
-    /// Returns `None` if the counter is ignored, as an increment that has failed.
+    /// Returns the base plus the counter. `None` if the base is no integer or the sum overflows:
+    /// the counter is then ignored, like a failed increment.
     fn sum(&self) -> Option<i64> {
         let base = self
             .base
@@ -390,6 +392,6 @@ pub(crate) const HASH: &[u8] = b"h";
 pub(crate) const HASH_COUNTERS: &[u8] = b"c";
 pub(crate) const MEMBERS: &[u8] = b"e";
 pub(super) const TOUCHED: &[u8] = b"t";
-/// Beyond these, a counter could overflow although its sum with the base does not.
+/// Beyond these limits, a counter could overflow although its sum with the base does not.
 const LARGEST_INCREMENT: i128 = 1 << 48;
 const LARGEST_COUNTER: u64 = 1 << 60;

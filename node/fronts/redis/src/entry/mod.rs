@@ -22,13 +22,13 @@ pub use record::{Pair, Record};
 use starling::wire::MAX_TTL_MS;
 pub use whole::Contents;
 
-/// A key. Time stands still while commands run on it.
+/// The copy of a key. The current time is fixed while commands run on the copy.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Entry {
     value: Option<Value>,
     ttl_ms: Option<i64>,
     is_ttl_set: bool,
-    /// A command has deleted it, even if it was missing.
+    /// A command has deleted the key, even if the key was missing.
     is_deleted: bool,
     /// The time to live of a new key.
     default_ttl_ms: Option<i64>,
@@ -47,8 +47,8 @@ enum Value {
 }
 
 pub(crate) type Hash = BTreeMap<Bytes, Cell>;
-/// With whether a command has added each. That counts for a member that was there, too: it then
-/// survives a concurrent removal.
+/// The members of a set, each with whether a command has added it. Adding an existing member counts
+/// too, so that the member survives a concurrent removal.
 pub(crate) type Members = BTreeMap<Bytes, bool>;
 
 /// A string, or a field of a hash.
@@ -56,14 +56,14 @@ pub(crate) type Members = BTreeMap<Bytes, bool>;
 pub(crate) struct Cell {
     bytes: Bytes,
     origin: Origin,
-    /// The sum of the increments since then.
+    /// The sum of the increments since the cell was read, created or assigned.
     added: Option<i128>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Origin {
     Stored,
-    /// An increment has created it.
+    /// An increment has created the cell.
     Zero,
     Assigned(Bytes),
 }
@@ -82,8 +82,8 @@ impl Entry {
         self.now_ms
     }
 
-    /// Returns a number that differs after every write. It is that of the key as it was read, and
-    /// only if all of it was.
+    /// Returns the version of the key as it was read, which differs after every write. The version
+    /// is valid only if the whole key was read.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
@@ -115,17 +115,17 @@ impl Entry {
         self.ttl_ms
     }
 
-    /// Has a command set or removed its time to live?
+    /// Returns whether a command has set or removed the key's time to live.
     pub(crate) fn is_ttl_set(&self) -> bool {
         self.is_ttl_set
     }
 
-    /// Has a command deleted it, whatever came later?
+    /// Returns whether a command has deleted the key, even if a later one has recreated it.
     pub(crate) fn is_deleted(&self) -> bool {
         self.is_deleted
     }
 
-    /// A time that is not in the future deletes the key. One beyond ten years is shortened.
+    /// Sets the time to live. Zero or less deletes the key, and more than ten years is capped.
     pub(crate) fn set_ttl_ms(&mut self, ttl_ms: Option<i64>) {
         self.ttl_ms = ttl_ms.map(|ttl_ms| ttl_ms.min(MAX_TTL_MS.cast_signed()));
         self.is_ttl_set = true;
@@ -134,12 +134,12 @@ impl Entry {
         }
     }
 
-    /// Gives it the time to live of a new key.
+    /// Resets the time to live to the default for new keys.
     pub(crate) fn reset_ttl(&mut self) {
         self.set_ttl_ms(self.default_ttl_ms);
     }
 
-    /// Returns whether it existed.
+    /// Deletes the key. Returns whether the key existed.
     pub(crate) fn delete(&mut self) -> bool {
         self.ttl_ms = None;
         self.is_ttl_set = true;
@@ -244,7 +244,7 @@ impl Entry {
         })
     }
 
-    /// Returns the number of its entries, and about how many bytes their rows have.
+    /// Returns the number of the key's entries, and the approximate bytes of their rows.
     pub(crate) fn size(&self, key: &[u8]) -> (usize, usize) {
         let (count, bytes) = match &self.value {
             None | Some(Value::String(_)) => (0, 0),
@@ -342,7 +342,7 @@ pub(crate) fn integer(bytes: &[u8]) -> Result<i64, Reply> {
 pub(crate) fn score(word: &[u8]) -> Option<f64> {
     let number: f64 = str::from_utf8(word).ok()?.parse().ok()?;
     let is_named_infinity = number.is_infinite() && !word.iter().any(u8::is_ascii_digit);
-    // The sum turns -0 into 0, with which it must sort.
+    // Adding 0.0 turns -0 into 0, so that the two sort as equal.
     (number.is_finite() || is_named_infinity).then_some(number + 0.0)
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Scored {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Item {
     pub(crate) bytes: Bytes,
-    /// `None` if a command has pushed it. Such items are only ever at the ends.
+    /// `None` if a command has just pushed the item. Such items are only ever at the ends.
     position: Option<u128>,
     /// The item is part of a list that is written as a whole.
     is_copied: bool,
@@ -163,7 +163,8 @@ pub(super) fn name_of(member: &[u8]) -> Vec<u8> {
     digest(&SHA256, member).as_ref()[..16].to_vec()
 }
 
-/// An excerpt leaves out the value of its sample. That gets a member which no command can name.
+/// Decodes the register of a member. An excerpt omits the value of its sample entry, so the sample
+/// gets a placeholder member that is too long for any command to name.
 fn member_of(value: &Bytes) -> (Bytes, Scored) {
     static TOO_LONG: [u8; MAX_MEMBER + 1] = [0; MAX_MEMBER + 1];
     let (member, score) = match value.first_chunk() {
@@ -186,5 +187,5 @@ pub(crate) const ORDERED: &[u8] = b"o";
 pub(crate) const SORTED_SET: &[u8] = b"z";
 pub(crate) const LIST: &[u8] = b"l";
 pub(crate) const MAX_MEMBER: usize = MAX_ELEMENT;
-/// The index beside which a list begins.
+/// The starting index of a new list, with room for pushes at both ends.
 const MIDDLE: u128 = 1 << 63;

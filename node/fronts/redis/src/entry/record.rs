@@ -18,10 +18,10 @@ use starling::State;
 use views::bytes::JsonBytes;
 use views::text::escape;
 
-/// The value of a key, and its end.
+/// The value of a key, and its expiry time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// Its value.
+    /// The key's value.
     pub contents: Contents,
     /// In milliseconds since the Unix epoch.
     pub expires_ms: Option<i64>,
@@ -52,7 +52,7 @@ impl Entry {
 }
 
 impl Record {
-    /// Returns it as a line of an export.
+    /// Returns the record as a line of an export.
     #[must_use]
     pub fn to_json(&self, key: &[u8]) -> Value {
         let entries = self.contents.entries();
@@ -117,7 +117,7 @@ impl Record {
 }
 
 impl Contents {
-    /// Returns what a key of a database's bucket holds, or of its strong bucket. `None` if it is
+    /// Decodes the state of a key in a database's bucket or its strong bucket. `None` if the key is
     /// missing, or was not written by a front.
     #[must_use]
     pub fn of_state(state: State) -> Option<Self> {
@@ -140,7 +140,8 @@ impl Contents {
         }
     }
 
-    /// Returns its string, members or items; or its fields and members, each with a value or score.
+    /// Returns the string, the set members or the list items. Hash fields come with their values,
+    /// and members of a sorted set with their scores.
     #[must_use]
     pub fn entries(&self) -> Vec<Pair> {
         let alone = |bytes: &ByteBuf| (bytes.to_vec(), None);
@@ -172,7 +173,7 @@ impl Contents {
         self.entries().into_iter().map(line).collect()
     }
 
-    /// Returns the number of its entries, and about how many bytes their rows have.
+    /// Returns the number of the record's entries, and the approximate bytes of their rows.
     pub(crate) fn size(&self, key: &[u8]) -> (usize, usize) {
         let mut entry = Entry::default();
         entry.replace(self.clone());

@@ -8,30 +8,31 @@ use serde_bytes::ByteBuf;
 
 use super::{Cell, Entry, Item, Scored, Value};
 
-/// What a key holds, by its type in Redis.
+/// The value of a key, by its type in Redis.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Contents {
-    /// Also a number.
+    /// A string, which may represent a number.
     String(ByteBuf),
     /// The value of each field.
     Hash(BTreeMap<ByteBuf, ByteBuf>),
-    /// Its members.
+    /// The members of a set.
     Set(BTreeSet<ByteBuf>),
     /// The score of each member.
     SortedSet(BTreeMap<ByteBuf, f64>),
-    /// Its items.
+    /// The items of a list.
     List(Vec<ByteBuf>),
 }
 
 impl Contents {
-    /// Returns the value of the strong key that holds it.
+    /// Encodes the contents as the value of a strong key.
     pub(crate) fn to_whole(&self) -> Vec<u8> {
         rmp_serde::to_vec(self).unwrap_or_default()
     }
 }
 
 impl Entry {
-    /// Returns this missing key with what is stored. `None` if something else has written it.
+    /// Fills this missing entry from the stored value of a strong key. `None` if the value was not
+    /// written by a front.
     pub(crate) fn with_whole(mut self, stored: &[u8], ttl_ms: Option<i64>) -> Option<Self> {
         self.replace(rmp_serde::from_slice(stored).ok()?);
         Some(Self { ttl_ms, ..self })

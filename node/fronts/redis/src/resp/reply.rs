@@ -17,7 +17,7 @@ pub(crate) enum Protocol {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Reply {
     Status(Cow<'static, str>),
-    /// Its first word is a code, such as `ERR` or `WRONGTYPE`.
+    /// An error whose first word is a code, such as `ERR` or `WRONGTYPE`.
     Error(String),
     /// An error that Redis would not give, after which nothing was written. It never begins with
     /// `ERR`, which phpredis and others turn into `false`, as if that were the answer.
@@ -113,7 +113,7 @@ impl Reply {
         }
     }
 
-    /// Returns about how much memory it takes.
+    /// Estimates the memory of the reply.
     pub(crate) fn size(&self) -> usize {
         size_of::<Self>()
             + match self {

@@ -18,12 +18,12 @@ pub struct Parser {
     bytes: usize,
 }
 
-/// The largest request.
+/// The size limits of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Its command and arguments.
+    /// The most words, including the command's name.
     pub words: usize,
-    /// Their bytes together.
+    /// The most bytes of all words together.
     pub bytes: usize,
 }
 
@@ -44,7 +44,7 @@ impl Limits {
         words: 64,
         bytes: 16 << 10,
     };
-    /// Those of a client that has the token.
+    /// The limits for an authenticated client.
     pub const AFTER_AUTH: Self = Self {
         words: 250_001,
         bytes: 16 << 20,
@@ -90,7 +90,7 @@ impl Parser {
         Ok(Some(std::mem::take(self).words))
     }
 
-    /// Returns about how much memory the request takes that has begun.
+    /// Estimates the memory of the partly parsed request.
     pub(crate) fn size(&self) -> usize {
         self.bytes + self.words.len() * size_of::<Bytes>()
     }

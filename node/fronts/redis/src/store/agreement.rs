@@ -90,7 +90,7 @@ impl Store {
             true => after,
             false => before.context(NO_PATTERNS)?,
         };
-        // Of two fronts that start at once, at least one sees the other's.
+        // If two fronts start at once, at least one of them sees the other's settings.
         let mut put = bucket.put(PREFIXES, text).scope(Scope::Each);
         if let Some(context) = &stored {
             put = put.context(context);
@@ -99,13 +99,13 @@ impl Store {
         self.check_agreement(Scope::Each).await.map(drop)
     }
 
-    /// May it create sorted sets and lists?
+    /// Returns whether this front may create sorted sets and lists.
     pub(crate) fn is_upgraded(&self) -> bool {
         self.is_upgraded.load(Ordering::Relaxed)
     }
 
-    /// Returns the context of the stored settings, if there are some. Other strong keys than those
-    /// of this front are an error.
+    /// Returns the context of the stored settings, if there are any. Fails if the stored choice of
+    /// strong keys differs from this front's.
     pub(super) async fn check_agreement(
         &self,
         scope: Scope,
@@ -131,7 +131,8 @@ impl Store {
         Ok((!read.siblings().is_empty()).then(|| read.context().clone()))
     }
 
-    /// Returns its settings as they are stored before the upgrade, if they can be, and after it.
+    /// Returns this front's settings in their stored forms before and after the upgrade. The first
+    /// form is `None` if there are patterns, which it cannot express.
     fn agreement_texts(&self) -> (Option<String>, String) {
         let (prefixes, patterns) = (
             &self.settings.strong_prefixes,

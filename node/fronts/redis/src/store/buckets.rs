@@ -30,10 +30,10 @@ impl Store {
         self.database(0).await.map(drop).map_err(Reply::into_error)
     }
 
-    /// Takes over changed defaults, and checks the agreement if the cluster answers.
+    /// Reloads the defaults of the databases, and checks the agreement if the cluster answers.
     ///
     /// # Errors
-    /// If other keys have become strong.
+    /// If the cluster's choice of strong keys has changed.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         self.has_excerpts.store(true, Ordering::Relaxed);
         self.look_for_move().await.ok();
@@ -66,7 +66,8 @@ impl Store {
         .await
     }
 
-    /// Returns whether a database is known to exist. The map hides the buckets without a right.
+    /// Returns whether a database is known to exist. The cluster map omits buckets on which the
+    /// client has no right.
     pub(crate) fn sees_database(&self, number: u8) -> bool {
         let is_open = lock(&self.databases).contains_key(&number);
         is_open

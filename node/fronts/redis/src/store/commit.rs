@@ -105,7 +105,8 @@ impl Batch<'_> {
             if began.elapsed() > LONGEST_CONTENTION {
                 return Err(Failure::Abandoned(Reply::Refusal(CONTENDED.to_owned())));
             }
-            // Rivals collide for as long as a round takes, so the pause is measured in rounds.
+            // Competing writes collide within one round, so the pause scales with the round's
+            // duration.
             if spread > 0 {
                 let longest = (round.elapsed() * spread).min(LONGEST_PAUSE);
                 tokio::time::sleep(longest.mul_f64(fastrand::f64())).await;
@@ -250,7 +251,8 @@ impl Batch<'_> {
             None => write().await,
             Some(ttl) if after.is_ttl_set() => write().ttl(ttl).await,
             Some(ttl) => match write().keep_ttl().await {
-                // During an upgrade the key ends later, by the time since it was read.
+                // Mid-upgrade, `keep_ttl` is unsupported. Setting the time to live that was read
+                // delays the expiry by the time since that read.
                 Err(error) if refusal_of(&error) == Some(Refusal::Unsupported) => {
                     write().ttl(ttl).await
                 }
@@ -306,12 +308,17 @@ fn milliseconds(duration: Duration) -> i64 {
         .max(1)
 }
 
-/// More calls than this do not run on the threads of the connections.
+/// Batches with more calls than this run off the connection threads.
 const MAX_QUICK_CALLS: usize = 256;
+/// Queued jobs older than this are refused. It exceeds `LONGEST_CONTENTION`, so one contended batch
+/// does not fail the next. A much longer wait would apply writes after their clients gave up.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
+/// How long a batch retries after conflicts, while all later commands on its key wait. A tenth of
+/// this would allow only a few rounds at `LONGEST_PAUSE`.
 const LONGEST_CONTENTION: Duration = Duration::from_secs(5);
-/// The longest pause between two rounds, in rounds and in time.
+/// The longest pause between two rounds, as a multiple of the last round's duration.
 const WIDEST_SPREAD: u32 = 4;
+/// Caps the pause after a slow round, so that many retries fit into `LONGEST_CONTENTION`.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 const WAITED: &str = "TRYAGAIN the command has waited for 10 seconds behind others; nothing was \
                       written: see `starling status`";

@@ -1,4 +1,4 @@
-//! What an error of the cluster means for commands.
+//! Maps the errors of the cluster to the failures of commands.
 
 use crate::commands::MAY_BE_APPLIED;
 use crate::commit::Refusal;
@@ -8,9 +8,9 @@ use starling::{Error, ErrorKind, FailureCode, Outcome};
 /// Why the calls of a commit have failed.
 pub(super) enum Failure {
     Cluster(Error),
-    /// Nothing was written, because of what one of them asks for.
+    /// One of the calls was refused, so nothing was written.
     Refused(Reply),
-    /// None of them would fare better alone.
+    /// The failure affects all calls, so retrying them separately would not help.
     Abandoned(Reply),
 }
 
@@ -31,7 +31,8 @@ impl Failure {
     }
 }
 
-/// Returns why a request was refused. `None` if the cluster has failed, or an attempt may count.
+/// Returns why a request was refused. `None` if the cluster has failed, or an attempt may have been
+/// applied.
 pub(super) fn refusal_of(error: &Error) -> Option<Refusal> {
     let has = |code| error.code() == Some(&code);
     Some(match error.kind() {

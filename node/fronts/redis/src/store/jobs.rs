@@ -1,4 +1,4 @@
-//! What moves, imports and exports need beyond the commands of Redis.
+//! The operations that moves, imports and exports need beyond the commands of Redis.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -47,7 +47,7 @@ pub(crate) struct Store {
     databases: Mutex<BTreeMap<u8, Arc<Database>>>,
     /// Held while a database is opened, or a move is ended.
     opening: tokio::sync::Mutex<()>,
-    /// A key is here while a task works on it.
+    /// The waiting jobs of each key. A key has an entry for as long as a task works on it.
     queues: Mutex<HashMap<KeyName, VecDeque<Job>>>,
     /// False from a refusal until the next probe: the upgrade of the cluster is not finished.
     has_excerpts: AtomicBool,
@@ -133,7 +133,7 @@ impl Store {
             .map_err(|_panic| Reply::refused("the script has failed; nothing was written"))
     }
 
-    /// Returns why a request was refused, and does without excerpts if the cluster has none.
+    /// Returns why a request was refused, and stops using excerpts if the cluster lacks them.
     fn note_refusal(&self, error: &Error) -> Option<Refusal> {
         let refusal = refusal_of(error);
         if refusal == Some(Refusal::Unsupported) {

@@ -23,7 +23,8 @@ pub(crate) enum Ending {
     Written,
 }
 
-/// A run that has claimed the move. Its source is empty unless all keys are copies from there.
+/// A run that has claimed the move. `address` and `source_id` are empty unless all keys in the
+/// target are copies from that source.
 pub(crate) struct Run {
     pub(crate) number: u64,
     pub(crate) address: String,
@@ -31,7 +32,7 @@ pub(crate) struct Run {
 }
 
 impl Store {
-    /// Notes whether a write has to end a move.
+    /// Checks whether a move is open, in which case the next write must end it.
     pub(crate) async fn look_for_move(&self) -> Result<(), Error> {
         let is_moving = !self.setting(MOVE, Scope::Local).await?.is_empty()
             && self.setting(ENDED, Scope::Local).await?.is_empty();
@@ -39,7 +40,7 @@ impl Store {
         Ok(())
     }
 
-    /// Lets the writes of this store leave the move open.
+    /// Marks this store as the copier's, whose writes do not end the move.
     pub(crate) fn write_as_copy(&self) {
         self.is_moving.store(false, Relaxed);
     }
@@ -49,7 +50,7 @@ impl Store {
             return Ok(());
         }
         let _one_at_a_time = self.opening.lock().await;
-        // It may have been finished a moment ago.
+        // The move may have been finished a moment ago.
         if self.is_moving.load(Relaxed) && self.setting(ENDED, Scope::Local).await?.is_empty() {
             self.settings_bucket().put(ENDED, WRITTEN).await?;
             tracing::warn!(
@@ -83,7 +84,8 @@ impl Store {
         Ok(stored.iter().filter_map(parse).collect())
     }
 
-    /// Makes this the only run that may copy. A source says that all keys here are its copies.
+    /// Makes `run` the only run that may copy. Passing a `source` records that all keys in the
+    /// target are copies from that source.
     pub(crate) async fn claim_move(
         &self,
         run: u64,
@@ -120,7 +122,8 @@ impl Store {
         self.settings_bucket().delete(FINISHING).await.map(drop)
     }
 
-    /// The keys are no longer copies, even if an operator deletes the ending.
+    /// Ends the move, and clears the claim's source. So the keys no longer count as copies, even if
+    /// an operator deletes `move-ended`.
     pub(crate) async fn finish_move(&self, run: u64) -> Result<(), Error> {
         let put = self.settings_bucket().put(ENDED, FINISHED);
         put.scope(Scope::Each).await?;

@@ -147,7 +147,8 @@ impl Store {
         })
     }
 
-    /// A listing also shows a deleted key whose time to live was changed concurrently.
+    /// Reads the type of a listed key. The key may turn out to be missing: a listing also shows a
+    /// deleted key whose time to live was changed concurrently.
     async fn with_type(&self, database: &Database, key: Key) -> Result<(Key, &'static str), Error> {
         if self.settings.is_strong(&key.partition) {
             let stored = database.strong.get(&key).await?;

@@ -12,7 +12,7 @@ use listener::DATABASES;
 use starling::Error;
 use views::clock::Stopwatch;
 
-/// The databases that have keys, each with their number.
+/// The number and the key count of each database that has keys.
 pub(crate) type KeyCounts = Vec<(u8, u64)>;
 
 /// The last estimate, and when the last try began.
@@ -20,7 +20,7 @@ pub(crate) type KeyCounts = Vec<(u8, u64)>;
 pub(super) struct Sizes {
     counts: KeyCounts,
     began: Option<Stopwatch>,
-    /// `None` while it runs.
+    /// How long the last try took. `None` while a try is running.
     took: Option<Duration>,
 }
 
@@ -77,8 +77,12 @@ impl Sizes {
     }
 }
 
+/// How long `INFO` waits for a new estimate. Some libraries send `INFO` when they connect, so a
+/// longer wait would delay their first command.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// So estimates take a small part of the time of the nodes.
+/// The pause between estimates as a multiple of their duration, to bound the load on the nodes.
 const PAUSE_FACTOR: u32 = 20;
+/// Limits the rate of quick estimates, which many new connections would otherwise run back to back.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
+/// Caps the pause, so that one very slow estimate does not leave the counts stale for long.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);

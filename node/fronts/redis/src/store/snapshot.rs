@@ -36,7 +36,7 @@ impl Store {
         })
     }
 
-    /// Writes or deletes a key, but not after the deadline. Returns false if it has changed.
+    /// Writes or deletes a key, but not after the deadline. Returns false if the key has changed.
     pub(crate) async fn replace(
         self: &Arc<Self>,
         old: &Snapshot,

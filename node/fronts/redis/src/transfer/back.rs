@@ -14,7 +14,7 @@ use crate::keyspace::Keyspace;
 use listener::DATABASES;
 use starling::wire::{MAX_LONG_STRONG_TTL_MS, MAX_VALUE};
 
-/// What has become of one key.
+/// The outcome of copying one key.
 enum Copied {
     Written,
     Unchanged,
@@ -181,7 +181,7 @@ async fn delete_extra_keys(
         !source.store.settings.is_strong(key) || fits_strong_key(record)
     };
     let delete = async |key: &Bytes| {
-        // What Starling cannot hold was never moved, so this is its only copy.
+        // A key that Starling cannot hold was never moved, so Redis has the only copy: keep it.
         let found = target.read(key).await?;
         let is_extra = matches!(found, Found::Record(record) if fits(key, &record))
             && match database {
@@ -215,7 +215,7 @@ fn fits_strong_key(record: &Record) -> bool {
         && record.expires_ms.is_none_or(|at_ms| at_ms <= latest_ms)
 }
 
-/// So many keys that cannot be read mean that the cluster is failing.
+/// This many unreadable keys mean that the cluster is failing.
 const MAX_FAILURES: usize = 1_000;
 const VERIFICATIONS: usize = 3;
 const EVICTED: &str = "evicted_keys";

@@ -23,14 +23,14 @@ pub(super) struct Subscription {
     _keep_alive: JoinSet<()>,
 }
 
-/// What has changed since it was last taken.
+/// The changes since the last call of `take`.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) names: BTreeSet<Bytes>,
     bytes: usize,
     /// The time since the first of these changes.
     pub(super) oldest: Option<Stopwatch>,
-    /// A database was flushed or swapped, or the names have become too many.
+    /// A database was flushed or swapped, or too many keys have changed to track their names.
     pub(super) is_everything: bool,
 }
 
@@ -57,7 +57,8 @@ impl Subscription {
         })
     }
 
-    /// Returns all changes up to now. Fails if the connection was lost, and some with it.
+    /// Returns all changes up to now. Fails if the connection was lost, since changes may be
+    /// missing.
     pub(super) async fn take(&mut self) -> anyhow::Result<Changes> {
         let swaps = swaps(&mut self.connection).await;
         // The server sends its messages after a round of commands, so the first reply may overtake

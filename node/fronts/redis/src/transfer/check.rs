@@ -12,18 +12,18 @@ use crate::commands::{Command, why_refused};
 use listener::DATABASES;
 use views::text::{excerpt, format_ttl, group_digits};
 
-/// What would not work.
+/// The result of a check: the commands and keys that would not work in Starling.
 #[derive(Debug, Default, Serialize)]
 pub struct Fit {
     /// The commands that Starling refuses, with the number of their calls.
     pub commands: Vec<Misfit>,
-    /// The keys that it cannot hold, with their number in the sample.
+    /// The keys that Starling cannot hold, with their count in the sample.
     pub keys: Vec<Misfit>,
     /// What the check could not see, or what behaves differently.
     pub unseen: Vec<String>,
     /// The number of keys in all databases.
     pub all_keys: u64,
-    /// How many of them were read.
+    /// The number of keys that were read.
     pub sampled_keys: u64,
     /// An estimate of the bytes of one copy, before compression.
     pub bytes: u64,
@@ -34,9 +34,9 @@ pub struct Fit {
 pub struct Misfit {
     /// The command, or one such key.
     pub name: String,
-    /// How often it was seen.
+    /// How often the command or such a key was seen.
     pub count: u64,
-    /// Why it is refused.
+    /// Why Starling refuses the command or key.
     pub reason: String,
 }
 
@@ -168,7 +168,7 @@ impl Fit {
 
 const READS_AT_ONCE: usize = 32;
 const NAME_WIDTH: usize = 60;
-/// What operators, replicas, monitors and this check send, and no application needs.
+/// The commands that operators, replicas, monitors and this check send, and no application needs.
 const OF_OPERATORS: &str = "ACL BGREWRITEAOF BGSAVE CLUSTER COMMANDLOG CONFIG DEBUG HPTTL LASTSAVE \
     LATENCY LOLWUT MEMORY MODULE MONITOR OBJECT PSYNC REPLCONF REPLICAOF ROLE SAVE SLAVEOF SLOWLOG \
     SYNC";

@@ -1,4 +1,4 @@
-//! Makes keys in Starling equal to those in a Redis, for as long as this run may.
+//! Makes keys in Starling equal to those in a Redis, for as long as this run holds the claim.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct Copier<'a> {
     pub(super) source: &'a RedisServer,
     pub(super) target: &'a Keyspace,
     pub(super) options: CopyOptions<'a>,
-    /// Its number in the [claim](Store::claim_move).
+    /// The number of this run in the [claim](Store::claim_move).
     pub(super) run: u64,
     /// The process of the source from which the target's keys were copied.
     pub(super) identity: Option<Identity>,
@@ -100,7 +100,7 @@ impl<'a> Copier<'a> {
         .await?;
         match ending {
             Some(Ending::Finished) => bail!(Stopped(FINISHED)),
-            // It overwrites nothing, so it needs no claim.
+            // This mode overwrites nothing, so it needs no claim.
             _ if self.options.mode == Mode::Missing => {}
             Some(Ending::Written) => bail!(Stopped(WRITTEN)),
             None => ensure!(
@@ -156,7 +156,7 @@ impl<'a> Copier<'a> {
         replica_offset(&self.connection(0).await?).await?;
         let (databases, all) = self.databases().await?;
         self.generations.clear();
-        // No listing shows a refused key that has been deleted since.
+        // Forget refused keys that the source has deleted since. No listing would reveal them.
         for (database, key) in Vec::from_iter(self.summary.refused.keys().cloned()) {
             if let (Ok(database), Some(key)) = (u8::try_from(database), key)
                 && !self.connection(database).await?.has(&key).await?
@@ -205,7 +205,8 @@ impl<'a> Copier<'a> {
                 .iter()
                 .map(|key| self.read(&source, database, key.clone()));
             let mut pairs = try_join_all(pairs).await?;
-            // A key that Starling has refused differs from its copy without any writer.
+            // A key that Starling has refused always differs from its copy, so it indicates no
+            // writer.
             let is_refused = |pair: &Pair| {
                 self.summary
                     .refused
@@ -246,7 +247,8 @@ impl<'a> Copier<'a> {
         Ok(activity)
     }
 
-    /// Counts the keys that the source lacks before it deletes any: they may be the only copy.
+    /// Deletes the keys that the source lacks. Counts them first, because the target may have their
+    /// only copy.
     async fn delete_extra_keys(&mut self, databases: &[u8]) -> anyhow::Result<Activity> {
         let source = self.connection(0).await?;
         let at_start = Identity::of(&source).await?;
@@ -315,7 +317,7 @@ impl<'a> Copier<'a> {
         let (wanted, misfit) = match source.read(&key).await? {
             Found::Missing => (None, None),
             Found::Record(record) => (Some(record), None),
-            // An older copy of it would be wrong, so that is deleted.
+            // An older copy of the key would be stale, so the copy is deleted.
             Found::Misfit(why) => (None, Some(why)),
         };
         let found = match is_valid_key(&key) {
@@ -347,7 +349,8 @@ impl<'a> Copier<'a> {
         if pairs.is_empty() {
             return Ok((Vec::new(), None));
         }
-        // The next run outwaits this, so a process that was paused here writes nothing stale.
+        // The next run waits longer than this deadline, so a process that is paused here cannot
+        // write stale data afterwards.
         let deadline_ms = Some(now_ms() + CLAIM_MS.cast_signed());
         self.check_claim().await?;
         let store = self.store();
@@ -486,9 +489,10 @@ fn is_limit(error: &Reply) -> bool {
         .is_some_and(|text| text.starts_with("LIMIT "))
 }
 
-/// How long a look at the claim holds. Fronts notice a new claim within this time too.
+/// How long a check of the claim stays valid. Fronts also notice a new claim within this time.
 pub(super) const CLAIM_MS: u64 = 5_000;
-/// A copy of a key ends later than the key, by the time that its write takes.
+/// How far the expiry times of a key and its copy may differ. The copy expires later by the
+/// duration of its write.
 const TOLERANCE_MS: u64 = 1_000;
 /// In a tiny database, a few logouts are already most of the keys.
 const FEW_KEYS: usize = 10;

@@ -59,7 +59,8 @@ impl Identity {
             .join("/")
     }
 
-    /// Returns whether both are one process, or replicate the same data.
+    /// Returns whether both identities belong to one process, or to servers that replicate the same
+    /// data.
     pub(super) fn shares_data_with(&self, other: &Self) -> bool {
         (!self.run_id.is_empty() && self.run_id == other.run_id)
             || self

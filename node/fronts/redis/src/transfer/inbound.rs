@@ -122,7 +122,7 @@ impl<'a> Inbound<'a> {
         Ok(Self(copier))
     }
 
-    /// Returns what it has done so far.
+    /// Returns the counts of this run so far.
     #[must_use]
     pub fn summary(&self) -> &Summary {
         &self.0.summary
@@ -134,7 +134,7 @@ impl<'a> Inbound<'a> {
         self.0.check_target().await
     }
 
-    /// Copies all keys, and then their changes. It outlasts failures of both sides.
+    /// Copies all keys, and then follows their changes. Retries after failures of either side.
     pub async fn follow(&mut self) -> anyhow::Result<Infallible> {
         let mut first = Some(Subscription::open(self.0.source).await?);
         loop {
@@ -155,7 +155,7 @@ impl<'a> Inbound<'a> {
             }
             self.0.disconnect();
             sleep(RETRY_AFTER).await;
-            // It must also end while the source stays down.
+            // A run that has lost its claim must end even while the source stays down.
             match self.0.check_claim().await {
                 Err(error) if error.is::<Stopped>() => return Err(error),
                 _ => {}
@@ -197,8 +197,9 @@ impl<'a> Inbound<'a> {
 
         wait_for_late_writes(&source).await?;
         let is_quiet = match &mut changes {
-            // Messages name no database, so an equal key may be the namesake of one that has
-            // expired. Only the number of keys shows that at a replica, which counts no expiries.
+            // Tracking messages name no database, so an equal key may only share its name with a
+            // key that expired in another database. A replica counts no expiries, so only a lower
+            // key count reveals that case.
             Some(changes) => match self.catch_up(changes).await? {
                 Activity::None => true,
                 Activity::Equal => source.key_count().await? < keys_before,
@@ -219,7 +220,7 @@ impl<'a> Inbound<'a> {
         Ok(self.0.store().finish_move(self.0.run).await?)
     }
 
-    /// Copies changes in rounds. After each round, `is_done` hears whether the backlog is small.
+    /// Copies changes in rounds, and calls `is_done` after each with whether the backlog is small.
     async fn follow_until(
         &mut self,
         changes: &mut Subscription,
@@ -275,7 +276,7 @@ impl<'a> Inbound<'a> {
     }
 }
 
-/// Adds the way forward to an error of the first request that needs every region.
+/// Adds advice on how to proceed to an error of the first request that needs every region.
 fn with_remedy(error: starling::Error) -> anyhow::Error {
     match error.is_transient() {
         true => anyhow::Error::new(error).context(NO_MAJORITY),
@@ -283,8 +284,8 @@ fn with_remedy(error: starling::Error) -> anyhow::Error {
     }
 }
 
-/// Gives a forgotten writer time to show. A replica must also hear from its primary meanwhile,
-/// since a broken link counts as up for a minute.
+/// Waits so that a writer that was not stopped can reveal itself. A replica must also hear from its
+/// primary meanwhile, since a broken link counts as up for a minute.
 async fn wait_for_late_writes(source: &Database) -> anyhow::Result<()> {
     let (began, before) = (Stopwatch::start(), replica_offset(source).await?);
     sleep(QUIET).await;
@@ -298,11 +299,16 @@ async fn wait_for_late_writes(source: &Database) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The pause between rounds of copying changes. A longer pause adds to the lag of the copy and to
+/// the writers' downtime; a shorter one polls an idle source more often.
 const ROUND: Duration = Duration::from_millis(100);
+/// The interval of retries and checks. It also renews the `move-finishing` mark, so it must stay
+/// well below that mark's time to live of 15 seconds.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long the source must not change before a move is finished.
 const QUIET: Duration = Duration::from_secs(2);
-/// The writers' pause includes up to two rounds.
+/// The backlog counts as small only after a round shorter than this, because the writers' downtime
+/// includes up to two rounds.
 const SHORT_ROUND: Duration = Duration::from_secs(1);
 /// By default, an idle primary pings its replicas every ten seconds.
 const LONGEST_SILENCE: Duration = Duration::from_secs(15);

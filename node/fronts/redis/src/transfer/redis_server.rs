@@ -47,18 +47,18 @@ pub(super) struct Database {
     _keep_alive: Arc<JoinSet<()>>,
 }
 
-/// What a server has under a name.
+/// The result of reading a key from the server.
 pub(super) enum Found {
     Missing,
     Record(Record),
-    /// Why Starling cannot hold it.
+    /// The key exists, but Starling cannot hold it for this reason.
     Misfit(String),
 }
 
 pub(super) type Word = Vec<u8>;
 
 impl RedisServer {
-    /// Checks that the server answers. No error contains its password.
+    /// Checks that the server answers. Errors never contain the password.
     pub async fn open(url: &str, password: Option<String>, tls: RedisTls) -> anyhow::Result<Self> {
         let info = url.into_connection_info().ok().context(BAD_URL)?;
         let settings = info.redis_settings().clone();
@@ -114,7 +114,7 @@ impl RedisServer {
         Ok(server)
     }
 
-    /// Returns its address, without a password.
+    /// Returns the server's address, without a password.
     #[must_use]
     pub fn address(&self) -> String {
         self.0.get_connection_info().addr().to_string()
@@ -254,7 +254,7 @@ impl Database {
         }
     }
 
-    /// Replaces a key at once, or deletes it.
+    /// Replaces a key atomically, or deletes it.
     pub(super) async fn write(&self, key: &[u8], record: Option<&Record>) -> anyhow::Result<()> {
         let mut commands = pipe();
         commands.atomic().cmd("DEL").arg(key);
@@ -376,7 +376,7 @@ pub(super) fn now_ms() -> i64 {
     milliseconds(wall()).cast_signed()
 }
 
-/// Its message contains those of its causes already.
+/// Flattens an error to its message, which already includes the messages of its causes.
 pub(super) fn plain(error: impl std::fmt::Display) -> anyhow::Error {
     match error.to_string() {
         text if text.contains("NOAUTH") => anyhow!("Redis needs a password: pass --password-file"),
@@ -399,7 +399,7 @@ fn contents_of(type_name: &str, value: Value) -> RedisResult<Contents> {
         }
         "zset" => {
             let members = Vec::<(Word, f64)>::from_redis_value(value)?.into_iter();
-            // The sum turns -0 into 0.
+            // Adding 0.0 turns -0 into 0.
             Contents::SortedSet(
                 members
                     .map(|(member, score)| (member.into(), score + 0.0))
@@ -423,7 +423,10 @@ async fn has_expiring_field(
     Ok(all.iter().any(|&ttl_ms| ttl_ms >= 0))
 }
 
+/// Below one second, the shortest idle `timeout` that a Redis server can be configured with.
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
+/// Bounds each connect and each reply. A much shorter timeout would fail on a server that is busy
+/// with a slow command; a longer one delays noticing a dead server.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BAD_URL: &str = "the URL of Redis must be like redis://HOST:6379 or rediss://USER@HOST:6380; \
                        nothing was done";

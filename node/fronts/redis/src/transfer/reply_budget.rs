@@ -34,8 +34,8 @@ impl ReplyBudget {
         Ok(FIXED_BUFFER.max(self.free_bytes(server).await? / 2))
     }
 
-    /// Waits for a share of the budget that covers the end of `bytes`. Fails if the server has no
-    /// room even for its start.
+    /// Waits for a share of the budget that covers the upper bound of `bytes`. Fails if the server
+    /// has no room even for the lower bound.
     pub(super) async fn reserve(
         &self,
         server: &Database,
@@ -88,6 +88,8 @@ const SHARES: u32 = 1_024;
 /// Each connection has a buffer of this size anyway.
 const FIXED_BUFFER: usize = 16 << 10;
 const LARGEST_BUDGET: usize = 16 << 20;
+/// How long the server's free memory is cached. A shorter time sends more `INFO` commands; a longer
+/// one risks evictions at a server that is filling up.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
 const NO_ROOM: &str = "Redis has too little free memory to send a large key without evicting \

@@ -1,4 +1,4 @@
-//! What a copy is told, and what it tells.
+//! The options of a copy, its progress reports and its summary.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -12,31 +12,31 @@ use views::clock::Stopwatch;
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "its observer has none")]
 pub struct CopyOptions<'a> {
-    /// What becomes of other keys in the target.
+    /// How to treat keys that already exist in the target.
     pub mode: Mode,
     /// The most keys to read in a second.
     pub rate: Option<NonZeroU32>,
     /// Whether to compare without an owner that may hold an unconfirmed write of a copy.
     pub accepts_missing_owners: bool,
-    /// Is told of the progress.
+    /// Receives progress reports.
     pub observer: &'a dyn Fn(Progress),
 }
 
-/// What becomes of the keys in a target that this move has not written.
+/// How a copy treats keys in the target that this move has not written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// There must be none.
+    /// The target must have no such keys.
     Empty,
     /// All keys stay, and only missing ones are written.
     Missing,
-    /// They are overwritten or deleted.
+    /// Such keys are overwritten or deleted.
     Replace,
 }
 
 /// How far a copy has come.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
-    /// So many keys are compared, of about so many if that is known.
+    /// The number of keys compared so far, and the approximate total if it is known.
     Compared(u64, Option<u64>),
     /// All keys were compared.
     Following {
@@ -44,10 +44,10 @@ pub enum Progress {
         waiting: usize,
         /// The age of the oldest change that is not copied yet.
         behind: Duration,
-        /// How many keys or databases cannot be taken.
+        /// How many keys or databases cannot be copied.
         refused: usize,
     },
-    /// It has failed, and will compare everything again.
+    /// The copy has failed, and will compare everything again.
     Interrupted(String),
     /// A `finish` is running, and this copy waits for its end.
     Waiting,
@@ -55,18 +55,18 @@ pub enum Progress {
     Ready,
 }
 
-/// What a copy has done.
+/// The counts of a copy.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// How often it has written a key.
+    /// The number of key writes.
     pub written: u64,
-    /// How often it has deleted one.
+    /// The number of key deletions.
     pub deleted: u64,
-    /// How often it has found one that was equal on both sides.
+    /// How often a key was found equal on both sides.
     pub unchanged: u64,
     /// How often [`Mode::Missing`] has kept one that differs from the source.
     pub kept: u64,
-    /// Why a key of a database could not be taken. No key stands for all of the database.
+    /// Why each refused key could not be copied. A place without a key stands for a whole database.
     pub refused: BTreeMap<Place, String>,
 }
 
@@ -90,7 +90,7 @@ impl Pace {
             .map_or(BATCH, |rate| BATCH.min(rate.get() as usize))
     }
 
-    /// Waits until a batch of so many keys may begin.
+    /// Waits until the rate allows a batch of `keys` keys.
     pub(super) async fn admit(&mut self, keys: usize) {
         if let Some((began, length)) = self.last {
             tokio::time::sleep(length.saturating_sub(began.elapsed())).await;

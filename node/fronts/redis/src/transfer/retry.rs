@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::resp::Transient;
 use views::clock::Stopwatch;
 
-/// Repeats a request to Starling while it fails for a passing reason.
+/// Retries a request to Starling while it fails with a transient error.
 pub(super) async fn patiently<T, F: Future<Output = anyhow::Result<T>>>(
     request: impl Fn() -> F,
 ) -> anyhow::Result<T> {
@@ -26,5 +26,7 @@ pub(super) async fn patiently<T, F: Future<Output = anyhow::Result<T>>>(
     }
 }
 
+/// Long enough to outlast the restart of a node, because giving up loses the whole pass. A longer
+/// time only delays the report of a lasting outage.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! What a run of a script may still use, and why it was stopped.
+//! The remaining budget of a script run, and why the run was stopped.
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use views::clock::Stopwatch;
 pub(super) struct Budget {
     steps: Cell<f64>,
     began: Stopwatch,
-    /// It stays, so that `pcall` cannot hide it.
+    /// Why the script was stopped. Never cleared, so that `pcall` cannot hide the refusal.
     refusal: OnceCell<Reply>,
 }
 
@@ -59,6 +59,8 @@ impl Budget {
 
 /// An instruction is one step, and so is a byte that leaves Lua.
 const MAX_STEPS: f64 = 5e6;
+/// Stops a script whose steps are slow, since all other commands on its key wait for it. A much
+/// lower limit would also stop ordinary scripts on a busy machine.
 const MAX_TIME: Duration = Duration::from_secs(1);
 pub(super) const MAX_MEMORY: usize = 16 << 20;
 const AT_LIMIT: &str = "the script has reached its limit of 5 million steps, 1 second or 16 MiB; \

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use super::{Script, sha1_hex};
 use crate::resp::Reply;
 
-/// Beyond its limit it forgets the oldest script, which clients load again after `NOSCRIPT`.
+/// A bounded cache. When full it evicts the oldest script, which clients reload after `NOSCRIPT`.
 #[derive(Debug, Default)]
 pub(crate) struct ScriptCache {
     by_hash: HashMap<String, Script>,
@@ -13,7 +13,7 @@ pub(crate) struct ScriptCache {
 }
 
 impl ScriptCache {
-    /// Returns the hash of a script that compiles.
+    /// Compiles and caches a script. Returns its hash and the script.
     pub(crate) fn load(&mut self, source: &[u8]) -> Result<(String, Script), Reply> {
         if source.len() > MAX_SOURCE {
             return Err(Reply::limit("a script has more than 64 KiB"));
@@ -44,8 +44,9 @@ impl ScriptCache {
 
 const MAX_SOURCE: usize = 64 << 10;
 const MAX_SCRIPTS: usize = 1_000;
-/// It uses one key. But Redisson renews its locks in the background, several in one script, and
-/// overlooks that this is refused. The locks would expire under their holder.
+/// The hash of Redisson's lock script, which is refused although it uses only one key. Redisson
+/// renews several locks in one background script and ignores that script's refusal, so the locks
+/// would expire while they are held.
 const LOCK_OF_REDISSON: &str = "149c5a8bf18676fd99e9e6e24923bd64d9b62f94";
 const NO_REDISSON: &str = "Redisson renews and releases its locks with scripts on several keys, so \
                            the lock was not taken: use a lock on one key, such as SET NX";

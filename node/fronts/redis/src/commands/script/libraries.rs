@@ -16,7 +16,7 @@ struct Decoder<'a>(&'a Lua, &'a Budget);
 
 pub(super) fn bit(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    // With the most arguments that each takes.
+    // Each entry has a name, the maximum number of arguments, and the operation.
     let operations: [(&str, usize, Operation); 11] = [
         ("tobit", 1, |bits, _| bits),
         ("bnot", 1, |bits, _| !bits),
@@ -62,7 +62,8 @@ pub(super) fn decode_json(lua: &Lua, budget: &Budget, text: &LuaString) -> mlua:
     let decoded = Decoder(lua, budget).deserialize(&mut parser);
     match decoded.and_then(|value| parser.end().map(|()| value)) {
         Ok(value) => Ok(value),
-        // A script must not take for bad input what Redis would decode.
+        // Input that Redis would decode stops the script, which would otherwise treat it as
+        // invalid.
         Err(_) if is_lenient_json(&bytes) => {
             let message = "cjson decodes only strict JSON in UTF-8, up to 127 levels deep; nothing \
                 was written";

@@ -29,12 +29,12 @@ use views::bytes::hex;
 /// A script that compiles.
 #[derive(Debug, Clone)]
 pub(crate) struct Script {
-    /// Without its `#!lua`.
+    /// The source without its `#!lua` line.
     source: Bytes,
     pub(super) may_write: bool,
 }
 
-/// What the functions of one run share.
+/// The state that the native functions share during one run.
 struct Run {
     budget: Budget,
     key: Option<Bytes>,
@@ -57,8 +57,8 @@ impl Script {
         Ok(script)
     }
 
-    /// As in Redis, what it has written before an error stays. After a refusal, the caller must
-    /// discard the entry.
+    /// Runs the script. As in Redis, writes made before an error are kept. After a refusal, the
+    /// caller must discard the entry.
     pub(crate) fn run(&self, key: Option<&Bytes>, words: &[Bytes], entry: &mut Entry) -> Reply {
         let run = Rc::new(Run {
             budget: Budget::new(),

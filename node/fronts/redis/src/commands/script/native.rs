@@ -13,7 +13,7 @@ use crate::commands::{Command, Outcome, Writes, time};
 use crate::resp::{Protocol, Reply};
 use listener::Throttle;
 
-/// Collects functions that know their run.
+/// Collects native functions that have access to the current run.
 struct Functions<'a> {
     lua: &'a Lua,
     run: &'a Rc<Run>,

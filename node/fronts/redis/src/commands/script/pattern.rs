@@ -17,7 +17,7 @@ struct Matcher<'a> {
     subject: &'a [u8],
     captures: Vec<Capture>,
     budget: &'a Budget,
-    /// Those that are not charged yet.
+    /// The steps not yet charged to the budget.
     steps: usize,
     depth: usize,
 }
@@ -223,7 +223,7 @@ impl Matcher<'_> {
         }
     }
 
-    /// Splits off what matches one byte: `a`, `.`, `%d` or `[^a-z]`.
+    /// Splits off the pattern's first single-byte class: `a`, `.`, `%d` or `[^a-z]`.
     fn split_class<'p>(&mut self, pattern: &'p [u8]) -> mlua::Result<Halves<'p>> {
         let width = |at: usize| if pattern.get(at) == Some(&b'%') { 2 } else { 1 };
         let mut length = width(0);
@@ -255,7 +255,8 @@ impl Matcher<'_> {
         }
     }
 
-    /// A step takes less time than an instruction of Lua with its hook.
+    /// Charges the pending steps at a discount: a matching step is cheaper than a hooked Lua
+    /// instruction.
     fn settle(&mut self) -> mlua::Result<()> {
         self.budget
             .charge(std::mem::take(&mut self.steps) as f64 / 4.0)

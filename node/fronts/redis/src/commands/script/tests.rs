@@ -1,4 +1,5 @@
-//! Patterns against Lua's own, and what the sandbox adds. The oracle compares the rest with Valkey.
+//! Compares pattern matching with Lua's own, and tests the sandbox's additions. The oracle compares
+//! the rest with Valkey.
 
 use bytes::Bytes;
 use mlua::Lua;

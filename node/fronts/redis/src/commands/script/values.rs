@@ -1,4 +1,4 @@
-//! Replies as Lua's values, and back, by the rules of Redis.
+//! Converts replies to Lua values and back, by the rules of Redis.
 
 use bytes::Bytes;
 use mlua::{Lua, Table, Value};
