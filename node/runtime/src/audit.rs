@@ -17,13 +17,13 @@ pub const AUDIT_TARGET: &str = "starling_audit";
 /// Writes the audit log of a node. All shards share it.
 #[derive(Debug)]
 pub(crate) struct Audit {
-    /// They limit how many refusals are logged.
+    /// The accounts that limit how many refusals are logged for each requester.
     accounts: Arc<SharedAccounts>,
     metrics: Arc<Metrics>,
     clock: Clock,
 }
 
-/// Who has tried what.
+/// An attempted action, and its requester.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Attempt<'a> {
     pub(crate) who: &'a Role,

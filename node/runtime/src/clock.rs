@@ -43,7 +43,8 @@ pub struct Clock {
 /// How far the corrected wall clock can be relied on.
 #[derive(Debug)]
 struct Confirmation {
-    /// From which millisecond of the steady clock on it has had the agreed time.
+    /// The millisecond of the steady clock since which the wall clock has had the agreed time.
+    /// `u64::MAX` while there is no agreement.
     agreed_from_ms: AtomicU64,
     is_alone: AtomicBool,
 }

@@ -34,7 +34,7 @@ impl LogQueue {
     /// # Errors
     /// If the process cannot have another thread or file.
     pub fn start() -> io::Result<Self> {
-        // While it waits, the thread must not hold the lock of `io::stderr`.
+        // A blocked write must not hold the lock of `io::stderr`, so the thread uses its own file.
         let stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?);
         let thread = thread::Builder::new().name("log".to_owned());
         thread.spawn(move || write_lines(stderr))?;

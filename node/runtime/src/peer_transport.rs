@@ -37,7 +37,7 @@ pub struct PeerTransport {
     _gossip: mpsc::Receiver<GossipMessage>,
 }
 
-/// What has arrived.
+/// An event from the connections to peers.
 #[derive(Debug)]
 pub enum TransportEvent {
     /// A request of a peer to this node's replica.
@@ -64,7 +64,7 @@ pub enum TransportEvent {
     Reachable {
         /// The peer.
         peer: NodeId,
-        /// Whether it has a connection.
+        /// Whether the peer has a connection.
         is_up: bool,
     },
 }

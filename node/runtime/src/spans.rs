@@ -1,7 +1,7 @@
 //! Sends spans to a collector, by OTLP over HTTP in its JSON encoding.
 //!
-//! A thread of its own does that, so a collector that is slow or down costs requests nothing. What
-//! does not fit into its queue is dropped and counted. A batch is sent again for a minute after
+//! A dedicated thread sends them, so a collector that is slow or down costs requests nothing. Spans
+//! that do not fit into the queue are dropped and counted. A batch is sent again for a minute after
 //! the failures that the OTLP specification calls retryable.
 
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(crate) enum SpanKind {
     Client = 3,
 }
 
-/// The queue of the thread, which ends with the last clone of this.
+/// The queue of the export thread. The thread ends when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Exporter {
     queue: mpsc::Sender<Span>,
@@ -225,7 +225,10 @@ fn attributes(pairs: &[(&str, String)]) -> Value {
 const PATH: &str = "/v1/traces";
 const MAX_QUEUED: usize = 8_192;
 const MAX_BATCH: usize = 512;
+/// Bounds one attempt, so that several fit into `RETRY_FOR` even if the collector hangs.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Long enough to outlast a short restart of the collector. Only one batch is in flight, so while
+/// it is retried the queue fills and newer spans are dropped.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 const FIRST_BACK_OFF: Duration = Duration::from_millis(500);
 const LONGEST_BACK_OFF: Duration = Duration::from_secs(8);

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 
-/// A state that the thread is done with.
+/// The result of writing one state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WrittenState {
-    /// Its number. All earlier states are outdated.
+    /// The number of the state. All earlier states are outdated.
     pub(crate) number: u64,
-    /// Whether it is on the disk.
+    /// Whether the state is on the disk.
     pub(crate) is_persisted: bool,
 }
 
@@ -54,7 +54,7 @@ impl StateWriter {
         self.sender.send((number, state)).ok();
     }
 
-    /// Writes what waits, and ends the thread.
+    /// Writes the pending state, and ends the thread.
     pub(crate) fn stop(self) {
         drop(self.sender);
         if self.thread.join().is_err() {

@@ -84,7 +84,7 @@ pub(crate) struct Committer {
 struct Shared {
     /// The number of waiting inputs.
     waiting: AtomicUsize,
-    /// The memory of those inputs.
+    /// The memory of the waiting inputs.
     memory: AtomicUsize,
     /// See [`Committer::pressure`].
     pressure: AtomicU16,
@@ -160,7 +160,7 @@ impl Committer {
         let memory = self.shared.memory.load(Ordering::Relaxed);
         let is_full =
             self.shared.waiting.load(Ordering::Relaxed) > MAX_WAITING || memory > MAX_MEMORY;
-        // Large writes of clients stop earlier, and leave room for copies and small requests.
+        // Large client writes are refused earlier, to leave room for copies and small requests.
         let is_large_write = |queued: &Queued| {
             matches!(queued.input, Input::Write { .. } | Input::Strong { .. })
                 && !queued.cost().is_cheap()
@@ -245,8 +245,8 @@ fn run(worker: &Mutex<Worker>, mut send: impl FnMut(Vec<Output>)) {
     }
 }
 
-/// Reads what the node knew of time before its restart. If the wall clock is wrong now, the node
-/// then repeats no earlier timestamps, and no value expires early.
+/// Reads the timestamps that the node stored before its restart. With them, the node repeats no
+/// earlier timestamps and no value expires early, even if the wall clock is wrong now.
 ///
 /// # Errors
 /// When the store cannot be read.
@@ -267,7 +267,8 @@ pub(crate) fn past(engine: &dyn Engine) -> Result<Past, SourceError> {
 /// Returns the keys under which a shard stores what it knows of time: the greatest timestamp that
 /// it has given or received, and a time that has certainly passed.
 fn past_keys(shard: Shard) -> [Vec<u8>; 2] {
-    // The first shard is the only one of most nodes, and of all nodes of the first release.
+    // The first shard's keys have no suffix: most nodes, and all nodes of the first release, have
+    // only that shard.
     let number = u8::try_from(shard.index()).ok().filter(|&index| index > 0);
     [&b"hlc"[..], b"surely"].map(|key| key.iter().copied().chain(number).collect())
 }

@@ -27,20 +27,20 @@ use protocol::vnode_manager::{Output, ReadAhead};
 #[derive(Debug)]
 pub(crate) struct PendingRead {
     pub(crate) queued: Queued,
-    /// A range of rows that the committer will read for it.
+    /// A range of rows that the committer will read for the input.
     pub(crate) range: Option<ReadAhead>,
 }
 
 /// A read that the threads have finished.
 #[derive(Debug)]
 pub(crate) struct FinishedRead {
-    /// The input that needs it.
+    /// The input that needs the read.
     pub(crate) queued: Queued,
     /// The answer to the input. `None` if the committer has to handle it.
     pub(crate) rows: Option<RowsWithClock>,
 }
 
-/// What the threads need.
+/// The dependencies of the reader threads.
 #[derive(Debug, Clone)]
 pub(crate) struct ReaderParts {
     pub(crate) store: SharedStore,
@@ -86,7 +86,7 @@ impl Readers {
             pool: Arc::default(),
             threads: Vec::new(),
         };
-        // One more, so that a thread is left for clients while another one reads ahead.
+        // One extra thread, so that one is left for clients while another reads ahead.
         for _ in 0..=shard.part_of(READERS) {
             let parts = parts.clone();
             let pool = Arc::clone(&readers.pool);
@@ -110,8 +110,8 @@ impl Readers {
         None
     }
 
-    /// Has the queued reads begin. Rows in the page cache take less time than it takes to wake a
-    /// thread, so one thread reads them all. Reads that wait for the disk get a thread each.
+    /// Wakes threads for the queued reads. Reading a row from the page cache is faster than waking
+    /// a thread, so one thread reads all such rows. Reads that wait for the disk get a thread each.
     pub(crate) fn wake(&self) {
         let jobs = self.pool.lock();
         let most = if jobs.has_waited {
@@ -254,7 +254,7 @@ mod tests {
             },
             bounds: vec![ByteBuf::from("a"), ByteBuf::from("b")],
         };
-        // It is overdue, so it finishes without the store.
+        // The request is overdue, so it finishes without the store.
         let input = Input::Request {
             from: NodeId(1),
             call: 1,

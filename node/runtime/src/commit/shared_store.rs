@@ -107,8 +107,8 @@ impl SharedStore {
 }
 
 impl InUse<'_> {
-    /// Returns how often the engine was replaced. What vnodes remember may not be in a later one.
-    /// `None` while there is none.
+    /// Returns how often the engine was replaced, or `None` while no engine is open. A replacement
+    /// may lack writes that the vnodes remember.
     pub(crate) fn opening(&self) -> Option<u64> {
         self.0.is_open.then_some(self.0.opening)
     }

@@ -72,14 +72,14 @@ impl VnodeView {
         self.number.fetch_or(1, Ordering::SeqCst);
     }
 
-    /// Returns the number and what is shown, unless a commit is under way.
+    /// Returns the sequence number and the published state, unless a commit is under way.
     fn look(&self) -> Option<(u64, Shown)> {
         let number = self.number.load(Ordering::SeqCst);
         let shown = || self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         number.is_multiple_of(2).then(|| (number, shown().clone()))
     }
 
-    /// Whether no commit has begun since the look that gave this number.
+    /// Whether no commit has begun since `look` returned this number.
     fn is_at(&self, number: u64) -> bool {
         fence(Ordering::SeqCst);
         self.number.load(Ordering::SeqCst) == number
@@ -114,8 +114,8 @@ impl Views {
         }
     }
 
-    /// The store is about to be reopened. It may show older rows then than the published clocks, so
-    /// only the committers read them until their vnodes have restarted.
+    /// Invalidates all views before the store is reopened. The store may then have rows older than
+    /// the published clocks, so only the committers read until their vnodes have restarted.
     pub(crate) fn begin_all(&self) {
         let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
         views.values().for_each(|view| view.begin());
@@ -163,7 +163,7 @@ impl Views {
         views.retain(|id, _| kept.contains(id) || !manager.shard().has(*id));
     }
 
-    /// Publishes whether the vnode is catching up, which can change without a write. Returns it.
+    /// Publishes and returns whether the vnode is catching up, which can change without a write.
     pub(crate) fn refresh(&self, vnode: &Vnode) -> bool {
         let catching_up = vnode.is_catching_up();
         let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
@@ -188,7 +188,7 @@ impl Views {
         for (number, shown) in (0..ATTEMPTS).filter_map(|_| view.look()) {
             let written = shown.written;
             let rows = shown.read(read, limits, source);
-            // Without rows, nothing has to belong to the clock.
+            // A read that selects no rows cannot be inconsistent with the clock.
             if view.is_at(number) || read.selection.is_empty() {
                 return rows.filter(|_| self.is_durable(written, read));
             }
@@ -220,7 +220,8 @@ impl Views {
                 engine.read_snapshot(&mut |snapshot| {
                     let is_same = view.is_at(number);
                     rows = is_same.then(|| {
-                        // If the committer has to answer, it finds the rows in memory now.
+                        // Read even if the result is discarded: the committer then finds the rows
+                        // in memory.
                         let rows = shown.clone().read(read, limits, snapshot);
                         rows.filter(|_| self.is_durable(shown.written, read))
                     });
@@ -234,13 +235,13 @@ impl Views {
         None
     }
 
-    /// Whether a read that [`Views::read`] has given up is one for [`Views::read_waiting`] rather
-    /// than for the committer.
+    /// Whether a read that [`Views::read`] has given up should go to [`Views::read_waiting`] rather
+    /// than to the committer.
     pub(crate) fn is_worth_waiting(&self, read: &ReadRows, source: &dyn Source) -> bool {
         may_be_long(read, source) && self.view_of(read.vnode).is_some()
     }
 
-    /// Are so many batches as durable as a read wants its answer?
+    /// Returns whether the first `batches` batches are as durable as the read requires.
     fn is_durable(&self, batches: u64, read: &ReadRows) -> bool {
         match read.durable {
             None | Some(Durability::Memory) => true,
@@ -286,8 +287,11 @@ fn may_be_long(read: &ReadRows, source: &dyn Source) -> bool {
 
 /// The attempts of a reader before it turns to the committer.
 const ATTEMPTS: usize = 3;
-/// A row of so many bytes is read in a moment.
+/// A row of up to this size is read quickly enough to retry on the network thread.
 const SMALL_ROW: usize = 64 << 10;
-/// A commit takes less than so many looks, unless it has failed or the store is stopped.
+/// How often a reader checks a view before it hands the read to the committer. A commit ends
+/// sooner, unless it has failed or the store has stalled.
 const LOOKS: usize = 1_000;
+/// Short, because each sleep adds to a read's latency. With `LOOKS`, a reader waits about 100 ms in
+/// all; a much shorter sleep would hand long reads to the committer, where they delay writes.
 const LOOK_EVERY: Duration = Duration::from_micros(100);

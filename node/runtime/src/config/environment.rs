@@ -70,7 +70,7 @@ impl Config {
     }
 
     fn table(&self) -> Table {
-        // Only a path that is not UTF-8 has no form, and no file or variable gives one.
+        // Only a non-UTF-8 path fails to serialize, and no file or variable can produce one.
         Table::try_from(self).unwrap_or_default()
     }
 }
@@ -79,7 +79,7 @@ fn variable(key: &str) -> String {
     format!("STARLING_{}", key.replace('.', "_").to_uppercase())
 }
 
-/// Gives a text the type of another value. If it does not have that type, it stays text.
+/// Parses `text` as the type of `old`. Text that does not parse stays a string.
 fn parse_like(old: &Value, text: String) -> Value {
     let parsed = match old {
         Value::Integer(_) => text.parse().ok().map(Value::Integer),

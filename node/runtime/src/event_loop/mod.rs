@@ -35,7 +35,7 @@ use transport::Endpoint;
 /// The event loop of the first shard, whose server has the control machine.
 pub(crate) struct EventLoop {
     pub(crate) config: watch::Receiver<Arc<Config>>,
-    /// What this node tells those that want to form a cluster.
+    /// The introduction that this node gives to nodes that want to form a cluster.
     pub(crate) introduction: watch::Sender<Introduction>,
     pub(crate) clock: Clock,
     pub(crate) handler: RequestHandler,
@@ -181,7 +181,7 @@ impl EventLoop {
                 paused.send(()).ok();
                 resumed.recv().ok();
             }
-            // These were taken before, and only the other shards get updates.
+            // These events were handled earlier, and only secondary shards get updates.
             LoopEvent::Outputs { .. }
             | LoopEvent::Read(_)
             | LoopEvent::Kill

@@ -14,7 +14,8 @@ pub(crate) struct CertificateState {
     pub(crate) own: Vec<Expiry>,
     /// The node, if its certificate is not from the newest authority.
     pub(crate) own_with_old_authority: Option<Role>,
-    /// The same for the connected clients. Other nodes report their own.
+    /// The certificate expiries and old authorities of connected clients. Other nodes report their
+    /// own.
     pub(crate) clients: ClientExpiries,
     /// Why the certificate files cannot be loaded.
     pub(crate) refusal: Option<String>,
@@ -28,7 +29,7 @@ impl CertificateState {
             .collect()
     }
 
-    /// Returns who still depends on an authority that is being replaced.
+    /// Returns the roles that still depend on an authority that is being replaced.
     pub(crate) fn with_old_authority(&self) -> Vec<Role> {
         let own = self.own_with_old_authority.iter().cloned();
         own.chain(self.clients.with_old_authority(MOST_NAMES))
@@ -63,7 +64,7 @@ impl CertificateState {
 
 /// How many certificates of clients are reported. Later ones follow when these are renewed.
 const MOST_CLIENTS: usize = 5;
-/// The same for the clients with an old authority.
+/// How many clients with an old authority are reported.
 const MOST_NAMES: usize = 100;
 
 #[cfg(test)]

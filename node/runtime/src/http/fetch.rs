@@ -31,5 +31,7 @@ pub async fn fetch(address: SocketAddr, path: &str) -> io::Result<(u16, String)>
     exchange.await.map_err(io::Error::other)
 }
 
+/// The watchdog waits for this request before it tries again, so a much longer timeout could let
+/// one lost request restart the node. A much shorter one would fail on a busy node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_BYTES: usize = 4 << 20;

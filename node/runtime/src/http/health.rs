@@ -6,7 +6,7 @@ use super::certificates::CertificateState;
 use super::shared_statistics::SharedStatistics;
 use protocol::server::{Health, Readiness, Statistics};
 
-/// The latest that the event loop, the committers and the watch of certificates have published.
+/// The latest state published by the event loop, the committers and the certificate watch.
 #[derive(Debug)]
 pub(crate) struct SharedHealth {
     statistics: SharedStatistics,

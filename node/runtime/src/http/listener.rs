@@ -18,7 +18,7 @@ use tokio::sync::oneshot::{self, Receiver, Sender};
 #[derive(Debug)]
 pub(super) struct BoundedListener {
     listener: TcpListener,
-    /// Dropping one closes its connection; the oldest comes first.
+    /// One sender for each open connection, oldest first. Dropping a sender closes its connection.
     open: VecDeque<Sender<()>>,
 }
 

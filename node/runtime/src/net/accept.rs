@@ -25,7 +25,7 @@ use wire::trace::Envelope;
 pub enum Closing {
     /// The node is not stopping.
     No,
-    /// It accepts no new connections.
+    /// The node accepts no new connections.
     Newcomers,
     /// Each connection ends when its queued messages are delivered.
     All,

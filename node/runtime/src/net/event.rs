@@ -1,4 +1,4 @@
-//! What the tasks of connections report, and the way to the loop that handles it.
+//! The events that connection tasks report, and the queue to the loop that handles them.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -40,7 +40,7 @@ pub enum NetEvent {
         arrived: Time,
         /// The request, or why it could not be decoded.
         request: Result<NodeRequest, MessageError>,
-        /// The span that has caused it, if it is traced.
+        /// The span that has caused the request, if the request is traced.
         parent: Option<Box<TraceParent>>,
         /// The size of the frame.
         bytes: usize,

@@ -39,11 +39,12 @@ pub fn connection_limits() -> Limits {
 pub fn send_reply(to: ReplyTo, reply: &NodeReply) {
     match reply.encode() {
         Ok(frame) => to.send(frame),
-        // To drop `to` tells the caller that there is no reply.
+        // Dropping `to` tells the caller that there is no reply.
         Err(error) => tracing::error!(%error, "a reply could not be encoded"),
     }
 }
 
 /// How long it takes to notice that a node has vanished.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Under a third of `IDLE_TIMEOUT`, so that an idle connection survives two lost keep-alives.
 const KEEP_ALIVE: Duration = Duration::from_millis(1500);

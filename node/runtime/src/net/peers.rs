@@ -50,7 +50,7 @@ struct Peer {
     dial_now: Arc<Notify>,
     task: JoinHandle<()>,
     connection: Option<Connection>,
-    /// Why there is no connection. Empty if there is one.
+    /// Why the peer has no connection. Empty while it has one.
     note: String,
     /// The process that has sent the last hello.
     run_id: Option<u64>,
@@ -102,7 +102,7 @@ impl Peers {
         self.call_in_trace(None, request, calls);
     }
 
-    /// Does the same, and tells the peers the span that their work belongs to.
+    /// Like `call`, and also tells the peers the span that their work belongs to.
     pub(crate) fn call_in_trace(
         &self,
         parent: Option<TraceParent>,
@@ -312,5 +312,8 @@ impl Dialler {
     }
 }
 
+/// Short, so that a dropped connection is back quickly: calls to the peer fail until then.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+/// Bounds how long a peer stays unreachable after a partition heals. The wait in `auto_init` before
+/// a cluster is formed assumes this bound too.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);

@@ -110,5 +110,8 @@ async fn find(dialler: &Dialler, seeds: &[Address]) -> Option<(NodeId, Address)>
     found.ok()
 }
 
+/// Short, because nodes that start together may miss each other at the first try.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+/// Each try resolves and dials all seeds, so an isolated node backs off to this pause. It is also
+/// about how late the node finds seeds that have returned.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);

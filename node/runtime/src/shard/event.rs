@@ -38,7 +38,7 @@ pub(crate) enum LoopEvent {
     Obstacle(Option<String>),
     /// A request of a client that only the first shard can carry out.
     Task(Box<Task<Box<ClientCall>>>),
-    /// What the first shard tells the others.
+    /// An update from the first shard to the secondary shards.
     Update(Update),
     /// A secondary shard has finished its requests.
     Drained,
@@ -48,9 +48,9 @@ pub(crate) enum LoopEvent {
     Kill,
     /// The request to block the network thread.
     Pause {
-        /// Is told when it blocks.
+        /// Notified when the thread blocks.
         paused: Sender<()>,
-        /// Is closed when it may go on.
+        /// Closed when the thread may continue.
         resumed: Receiver<()>,
     },
 }

@@ -147,7 +147,7 @@ impl ShardLoop {
 
     fn carry_out_effects(&mut self) {
         while let Some(effect) = self.handler.carry_out_effects() {
-            // All others are those of the control machine.
+            // All other effects come from the control machine, which a secondary shard lacks.
             if let Effect::Forward(task) = effect {
                 self.first.send(LoopEvent::Task(task)).ok();
             }
@@ -165,7 +165,7 @@ impl ShardLoop {
 #[derive(Debug)]
 pub(crate) struct Secondaries {
     shards: Vec<ShardThread>,
-    /// How many of them have finished their requests.
+    /// How many secondary shards have finished their requests.
     drained: usize,
 }
 
@@ -174,7 +174,7 @@ impl Secondaries {
         Self { shards, drained: 0 }
     }
 
-    /// Sends an update to all of them.
+    /// Sends an update to all secondary shards.
     pub(crate) fn tell(&self, update: &Update) {
         for shard in &self.shards {
             // A thread that has failed is noticed by `is_any_gone`.
@@ -182,18 +182,18 @@ impl Secondaries {
         }
     }
 
-    /// Returns the oldest ring that one of their operations may have begun with.
+    /// Returns the oldest ring with which an operation on a secondary shard may have begun.
     pub(crate) fn oldest_ring(&self) -> Option<u64> {
         let rings = self.shards.iter().map(|shard| &shard.ring);
         rings.map(|ring| ring.load(Ordering::Acquire)).min()
     }
 
-    /// Notes that one of them has finished its requests.
+    /// Notes that a secondary shard has finished its requests.
     pub(crate) fn handle_drained(&mut self) {
         self.drained += 1;
     }
 
-    /// Returns whether all of them have finished their requests.
+    /// Returns whether all secondary shards have finished their requests.
     pub(crate) fn have_drained(&self) -> bool {
         self.drained >= self.shards.len()
     }

@@ -193,7 +193,7 @@ fn build(
     Ok((event_loop, opened.directory))
 }
 
-/// Has the endpoint refuse the keys that were revoked before this start, and log such refusals.
+/// Makes the endpoint refuse the keys that were revoked before this start, and log such refusals.
 fn guard(endpoint: &Endpoint, control: &Control, audit: &Arc<Audit>) {
     let audit = Arc::clone(audit);
     endpoint.observe_revoked(move |who, from| audit.log_exclusion(who, from, &Lack::Key));
@@ -248,7 +248,7 @@ type Queue = (
     mpsc::UnboundedReceiver<LoopEvent>,
 );
 
-/// What all shards use.
+/// The parts that all shards share.
 struct Common {
     config: watch::Receiver<Arc<Config>>,
     exporter: Option<Exporter>,

@@ -16,18 +16,18 @@ use protocol::cluster::{InitGate, InitMember, InitPlan, Introduction, Secret, fo
 use ring::{Address, NodeId, QBits, ReplicaCount};
 use transport::{Alpn, Expect, race};
 
-/// What went wrong in one round. It is only shown to operators.
+/// The error of one round. It is only shown to operators.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs until this node belongs to a cluster. `own` is what the node tells others. The event loop
-/// behind `inbox` is told what the node waits for.
+/// Runs until this node belongs to a cluster. `own` is the node's introduction to other nodes.
+/// Reports to the event loop behind `inbox` why no cluster is formed yet.
 pub(super) async fn form(
     dialler: Dialler,
     config: watch::Receiver<Arc<Config>>,
     own: watch::Sender<Introduction>,
     inbox: mpsc::UnboundedSender<LoopEvent>,
 ) {
-    // If the event loop has ended, nobody asks any more.
+    // If the event loop has ended, no status request needs the obstacle.
     let show = |obstacle| drop(inbox.send(LoopEvent::Obstacle(obstacle)));
     let mut shown = None;
     let mut agreeing = 0;
@@ -59,7 +59,7 @@ pub(super) async fn form(
     }
 }
 
-/// Checks that a cluster may be formed. With `is_due`, the first of its members does so.
+/// Checks that a cluster may be formed. If `is_due` is set, the first of its members forms it.
 async fn try_once(
     dialler: &Dialler,
     config: &Config,
@@ -93,7 +93,7 @@ fn plan(dialler: &Dialler, config: &Config, members: Vec<InitMember>) -> Result<
     })
 }
 
-/// Asks every address of every seed. Unless all of them answer, the error names the others.
+/// Asks every address of every seed. If any does not answer, the error names the missing ones.
 async fn ask_seeds(
     dialler: &Dialler,
     config: &Config,
@@ -125,7 +125,7 @@ async fn ask_seeds(
     if missing.is_empty() {
         return Ok(answers);
     }
-    // What follows the semicolon is meant for the sender of a request.
+    // The advice after the semicolon is meant for the sender of a request, so it is cut off.
     let missing = missing.iter().map(|(seed, error)| {
         let reason = error.split(';').next().unwrap_or_default();
         format!("{seed} ({reason})")
@@ -133,14 +133,15 @@ async fn ask_seeds(
     Err(format!("waiting for {}", missing.collect::<Vec<_>>().join(", ")).into())
 }
 
-/// `name` is a seed that has only this address, and so stays valid if that changes.
+/// Asks one address for its introduction. `name` is the seed's name if it resolves only to this
+/// address. The name is preferred, because it stays valid when the address changes.
 async fn ask(
     dialler: Dialler,
     address: SocketAddr,
     name: Option<Address>,
 ) -> Result<(NodeId, Introduction), Failure> {
     let address = Address::new(address.to_string())?;
-    // A node connects to itself only if it expects to.
+    // A node can connect to itself only if it expects its own id, so try both ways.
     let attempts = [None, Some(dialler.node)].map(|node| {
         let expect = Expect {
             cluster: dialler.cluster,
@@ -171,6 +172,8 @@ async fn ask(
     }
 }
 
+/// The pause between rounds. `ROUNDS` of them must outlast a member's redial interval, or empty
+/// nodes could form a second cluster. A longer pause delays every automatic forming.
 const PAUSE: Duration = Duration::from_secs(1);
 /// A member that is no seed may still have the cluster. It dials the others at least every seven
 /// seconds, so the nodes must stay empty for more rounds than that.

@@ -77,7 +77,7 @@ impl Certified {
 #[derive(Debug)]
 pub(super) struct CertificateWatch {
     pub(super) endpoint: Arc<Endpoint>,
-    /// What the endpoint uses.
+    /// The settings that the endpoint currently uses.
     pub(super) settings: EndpointConfig,
     pub(super) config: Arc<Config>,
     pub(super) health: Arc<SharedHealth>,
@@ -119,7 +119,8 @@ impl CertificateWatch {
         }
     }
 
-    /// Publishes the state, and logs the problems that were not `reported` yet. Returns all.
+    /// Publishes the state, and logs the problems that were not `reported` yet. Returns all
+    /// problems.
     fn report(&self, state: &CertificateState, reported: &[Problem]) -> Vec<Problem> {
         let first = |expiries: &[Expiry]| {
             let seconds = expiries.first().map(|expiry| expiry.at.as_secs());
@@ -176,5 +177,5 @@ fn pause(state: &CertificateState) -> Duration {
 
 /// How often to look for renewed files.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The same while the files cannot be used, or a certificate is about to expire.
+/// How often to look while the files cannot be used, or a certificate is about to expire.
 const RETRY_EVERY: Duration = Duration::from_secs(1);

@@ -33,18 +33,18 @@ pub struct InitReport {
 /// A node's answer to a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InitAnswer {
-    /// It has created the cluster.
+    /// The node has created the cluster.
     Begun,
-    /// It belongs to the cluster already, and the plan changed nothing.
+    /// The node belongs to the cluster already, and the plan changed nothing.
     Already,
-    /// It belongs to no cluster yet. It got no plan, because other nodes have the cluster already.
+    /// The node belongs to no cluster yet. It got no plan, because other nodes have the cluster.
     Skipped,
-    /// It could not be reached, and learns the plan from the others.
+    /// The node could not be reached, and learns the plan from the others.
     Unreachable {
         /// The reason.
         reason: String,
     },
-    /// It refused.
+    /// The node refused the plan.
     Refused {
         /// The reason.
         reason: String,
@@ -216,8 +216,8 @@ async fn send_to_all(
     Ok(nodes)
 }
 
-/// Returns a connection to a node that belongs to no cluster yet, and the newest format that it
-/// supports. Otherwise returns what it has answered.
+/// Returns a connection to a node that belongs to no cluster yet, and the newest format that the
+/// node supports. For any other node, returns its answer.
 async fn connect_if_blank(
     connector: &Connector,
     cluster: ClusterId,

@@ -163,13 +163,13 @@ impl Node {
         }
     }
 
-    /// Makes a node with one shard silent until the result is dropped, as SIGSTOP would. Drop that
-    /// before the node.
+    /// Makes a node with one shard silent until the result is dropped, as SIGSTOP would. Drop the
+    /// result before the node.
     #[must_use]
     pub fn pause(&self) -> Paused {
         let (paused, is_paused) = threads::channel();
         let (resume, resumed) = threads::channel();
-        // Neither fails unless the node has ended, and then it is silent too.
+        // The send and the receive fail only if the node has ended, and then it is silent too.
         self.stopper
             .inbox
             .send(LoopEvent::Pause { paused, resumed })
@@ -295,7 +295,7 @@ fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
     // The threads of the other shards have ended, so nobody else has the committers.
     let committers = Arc::into_inner(committers).ok_or(StopError::Failed)?;
     let stopped = committers.into_iter().map(Committer::stop);
-    // All of them stop, even after an error.
+    // Stop every committer, even after an error.
     stopped
         .fold(Ok(()), Result::and)
         .map_err(StopError::Store)?;

@@ -35,7 +35,7 @@ pub(super) struct Opened {
     pub(super) stored: Option<StoredState>,
     /// The node has neither a cluster nor data.
     pub(super) is_empty: bool,
-    /// What the node knew of the time before it restarted.
+    /// The timestamps that the node stored before it restarted.
     pub(super) past: Past,
     /// The random seed for the nonces of actors, and for jitter.
     pub(super) seed: u64,
@@ -44,7 +44,7 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// Opens what the configuration names. `memory` is the store if that is in memory.
+    /// Opens everything that the configuration names. `memory` is used if the store is in memory.
     pub(super) fn new(config: Config, memory: Arc<MemoryEngine>) -> Result<Self, StartError> {
         let Certified { owner, endpoint } = Certified::read(&config)?;
         has_engine(&config)?;
@@ -118,7 +118,7 @@ pub(super) fn has_engine(config: &Config) -> Result<(), StartError> {
     }
 }
 
-/// Returns whether the store has rows. It may, although `cluster.state` was removed.
+/// Returns whether the store has rows, which is possible even if `cluster.state` was removed.
 fn has_rows(engine: &dyn Engine) -> Result<bool, StartError> {
     let mut has_rows = false;
     let scanned = engine.scan_range(Table::Data, KeyRange::ALL, &mut |_, _| {

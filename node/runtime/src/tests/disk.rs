@@ -226,7 +226,7 @@ fn a_shard_refuses_writes_as_soon_as_another_one_has_found_the_disk_full() {
 fn a_store_that_met_a_full_disk_answers_reads_and_is_opened_again() {
     let mut case = Case::new();
     assert_eq!(case.write(put()), Ok(()));
-    // As between two looks at the disk.
+    // Simulates the time between two checks of the disk.
     case.set_free(NOT_KNOWN);
     case.engine.inject(Fault::DiskFull, u32::MAX);
     let may_be_there = Err(WriteError::Refused(Refusal::DiskFull));

@@ -10,7 +10,7 @@ use super::Worker;
 use protocol::time::Time;
 use store::Backlog;
 
-/// The last result.
+/// The result of the last check of the backlog.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     checked: Option<Time>,

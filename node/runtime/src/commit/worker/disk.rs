@@ -42,7 +42,7 @@ pub(crate) struct DiskParts {
     pub(crate) failed_sync: Option<FailedSyncNote>,
 }
 
-/// What the committer knows of the disk under its store.
+/// The committer's state of the disk under its store.
 pub(super) struct Disk {
     probe: Probe,
     failed_sync: Option<FailedSyncNote>,
@@ -53,11 +53,11 @@ pub(super) struct Disk {
     written: u64,
     /// Why the store takes no writes until it is opened again.
     stall: Option<Stall>,
-    /// When to try to reopen it. An exhausted quota does not show in the free space.
+    /// When to try to reopen the store. An exhausted quota does not show in the free space.
     retry_at: Time,
-    /// How often in a row it has failed soon after it was opened.
+    /// How often in a row the store has failed soon after it was opened.
     failures: u32,
-    /// When it was opened again.
+    /// When the store was last reopened.
     reopened: Option<Time>,
     /// The newest topology that is not in the store yet.
     held: Option<Input>,
@@ -208,8 +208,9 @@ impl Worker {
         }
     }
 
-    /// The store could not write. Returns the answers to the batch at hand. The vnodes restart from
-    /// what the store shows, and treat only that part as durable which was durable before.
+    /// Stalls the store after a failed write, and returns the answers to the current batch. The
+    /// vnodes restart from the store's contents, but treat as durable only the part that was
+    /// durable before.
     fn stall(&mut self, error: &StoreError) -> Vec<Output> {
         tracing::error!(
             %error,
@@ -308,7 +309,7 @@ impl Worker {
     /// Restarts all vnodes from the store.
     fn restart_vnodes(&mut self, refusal: Refusal) -> Vec<Output> {
         let store = self.parts.store.clone();
-        // Another shard may be reopening it.
+        // Another shard may be reopening the store.
         while store.borrow().opening().is_none() {
             if !self.pause() {
                 return Vec::new();
@@ -423,7 +424,7 @@ impl Worker {
         self.fail(&failure, refusal_of(error))
     }
 
-    /// Ends the process after a failed sync: nothing that it remembers can be trusted to be on the
+    /// Ends the process after a failed sync, because no state in memory can be trusted to be on
     /// disk.
     fn abort(&self, error: &StoreError) -> ! {
         tracing::error!(%error, "the node is stopping immediately");
@@ -493,5 +494,5 @@ fn refusal_of(error: &StoreError) -> Refusal {
 
 /// A store that fails again this soon after it was reopened has a lasting problem.
 const LASTING: Duration = Duration::from_secs(60);
-/// The pause before it is reopened then doubles, up to 64 s.
+/// With a lasting problem, the pause before the store is reopened doubles, up to 64 s.
 const MOST_DOUBLINGS: u32 = 6;

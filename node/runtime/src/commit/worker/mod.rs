@@ -77,7 +77,7 @@ impl Worker {
         }
     }
 
-    /// Does the work of the committer thread once: what is due, and one batch. Returns the outputs,
+    /// Runs one turn of the committer thread: the due timers, and one batch. Returns the outputs,
     /// or `None` when the node stops and no input is left.
     pub(super) fn turn(&mut self) -> Option<Vec<Output>> {
         if let Some(error) = self.unrecovered.take() {
@@ -101,7 +101,8 @@ impl Worker {
     /// errors are left to the committer thread.
     pub(super) fn commit_inline(&mut self) -> Vec<Output> {
         self.gather();
-        // Once the committer thread is due, it takes the inputs. So it never starves for the lock.
+        // Leave the inputs to the committer thread once it is due, so that inline commits cannot
+        // starve it of the lock.
         let is_thread_due = self.wakes_at <= self.parts.clock.time();
         if is_thread_due || self.unrecovered.is_some() || !self.queue.is_quick() {
             return Vec::new();
@@ -207,7 +208,7 @@ impl Worker {
         let mut commit = handled.map_err(|error| BatchError::Read { error, reshapes })?;
         let stall = self.disk.as_ref().and_then(Disk::stall);
         if let Some(stall) = stall {
-            // Every write was refused, so nobody is promised anything.
+            // Every write was refused, so no acknowledgement depends on a barrier.
             commit.barrier = Durability::Memory;
             stall.explain(&mut commit.outputs);
         }
@@ -237,8 +238,8 @@ impl Worker {
         }
     }
 
-    /// Tells the vnode manager how a background sync has ended. If another shard has reopened the
-    /// store meanwhile, what was written before may not be there.
+    /// Tells the vnode manager how a background sync has ended. The sync counts as failed if
+    /// another shard has reopened the store meanwhile, because earlier writes may be lost.
     fn finish_sync(&mut self, result: &Result<(), StoreError>) {
         let is_same = self.parts.store.borrow().opening() == Some(self.opening);
         self.parts.manager.handle_sync(result.is_ok() && is_same);
@@ -280,7 +281,7 @@ impl Worker {
             let [stamp_key, passed_key] = past_keys(manager.shard());
             let changes = &mut commit.changes;
             changes.put(Table::Meta, stamp_key, stamp.to_bits().to_be_bytes());
-            // An earlier time has certainly passed too, so most batches can leave it as it is.
+            // The stored time is only a lower bound, so most batches need not update it.
             let since_ms = passed_ms.checked_sub(self.stored_passed_ms);
             if since_ms.is_none_or(|since_ms| since_ms >= PASSED_EVERY_MS) {
                 self.stored_passed_ms = passed_ms;
@@ -304,7 +305,8 @@ impl Worker {
             let refresh = |still, vnode| views.refresh(vnode) | still;
             self.catching_up = self.parts.manager.vnodes().fold(false, refresh);
             if !self.catching_up {
-                // `status` must not call a node degraded whose change of the ring has ended.
+                // Publish at once, so that `status` does not call the node degraded after its ring
+                // change has ended.
                 self.published = None;
             }
         }
@@ -313,6 +315,8 @@ impl Worker {
 
 /// How far the stored [`Past::passed_ms`] may lag.
 const PASSED_EVERY_MS: u64 = 100;
+/// The committer thread wakes at least this often, so that an idle node still publishes its
+/// statistics. A much shorter sleep would only cost idle CPU time.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// The time between two checks of the free disk space.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -47,7 +47,8 @@ impl Worker {
         let is_starting =
             shown.vnodes == 0 || (!shown.peers_ahead.is_empty() && now.since_start() < USUAL_START);
         let every = if shown.vnodes == 0 && self.parts.manager.vnodes().next().is_some() {
-            // The node is not ready until they are shown, and this thread may sleep for long now.
+            // The node is not ready until its vnodes are published, and this thread may now sleep
+            // for a long time.
             Duration::ZERO
         } else if shown.catching_up > 0 || shown.recovering_votes > 0 || is_starting {
             SOON
@@ -94,7 +95,10 @@ impl Worker {
     }
 }
 
+/// How stale metrics and status may be. Collecting the statistics takes time from commits.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+/// The interval while the node starts or catches up, when readiness waits for the statistics.
 const SOON: Duration = Duration::from_millis(100);
-/// Readiness waits for the peers that are ahead. One that is down stays among them for good.
+/// How long after the start the statistics are published more often while peers are ahead, since
+/// readiness waits for those peers. The limit is needed because a peer that is down stays ahead.
 const USUAL_START: Duration = Duration::from_secs(10);

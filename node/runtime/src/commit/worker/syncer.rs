@@ -55,16 +55,16 @@ impl Syncer {
     /// Begins a sync. It covers everything that is written by now.
     pub(super) fn begin(&mut self, now: Time) {
         self.since = Some(now);
-        // If the thread has failed, the missing result says so.
+        // If the thread has failed, `poll` and `wait` report that.
         self.requests.send(()).ok();
     }
 
-    /// Returns when to wait for the sync, if it has not ended by then.
+    /// Returns the time at which the committer blocks on the running sync.
     pub(super) fn next_check(&self) -> Option<Time> {
         self.since.map(|since| since.after(PATIENCE))
     }
 
-    /// Returns the result of a sync that has ended. One that takes very long is waited for, so that
+    /// Returns the result of a sync that has ended. Blocks on a sync that takes very long, so that
     /// a power loss never loses more than a few seconds of writes.
     pub(super) fn poll(&mut self, now: Time) -> Option<Result<(), StoreError>> {
         if self.since?.after(PATIENCE) <= now {
@@ -85,7 +85,7 @@ impl Syncer {
         Some(self.results.recv().unwrap_or_else(|_| Err(failed())))
     }
 
-    /// Ends the thread, which keeps the store open.
+    /// Ends the thread, which would otherwise keep the store open.
     pub(super) fn stop(self) {
         drop(self.requests);
         if self.thread.join().is_err() {

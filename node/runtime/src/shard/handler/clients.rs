@@ -194,7 +194,7 @@ impl SeriesOfBuckets {
     }
 }
 
-/// Returns what went wrong with an administrative action. Empty if nothing did.
+/// Returns why an administrative action failed, or an empty string if it succeeded.
 fn reason(response: &Response) -> String {
     match response {
         Response::Failed(failure) => failure.message.clone(),

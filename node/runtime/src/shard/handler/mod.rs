@@ -51,7 +51,7 @@ pub(crate) struct RequestHandler {
     pub(crate) limits: Limits,
     pub(crate) store: SharedStore,
     pub(crate) views: Arc<Views>,
-    /// Those of all shards, in their order.
+    /// The committers of all shards, in shard order.
     pub(crate) committers: Arc<Vec<Committer>>,
     pub(crate) thread: Arc<NetworkThread>,
     pub(crate) readers: Arc<Readers>,
@@ -61,10 +61,11 @@ pub(crate) struct RequestHandler {
     pub(crate) state: HandlerState,
 }
 
-/// What a handler has to remember between two events.
+/// The state that a handler keeps between events.
 #[derive(Debug)]
 pub(crate) struct HandlerState {
-    /// Apart, because a load may read cached keys while it writes others.
+    /// Separate from `write_probes`, because a workload may read cached keys and write uncached
+    /// ones.
     read_probes: Probes,
     write_probes: Probes,
     buckets: SeriesOfBuckets,
@@ -72,7 +73,7 @@ pub(crate) struct HandlerState {
     /// The inputs for each committer, which gets them at the end of the turn.
     inputs: Vec<Vec<Queued>>,
     last_ticket: u64,
-    /// What the metrics show of the server's counts.
+    /// The server's counts as last added to the metrics.
     counted: [u64; 3],
     /// This shard's part of the gauge of the requests' memory.
     request_bytes: i64,

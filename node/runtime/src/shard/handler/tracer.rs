@@ -18,13 +18,13 @@ use ring::NodeId;
 use wire::Response;
 use wire::trace::{Envelope, TraceParent, add_explanation};
 
-/// What a handler keeps for that, beside the records of its operations.
+/// A handler's tracing state, apart from the records of individual operations.
 #[derive(Debug)]
 pub(crate) struct Tracer {
     exporter: Option<Exporter>,
     /// Whether all peers understand the context of a trace.
     pub(super) propagates: bool,
-    /// Requests that take so long are logged, unless it is zero.
+    /// Requests that take at least this long are logged. Zero disables the log.
     slow_request: Duration,
     slow_log: LogQuota,
     /// The latest traced operations that were answered, by ticket. Repairs come after the answer.
@@ -38,7 +38,8 @@ pub(crate) struct Tracer {
 /// A response with its explanation.
 struct Explained {
     frame: Bytes,
-    /// The server counts its memory for as long as it exists.
+    /// The original response, kept so that the server counts its memory until this frame is
+    /// dropped.
     _response: Bytes,
 }
 
@@ -120,7 +121,7 @@ impl RequestHandler {
         self.server.client_mut(ticket)?.trace.as_mut()
     }
 
-    /// Records that a read has found an owner to lack a version.
+    /// Records that a read has found a version missing at an owner.
     pub(super) fn trace_repair(&mut self, ticket: u64, owner: NodeId) {
         let parent = self.trace_of(ticket).and_then(|trace| trace.context());
         let mut answered = self.tracer.answered.iter();

@@ -27,7 +27,8 @@ pub(super) struct Probes {
 }
 
 impl Probes {
-    /// While most fail, only one in sixteen is made, to notice when that ends.
+    /// Returns whether to skip this probe. While most probes fail, only one in sixteen runs, to
+    /// notice when they succeed again.
     fn skips(&mut self) -> bool {
         self.turn = self.turn.wrapping_add(1);
         self.failures > 16 && !self.turn.is_multiple_of(16)
@@ -183,8 +184,8 @@ impl RequestHandler {
         }
     }
 
-    /// Reads without a file. The outer `None` means that a reader thread has to read, the inner one
-    /// that the committer has to.
+    /// Reads from memory only. `None` means that a reader thread has to do the read, and
+    /// `Some(None)` that the committer has to.
     #[expect(clippy::option_option, reason = "two places can take over")]
     fn read_memory(&self, input: &Input) -> Option<Option<RowsWithClock>> {
         let Some(read) = input.as_read() else {

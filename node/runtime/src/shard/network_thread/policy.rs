@@ -43,7 +43,7 @@ impl Policy {
         }
     }
 
-    /// Returns when to call [`Policy::review`]. `None` if the next commit is early enough.
+    /// Returns when to call [`Policy::review`]. `None` if the review can wait for the next commit.
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         (!self.is_inline).then(|| self.since.after(HANDED_OVER_FOR))
     }

@@ -80,7 +80,8 @@ impl Drop for Handle<'_> {
     }
 }
 
-/// A commit that hangs holds up the runtime for at most twice as long.
+/// The interval between checks. A commit that hangs holds up the runtime for at most twice this
+/// time.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
