@@ -12,7 +12,7 @@ use starling::{Client, ErrorKind};
 use views::clock::Stopwatch;
 use views::status::Summary;
 
-/// A little longer than the pause while nobody looks.
+/// A little longer than the refresh interval while nobody views the dashboard.
 const OUTDATED_AFTER: Duration = Duration::from_secs(8);
 /// How far back the plots go.
 pub(crate) const WINDOW: Duration = Duration::from_secs(300);

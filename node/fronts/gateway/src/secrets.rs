@@ -34,7 +34,7 @@ impl Link {
         Ok(code)
     }
 
-    /// Returns whether this is its code, which cannot be used again.
+    /// Returns whether `code` is the link's current code. A code can be redeemed only once.
     pub(crate) fn redeem(&self, code: &str) -> bool {
         let used = lock(&self.0).take_if(|(known, _)| *known == hash(code));
         used.is_some_and(|(_, age)| age.elapsed() < LIFE)
@@ -71,6 +71,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// The lifetime of a login link and of a session: a working day without a new login, while a leaked
+/// link or cookie soon becomes useless.
 const LIFE: Duration = Duration::from_secs(12 * 3_600);
 
 #[cfg(test)]

@@ -41,9 +41,9 @@ pub struct Limits {
 /// A client that was accepted.
 #[expect(missing_debug_implementations, reason = "its stream has none")]
 pub struct Connection {
-    /// Its bytes, without TLS.
+    /// The connection's bytes, after TLS decryption.
     pub stream: Box<dyn Stream>,
-    /// Its part of the budget of memory.
+    /// The connection's share of the memory budget.
     pub account: Account,
 }
 
@@ -142,7 +142,7 @@ async fn open(stream: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<B
 /// would be reset, and the replies that are still on their way would be lost.
 pub async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     let discard = async {
-        // It may have been shut down already.
+        // The stream may have been shut down already.
         stream.shutdown().await.ok();
         let mut unwanted = vec![0; 4 << 10];
         while let Ok(Ok(1..)) = timeout(QUIET, stream.read(&mut unwanted)).await {}
@@ -175,6 +175,8 @@ const BACKLOG: u32 = 4_096;
 const REFUSALS_AT_ONCE: usize = 128;
 /// Refusals, connections to nodes, and health checks.
 const OTHER_FILES: usize = 2 * REFUSALS_AT_ONCE;
+/// A stalled TLS handshake holds a connection slot for this long. A much shorter limit would drop
+/// clients that all reconnect at once, while their handshakes wait for the CPU.
 const LONGEST_HANDSHAKE: Duration = Duration::from_secs(30);
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
@@ -182,6 +184,8 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_retries(6);
 /// A client that has sent nothing for this long has stopped.
 const QUIET: Duration = Duration::from_secs(2);
+/// Bounds how long a client that keeps sending holds its closed connection. After this time the
+/// connection is reset, and replies that are still in flight may be lost.
 const LONGEST_LINGER: Duration = Duration::from_secs(20);
 
 #[cfg(test)]

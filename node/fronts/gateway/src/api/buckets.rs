@@ -160,7 +160,7 @@ pub(super) async fn create_bucket(
         .into_iter()
         .fold(new, starling::NewBucket::n)
         .await?;
-    // It exists now, whatever a node says that has not heard of it yet.
+    // The bucket exists now, even if the node that is asked has not heard of it yet.
     let mut asked = BucketTtl::default();
     asked.default = ttl;
     asked.key_expiry = key_expiry;

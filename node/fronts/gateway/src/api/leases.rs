@@ -276,7 +276,10 @@ fn checksum(text: &str) -> String {
     format!("{:.8}", hex(digest(&SHA256, text.as_bytes()).as_ref()))
 }
 
+/// The client library's default. A shorter lease needs more frequent renewals; a longer one blocks
+/// the next holder for longer after a crash.
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
+/// Proxies end longer requests, so a caller that wants to wait longer must ask again.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 const HELD: &str =
     "another caller holds the lease, or is next in its queue: ask again, with `wait`";

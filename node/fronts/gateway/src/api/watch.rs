@@ -145,7 +145,8 @@ pub(super) async fn watch(
     let opening = sse::Event::default().id(last_id.unwrap_or(START_OVER));
     // Other snapshots begin with a reset by themselves.
     let mut owes_reset = last_id == Some(START_OVER) && options.sort.is_some();
-    // So most refusals have a status. During an outage, the stream begins and waits.
+    // Wait for the first result, so that most refusals get an HTTP status. During an outage, the
+    // stream begins anyway and waits.
     let first = tokio::time::timeout(Duration::from_secs(5), watch.try_next())
         .await
         .ok();

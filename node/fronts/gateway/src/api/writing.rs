@@ -226,7 +226,7 @@ impl<'a> Writing<'a> {
                 None => return Err(conditions::failed()),
             };
             fingerprint = Some(required.unwrap_or(NOTHING_SHOWN));
-            // So the write replaces the values that have this fingerprint.
+            // With this context, the write replaces the values that have this fingerprint.
             context = context.or_else(|| puts_value.then(|| found.context().clone()));
         }
         let write = || {
@@ -311,10 +311,15 @@ impl From<Durability> for starling::Durability {
     }
 }
 
+/// How long a conditional write retries after conflicts before it answers 429. A tenth would allow
+/// only a few rounds at `LONGEST_PAUSE`; much more would run into the timeouts of proxies.
 const LONGEST_CONTENTION: Duration = Duration::from_secs(10);
-/// The longest pause between two rounds, in rounds and in time.
+/// The longest pause between two rounds, as a multiple of the last round's duration.
 const WIDEST_SPREAD: u32 = 32;
+/// Caps the pause after a slow round, so that many retries fit into `LONGEST_CONTENTION`.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// How long the gateway remembers that it may not read a bucket. Each new try adds a line to the
+/// audit log, but until then a newly granted right brings no warnings about siblings.
 const DENIAL_LIFE: Duration = Duration::from_secs(600);
 const CONTENDED: &str = "other writes of the key came first for 10 seconds; nothing was written: \
                          try again, or leave out the condition";
