@@ -21,7 +21,7 @@ pub struct Backlog {
     pub files: u64,
     /// Bytes to compact, by the estimate of the engine.
     pub bytes: u64,
-    /// It slows its writers down now, or stops them.
+    /// Whether the engine currently slows down or stops its writers.
     pub delays: bool,
 }
 

@@ -256,11 +256,12 @@ fn create(path: &Path) -> Result<(), DirectoryError> {
 
 /// Why a node may use a directory.
 enum Claim {
-    /// It belongs to this node.
+    /// The directory belongs to this node.
     Own,
-    /// It was used with another certificate, but never in a cluster. So it holds no data.
+    /// The directory was used with another certificate, but never in a cluster, so it holds no
+    /// data.
     Unjoined,
-    /// It belongs to no node.
+    /// The directory belongs to no node.
     New,
 }
 

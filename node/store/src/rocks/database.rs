@@ -13,7 +13,7 @@ use protocol::storage::Table;
 /// RocksDB, with the errors of the store.
 #[derive(Debug)]
 pub(super) struct Database {
-    /// Its directory.
+    /// The database's directory.
     pub(super) path: PathBuf,
     pub(super) db: DB,
     log_failure: LogFailure,

@@ -31,7 +31,8 @@ impl FileSizes {
         sizes
     }
 
-    /// Returns the sizes. Those of a few files are always current.
+    /// Returns the sizes. A database with few files is measured on each call, so its sizes are
+    /// current.
     pub(super) fn get(&self) -> Measured {
         if self.last().files <= FILES_PER_TICK {
             measure(&self.path, &self.last);

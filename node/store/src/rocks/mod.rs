@@ -346,7 +346,7 @@ impl Engine for RocksEngine {
             let bytes = self.database.db.property_int_value_cf(family, bytes);
             backlog.bytes = backlog.bytes.max(bytes.ok().flatten().unwrap_or(0));
         }
-        // These two are of the whole database.
+        // These two properties cover the whole database, not one table.
         backlog.delays = [ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED]
             .iter()
             .any(|&name| matches!(self.database.db.property_int_value(name), Ok(Some(1..))));

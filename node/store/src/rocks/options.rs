@@ -327,7 +327,7 @@ const _: () = assert!(
     NONE_FROM_FILES < SLOWED_DOWN_FILES as u64 && NONE_FROM_BYTES < SLOWED_DOWN_BYTES as u64,
     "a node accepts no more writes before RocksDB slows it down"
 );
-/// So many deleted rows one after the other delay a scan by a quarter of a millisecond.
+/// This many consecutive deleted rows delay a scan by a quarter of a millisecond.
 const DELETED_IN_A_ROW: usize = 1_000;
 /// From this size on a row is stored in a blob file.
 pub(super) const LARGE_ROW: usize = 4 << 10;

@@ -158,7 +158,7 @@ fn refers_back(error: &StoreError) -> bool {
 
 /// RocksDB says this when it shall write a file after an earlier error.
 const SEEN_ERROR: &str = "Seen error";
-/// It says this when it shall sync such a file, whether a write or a sync has failed.
+/// RocksDB says this when asked to sync a file after an earlier write or sync has failed.
 const PREVIOUS_ERROR: &str = "has previous error";
 /// The system calls that sync.
 const SYNCS: [&str; 3] = ["While fdatasync", "While fsync", "While sync_file_range"];

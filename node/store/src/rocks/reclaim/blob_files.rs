@@ -27,7 +27,8 @@ impl UnfinishedBlobs {
         Self(files.map(|(number, _, path)| (number, path)).collect())
     }
 
-    /// Deletes them, except for those that the open database uses: they are damaged.
+    /// Deletes the unfinished blob files. Keeps any that the open database uses: such a file is
+    /// damaged rather than left over.
     pub(in crate::rocks) fn delete(self, database: &Database) {
         let (false, Ok(family)) = (self.0.is_empty(), database.family(Table::Data)) else {
             return;

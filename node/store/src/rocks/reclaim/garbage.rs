@@ -26,7 +26,7 @@ use protocol::storage::{Keys, Table, WriteBatch};
 pub(in crate::rocks) struct Garbage {
     /// By [`Table::index`].
     counted: [AtomicU64; Table::COUNT],
-    /// Their sum in MiB when they were stored last.
+    /// The sum of the estimates in MiB when they were last stored.
     stored: AtomicU64,
     /// A hash table that forgets on collision. A slot has the hash of a key in its upper half, and
     /// the length of the entry in its lower half.

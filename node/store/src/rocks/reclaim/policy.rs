@@ -110,7 +110,7 @@ impl Schedule {
         })
     }
 
-    /// So much garbage of a table is gone.
+    /// Records that `bytes` of a table's garbage were freed.
     pub(super) fn handle_freed(&mut self, table: Table, bytes: u64) {
         let counted = &mut self.counted[table.index()];
         *counted = counted.saturating_sub(bytes);

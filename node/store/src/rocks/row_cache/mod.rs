@@ -29,9 +29,9 @@ use protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch, decode_ro
 pub(super) struct RowCache {
     rows: Cache<Key, Cached, Size>,
     outlines: Cache<Key, Cached, Size>,
-    /// A large row was read or written. Until then, nobody has to look for outlines.
+    /// Whether a large row was ever read or written. Until then, lookups skip the outlines.
     has_outlines: AtomicBool,
-    /// The same for whole keys, once one was scanned.
+    /// Whether a whole key was ever scanned. Until then, the cache holds no whole keys.
     has_keys: AtomicBool,
     removals: Removals,
 }
@@ -203,7 +203,7 @@ impl RowCache {
         let outline = has_outlines.then(|| Self::look_up(&self.outlines, key, is_removed));
         let removals = self.removals.last();
         let row = read()?;
-        // It fails if the row was written meanwhile.
+        // The insert fails if the row was written meanwhile.
         let keep = |place: Place<'_>, row| drop(place.insert(Cached { row, removals }));
         if let Some(place) = place.filter(|_| is_kept(row.as_deref())) {
             keep(place, row.as_deref().map(Into::into));

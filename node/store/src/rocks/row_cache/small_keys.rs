@@ -72,7 +72,7 @@ impl RowCache {
             row: row.clone(),
             removals,
         };
-        // It fails if the key was written meanwhile.
+        // The insert fails if the key was written meanwhile.
         drop(place.insert(cached));
         Ok(row)
     }
@@ -98,7 +98,7 @@ impl RowCache {
                 }
                 // Only a removal is likely to make a large key small.
                 Some(_) if of_key.all(|(_, stored)| stored.is_some()) => {}
-                // That also invalidates the place of a scan which is under way.
+                // Removing the entry also invalidates the placeholder of a scan that is under way.
                 Some(_) | None => drop(self.rows.remove(key)),
             }
         }
