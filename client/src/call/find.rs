@@ -211,4 +211,6 @@ fn final_error(
 
 /// The time before a node is asked again whose reply did not suffice. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
+/// Bounds how late a search notices that a node can answer again. Once the pause is this long, each
+/// round also refreshes the map if that is due.
 const LONGEST_PAUSE: Duration = Duration::from_millis(400);

@@ -156,6 +156,8 @@ fn closed(message: &str) -> Error {
     Error::local(ErrorKind::Unreachable, message).of_closed_client()
 }
 
+/// The mean pause between attempts to reach the seeds. Waiting calls see a returning cluster this
+/// late, while a much shorter pause would flood starting nodes with handshakes.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
 
 const NO_ANSWER_YET: &str =

@@ -336,10 +336,14 @@ async fn probe(client: Weak<ClientCore>, node: NodeId, mut pause: Duration) {
 
 const BAD_MAP: &str =
     "the node did not answer with a map of a cluster; nothing was sent: check the node's version";
+/// How long the map can be stale if no failure reveals a change. Every client sends one request per
+/// interval, so a shorter one adds idle load to the nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The map is not refreshed more often than this, however many calls ask for it.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Bounds a query for the digest or for a bucket, so that a dead node delays a refresh only
+/// briefly. It must cover a handshake and a round trip.
 const DIGEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The map may have come from another node than its digest, so it is fetched again after this time.

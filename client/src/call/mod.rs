@@ -233,7 +233,8 @@ impl ClientCore {
         self.own_operations.begin()
     }
 
-    /// Returns which of those writes are finished, if the cluster accepts such reports.
+    /// Returns which writes without a program's id are finished, if the cluster accepts such
+    /// reports.
     pub(crate) fn finished(&self) -> Option<Finished> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         map.accepts_finished()

@@ -245,9 +245,15 @@ fn closed() -> Error {
 
 /// A node stops reading a connection that has twice as many unanswered requests.
 const POLLS_PER_POOL: usize = 4_096;
+/// The initial and lowest patience. Much less would time out polls at a briefly busy node, which
+/// would then send its pages again.
 const LEAST_PATIENCE: Duration = Duration::from_secs(3);
+/// Caps the patience, so that slow polls cannot delay the move to another owner without bound.
 const MOST_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a poll waits for a connection before the watch tries the next owner.
 const CONNECT: Duration = Duration::from_secs(1);
+/// How long an abandoned poll may still occupy its node: the longest wait of 30 seconds plus
+/// `MOST_PATIENCE`. With a shorter time, a pool could exceed `POLLS_PER_POOL` at the node.
 const LONGEST_POLL: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ impl Profile {
         self
     }
 
-    /// Sets how durable a write must be at each of those replicas.
+    /// Sets how durable a write must be at each replica that acknowledges it.
     pub fn durability(mut self, durability: Durability) -> Self {
         self.durability = Some(durability);
         self

@@ -277,5 +277,6 @@ fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Erro
 const SHORT_HEAD_START: Duration = Duration::from_millis(25);
 /// How long a search for foreign seeds waits for one that may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The same while a client connects. Every start pays it if the URL names a node that is gone.
+/// Replaces `PATIENCE` while a client connects. Every start waits this long if the URL names a node
+/// that is gone.
 const PATIENCE_AT_START: Duration = Duration::from_millis(300);

@@ -11,7 +11,7 @@ use crate::routing::ClusterMap;
 use ring::NodeId;
 use wire::Bucket;
 
-/// The nodes that have answered, each with those that it cannot reach.
+/// The nodes that have answered, each with the peers that it cannot reach.
 type Unreachable = BTreeMap<NodeId, Vec<NodeId>>;
 
 impl Client {
@@ -95,4 +95,6 @@ impl Client {
     }
 }
 
+/// A node that takes longer counts as down, so a much shorter time would fail a busy cluster. The
+/// readiness probes of the fronts wait this long during an outage.
 const PATIENCE: Duration = Duration::from_secs(2);

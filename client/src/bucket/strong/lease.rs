@@ -290,6 +290,8 @@ pub(super) fn ask(
     StrongCall::new(target, Ok(StrongAction::Lease(action)), finish).with_id(id)
 }
 
+/// The holder renews after a third of this time, which leaves ten seconds for retries. A shorter
+/// lease is lost in brief outages; a longer one blocks the next holder for longer after a crash.
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 /// How often a holder looks at the clock: timers stand still while the machine is suspended.
 const CHECK_EVERY: Duration = Duration::from_millis(100);

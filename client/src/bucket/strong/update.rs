@@ -269,5 +269,8 @@ impl<T, O> fmt::Debug for StrongUpdate<'_, T, O> {
     }
 }
 
+/// The default timeout of an update with all its retries. It leaves room for dozens of rounds at
+/// `LONGEST_PAUSE`, which a contended key may need.
 const LONGEST_UPDATE: Duration = Duration::from_secs(60);
+/// Caps the exponential back-off, so that a writer that has lost often still gets its turns.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

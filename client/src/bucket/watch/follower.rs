@@ -259,7 +259,11 @@ fn classify(error: &Error) -> PollFailure {
     }
 }
 
+/// Short compared with the seconds that a watch waits for lagging owners before a reset, so that
+/// the owners are polled many times first.
 const PAUSE_BEFORE_RESET: Duration = Duration::from_millis(250);
+/// How long polls insist at a lagging owner. When this time ends, the watch loses a round to
+/// refusals if all owners still lag; a longer time keeps loading an owner that has to catch up.
 const INSISTENCE: Duration = Duration::from_secs(30);
 const BEHIND: &str = "no owner has everything that this watch has seen; the watch continues when \
     an owner has caught up, or starts again with a snapshot";

@@ -38,7 +38,7 @@ pub(super) struct Plan {
     pub(super) options: Options,
     /// How many owners must hold a state.
     pub(super) quorum: u8,
-    /// How many owners a read needs in order to meet one of those.
+    /// How many owners a read needs in order to overlap with every `quorum`.
     pub(super) overlapping_r: u8,
     /// Limits the full pages in flight and in memory.
     pub(super) backlog: Semaphore,
@@ -317,14 +317,20 @@ impl Outages {
 
 /// How long changes are kept for a watch that is not expected to pause.
 pub(super) const SHORT_KEEP: Duration = Duration::from_secs(600);
+/// The default for a watch of a whole bucket, whose reset reads the entire bucket again. A longer
+/// time lets the journals of the nodes grow larger.
 const LONG_KEEP: Duration = Duration::from_secs(24 * 3_600);
 /// The hash domain of these cursors.
 const CURSORS: u128 = 8;
 const BACKLOG_POLLS: usize = 16;
-/// The steady time between two polls of a watch that has caught up, and how far it may run ahead.
+/// The steady time between two polls of a watch that has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How far polls may run ahead of `POLL_INTERVAL`: a burst of 256 polls is not delayed.
 const BURST: Duration = Duration::from_millis(256);
+/// The first pause after a failure: short, since most failures pass, but no busy loop.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+/// Bounds how late a watch resumes after an outage. Every partition retries on its own, so a much
+/// shorter pause would flood the nodes that remain.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 const OWN_CHECKPOINTS: &str = "each checkpoint would be a change of the watched bucket; nothing \
                                was read: keep the checkpoints in another bucket";

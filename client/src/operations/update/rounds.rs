@@ -347,4 +347,5 @@ pub(crate) fn conflict_pause(conflicts: u32) -> Duration {
 
 /// The longest pause after the first round. It doubles with each further round.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// Caps the exponential back-off, so that a writer that has lost often still gets its turns.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
