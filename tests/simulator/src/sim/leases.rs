@@ -16,10 +16,12 @@ use wire::{
 
 /// The name of the bucket.
 pub(super) const BUCKET: &str = "leases";
+/// Short enough that leases expire and change hands within a run: a silent holder rests for up to 4
+/// s. Much less would let slow links expire most leases before a renewal.
 pub(super) const TTL: Duration = Duration::from_secs(2);
 const CONTENDERS: usize = 3;
 
-/// What is needed to notice an attempt that takes the lease after its own release.
+/// Tracks acquisitions, to detect an attempt that takes the lease after its own release.
 #[derive(Debug, Default)]
 pub(crate) struct Acquisitions {
     by_ticket: BTreeMap<u64, u64>,
@@ -30,7 +32,7 @@ pub(crate) struct Acquisitions {
 /// A client of the lease.
 #[derive(Debug, Default)]
 pub(crate) struct Contender {
-    /// The number of its acquisition.
+    /// The number of the contender's acquisition.
     acquisition: u64,
     state: ContenderState,
 }
@@ -152,7 +154,8 @@ impl Simulation {
         self.wake_after(Caller::Lease(client), pause);
     }
 
-    /// Records until when a holder relies on its lease. It renews it, releases it or falls silent.
+    /// Records until when a holder relies on its lease. The holder then renews the lease, releases
+    /// it, or falls silent.
     fn hold(&mut self, client: usize, tenure: LeaseTenure) -> (ContenderState, Instant) {
         let now = self.slow_time();
         let acquisition = self.contenders[client].acquisition;

@@ -173,7 +173,7 @@ impl Simulation {
         }
     }
 
-    /// Sends one request of each sort. Returns what has failed.
+    /// Sends one request of each sort. Returns a description of the failure, if any.
     fn visit(&mut self, visitor: &mut Visitor) -> Result<Option<String>, Violation> {
         let round = self.next_number();
         let mut wishes = vec![(probes::BUCKET, Wish::Write), (probes::BUCKET, Wish::Read)];
@@ -301,7 +301,7 @@ impl Simulation {
             .state_of(healthy)
             .and_then(|state| state.buckets.of_name(bucket));
         let prefix = subject_of(self.plan.bits, record.expect("the key was written"), key).prefix;
-        // Nobody should have to stop a node for its full disk.
+        // A full disk must not block the sweep: operators should not have to stop such a node.
         let may_block = !matches!(visitor.sickness, Sickness::FullDisk { .. });
         let is_settled = |simulation: &Self| {
             let rows = Stage::new(&simulation.nodes[healthy].engine).range(
@@ -333,4 +333,5 @@ const DURATION: Instant = 70 * SECOND;
 const DETECTION: Instant = 12 * SECOND;
 
 const ATTEMPT: Instant = 2 * SECOND;
+/// Far longer than `DURATION`, so that the watcher's cursor cannot expire during the sickness.
 const KEEP: Duration = Duration::from_secs(3_600);
