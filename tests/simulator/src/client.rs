@@ -8,12 +8,12 @@ use protocol::coordinator::OperationResult;
 use protocol::server::{Client, RowCache};
 use wire::Role;
 
-/// Waits for a response, and keeps the result that it was made from.
+/// A client that waits for a response, and keeps the operation result behind that response.
 #[derive(Debug)]
 pub(crate) struct TestClient<T> {
     requester: Arc<Requester>,
     pub(crate) ticket: u64,
-    /// What the checks know of its request. Without that, it keeps no result.
+    /// The checks' description of the request. If `None`, the client keeps no result.
     pub(crate) asked: Option<T>,
     pub(crate) result: Option<Box<OperationResult>>,
 }

@@ -43,7 +43,8 @@ fn main() {
         other => panic!("{other:?} is none of get, put, GET, SET and INCR"),
     };
     (1..=KEYS).for_each(|number| send(&mut cluster, &Request::Write(write(number))));
-    // It lets no time pass either: an idle node sweeps faster, which would hide a part of the cost.
+    // The baseline run lets no time pass either: an idle node sweeps faster, which would hide a
+    // part of the cost.
     if arguments.next().is_some() {
         return;
     }
@@ -174,5 +175,5 @@ const BUCKET: &str = "values";
 const STRINGS: &str = "redis-0";
 const NUMBERS: &str = "redis-1";
 const KEYS: u64 = 500;
-/// `deploy/check_instructions.sh` divides by it.
+/// `deploy/check_instructions.sh` divides the instruction count by this number.
 const OPERATIONS: u64 = 10_000;

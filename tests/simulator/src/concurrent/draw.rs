@@ -54,7 +54,7 @@ impl Shape {
     }
 }
 
-/// Draws a change that is no delete.
+/// Draws a change other than a delete.
 pub(crate) fn tiny_change(kind: Kind, random: &mut Rng) -> Mutation {
     let thing = vec![b'x'; random.usize(..3)].into();
     match kind {

@@ -1,4 +1,4 @@
-//! What each kind may show, given the writes that no removal is known to have seen.
+//! The states that each kind may show, given the writes that no removal is known to have seen.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,9 @@ use wire::{Kind, Mutation, State};
 #[derive(Debug)]
 pub(super) struct Write<'a> {
     pub(super) mutation: &'a Mutation,
-    /// The write counts for sure, and not only perhaps.
+    /// The write certainly counts. Otherwise it only may count.
     pub(super) is_sure: bool,
-    /// A later assignment hides it.
+    /// A later assignment hides the write.
     pub(super) is_outdone: bool,
 }
 

@@ -25,28 +25,28 @@ pub struct History {
 /// One write. All times are on one clock, and [`NEVER`] stands for an unknown or missing time.
 #[derive(Debug, Clone)]
 pub struct Call {
-    /// Its changes.
+    /// The changes that the write makes.
     pub edits: Vec<Edit>,
-    /// The read or write whose context it has passed.
+    /// The view of the read or write whose context this write passed.
     pub context: Option<View>,
-    /// What its owners have seen when they applied it.
+    /// The writes that the owners had seen when they applied this write.
     pub own_view: View,
-    /// When it was first sent.
+    /// When the write was first sent.
     pub began: u64,
-    /// From when on every majority has it.
+    /// The time from which every majority has the write.
     pub settled: u64,
-    /// Whether its caller was told that it is applied.
+    /// Whether the caller was told that the write was applied.
     pub has_succeeded: bool,
-    /// Whether several owners may have applied it.
+    /// Whether several owners may have applied the write.
     pub is_retried: bool,
 }
 
 /// What a request has seen of other writes.
 #[derive(Debug, Clone, Copy)]
 pub struct View {
-    /// It has seen the writes that were settled before this time.
+    /// The request has seen the writes that were settled before this time.
     pub all_before: u64,
-    /// It has not seen the writes that began after this time.
+    /// The request has not seen the writes that began after this time.
     pub none_after: u64,
     /// If this is the context of a write, when that write began. The context covers that write.
     pub own_write: Option<u64>,

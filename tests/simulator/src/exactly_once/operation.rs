@@ -21,7 +21,7 @@ pub(super) struct RetriedOperation {
     pub(super) began_ms: u64,
     /// Whether every retry stated its true age.
     pub(super) states_age: bool,
-    /// Whether some coordinator has applied it.
+    /// Whether some coordinator has applied the operation.
     pub(super) was_applied: bool,
 }
 
@@ -87,8 +87,8 @@ impl RetriedOperation {
             .unwrap_or_default()
     }
 
-    /// Returns whether it writes something wherever it is applied. Removals may find nothing to
-    /// remove, and a maximum may already be as high.
+    /// Returns whether the operation writes something wherever it is applied. Removals may find
+    /// nothing to remove, and a maximum may already be high enough.
     pub(super) fn writes(&self) -> bool {
         self.edits().any(|edit| match &edit.action {
             Action::Put(_) | Action::PutDefault(_) | Action::Increment(_) | Action::Bounded(_) => {

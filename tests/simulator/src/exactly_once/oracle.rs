@@ -25,7 +25,7 @@ pub(super) struct RecordedEvent {
     /// If the event is a reset: the share that it removed, up to which increment.
     reset: Option<(Actor, u64)>,
     pub(super) covers: Context,
-    /// Which of the covered events its client had not seen.
+    /// The covered events that the client had not seen.
     pub(super) unseen: DotSet,
 }
 

@@ -279,7 +279,7 @@ impl RetryRun {
                 self.owners[to].apply_pulled(hlc, from, pulled)
             }
         };
-        // What undoes a duplicate is pulled, as between nodes.
+        // The changes that undo a duplicate are not sent: other owners pull them, as real nodes do.
         answers
             .iter()
             .for_each(|change| self.oracle.record(change, None));

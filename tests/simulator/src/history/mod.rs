@@ -1,4 +1,4 @@
-//! What clients were told about strong keys and leases, and whether that can be explained.
+//! Records the answers that clients got about strong keys and leases, and checks these rules:
 //!
 //! - The operations on each key are linearizable, and its versions only grow (`search`).
 //! - A value with a time to live may vanish, but not before that time has passed.
@@ -39,7 +39,7 @@ struct Operation {
     during: Range<Duration>,
     /// The first answer, and when it came.
     answer: Option<(StrongResponse, u64)>,
-    /// The client was told that it has no effect.
+    /// The client was told that the operation had no effect.
     is_withdrawn: bool,
 }
 
@@ -87,8 +87,8 @@ impl History {
         self.operations[operation].is_withdrawn = true;
     }
 
-    /// Records that a holder relies on the lease for this time, which replaces the rest of its
-    /// earlier one. Times are true ones.
+    /// Records that a holder relies on the lease during `time`, which replaces the rest of the
+    /// holder's earlier period. Times are true times, not those of a client's clock.
     pub fn hold(&mut self, acquisition: u64, fencing_token: u64, time: Range<Duration>) {
         let tenure = self.tenures.entry((fencing_token, acquisition));
         let tenure = tenure.or_insert(time.clone());

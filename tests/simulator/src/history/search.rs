@@ -19,7 +19,7 @@ struct Register<'a> {
     expires: Option<Duration>,
 }
 
-/// The version of a value that no answer has shown yet.
+/// Stands for the version of a value until an answer shows the real version.
 const UNSEEN: u64 = u64::MAX;
 
 /// `operations` are in the order of their calls. One without an answer may take effect at any time
@@ -118,7 +118,7 @@ impl<'a> Register<'a> {
         }
     }
 
-    /// Returns the key after an answer has shown its version; `None` if it cannot be that one.
+    /// Returns the key after an answer has shown its version; `None` if that version is impossible.
     fn shown(self, version: u64) -> Option<Self> {
         let fits = version == self.version || (self.version == UNSEEN && version > self.greatest);
         fits.then_some(Self {

@@ -51,7 +51,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     }
 }
 
-/// Returns whether joining `part` would change nothing that the nodes agree on.
+/// Returns whether joining `part` would leave the agreed parts of `state` unchanged.
 fn includes(state: &ClusterState, part: &ClusterState) -> bool {
     let joined = state.clone().join(part);
     joined.is_ok_and(|changed| {

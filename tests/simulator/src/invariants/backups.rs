@@ -78,8 +78,9 @@ fn compare(
     read: &[Content],
     ledger: &Ledger,
 ) -> Result<(), String> {
-    // Each of the two hides what has expired at its own time. It may be the latest value of a
-    // register, so the whole key is left out. Keys that expire as a whole may outlast the run.
+    // The backup and the read each hide expired values as of their own time. Such a value may be
+    // the latest of a register, so the whole key is skipped. Keys that expire as a whole may
+    // outlast the run.
     let soon_ms = match subject.bucket == bucket_of(subject.kind) {
         true => u64::MAX,
         false => ledger.wall_ms + 600_000,

@@ -208,7 +208,7 @@ pub(crate) fn is_settled(
         }
         let of = RowKey::decode(&key).map_err(|error| error.to_string())?;
         let is_own = Some(vnode.actor()) == of.actor();
-        // A cut takes the event at whose trimming the share would be removed.
+        // Cutting a log may drop the event whose trimming would have removed the share.
         if is_own && of.leaf() == Leaf::Share && !ledger.has_cuts {
             let share = Share::of(&row).map_err(|error| error.to_string())?;
             if share.is_reset() {

@@ -169,7 +169,7 @@ impl Counter<'_> {
         }
     }
 
-    /// Returns an increment, and those of the shares into which folds have moved it.
+    /// Returns the dot of an increment, and a dot for each share into which a fold has moved it.
     fn places_of(&self, increment: Dot, clock: &Clock, ledger: &Ledger) -> Vec<Dot> {
         let mut places = vec![increment];
         for LedgerEntry { event, .. } in self.events(ledger) {

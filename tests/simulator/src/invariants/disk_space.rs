@@ -1,6 +1,7 @@
-//! A node stores no value while less than its reserve is free, and nothing below a quarter of it.
-//! It takes deletes from half of the reserve on, and everything when there is ample space.
-//! A delete that depends on writes for which the node had no space is left to another owner.
+//! A node stores no value while its free space is below the reserve, and stores nothing at all
+//! below a quarter of the reserve. It accepts deletes if half of the reserve is free, and every
+//! write if there is ample space. A delete that depends on writes for which the node had no space
+//! is left to another owner.
 
 use super::Observation;
 use crate::sim::disk_space::{AMPLE, RESERVE};

@@ -1,6 +1,6 @@
 //! After `empty` or `drop` has succeeded, no request that needs a majority of a key's owners reads
 //! or writes the old keys. That holds unless owners have lost their disks, and the deletion with
-//! it. It rests on each node showing no such rows once it knows of the deletion.
+//! it. The guarantee relies on each node hiding the old rows once it knows of the deletion.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;

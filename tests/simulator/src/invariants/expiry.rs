@@ -22,5 +22,5 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     Ok(())
 }
 
-/// How far the time that a node takes for the cluster's can be behind the true one.
+/// How far a node's estimate of the cluster time can lag behind the true time.
 const CLOCK_ERROR_MS: u64 = 500;

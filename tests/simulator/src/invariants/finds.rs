@@ -107,7 +107,7 @@ fn check_hits(
     }
 }
 
-/// Counts the entries that are missing or surplus. It does not use the node's code for entries.
+/// Counts the index entries that are missing or surplus, without using the node's indexing code.
 fn differing_entries(resting: &RestingNode<'_>) -> Result<usize, SourceError> {
     let Some(bucket) = resting.state.buckets.of_name(BUCKET) else {
         return Ok(0);

@@ -1,4 +1,4 @@
-//! Two formings are never taken for one cluster: no node serves or calls a node of another one.
+//! Separately formed clusters never mix: no node serves or calls a node of another forming.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;

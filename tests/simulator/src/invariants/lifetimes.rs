@@ -101,8 +101,8 @@ fn promised_until(
     until
 }
 
-/// Returns when the lifetime of an addition has ended at the latest. The operations are in the
-/// order in which they began.
+/// Returns the latest time at which the lifetime of an addition can end. The operations are ordered
+/// by their start.
 fn latest_end(add: &ExpiringOperation, all: &[&ExpiringOperation]) -> Instant {
     let end_by = |operation: &ExpiringOperation| {
         let ttl_ms = expiry_of(operation).and_then(Expiry::ttl_ms);
@@ -128,5 +128,5 @@ fn expiry_of(operation: &ExpiringOperation) -> Option<Expiry> {
     }
 }
 
-/// How far the time that a node takes for the cluster's can be from the true one.
+/// How far a node's estimate of the cluster time can differ from the true time.
 const CLOCK_ERROR: Instant = 500 * MS;

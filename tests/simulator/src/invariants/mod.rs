@@ -119,13 +119,13 @@ use wire::{Content, Failure, Key, Kind, NodeStatus, Quota, State};
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
-    /// A node committed a batch. The contents are what changed in one vnode.
+    /// A node committed a batch. Holds the changes to one vnode.
     Committed(Committed<'a>),
     /// A node started and recovered its vnodes.
     Recovered {
         node: usize,
         manager: &'a VnodeManagers,
-        /// The n of the buckets in its `cluster.state`.
+        /// The n of each bucket in the node's `cluster.state`.
         counts: &'a [ReplicaCount],
     },
     /// A vnode accepted a client's write, or recognised it as a retry.
@@ -203,9 +203,9 @@ pub(crate) enum Observation<'a> {
         peer: usize,
         is_foreign: bool,
     },
-    /// A node has shown rows of a bucket, of whose drop it may know.
+    /// A node has shown rows of a bucket. `is_dropped` if the node may have confirmed its drop.
     RowsShown { node: usize, is_dropped: bool },
-    /// A node has compared a request with the quota of its client, if that has one.
+    /// A node has checked a request against the quota of its client, if the client has a quota.
     QuotaChecked {
         node: usize,
         quota: Option<Quota>,
@@ -214,7 +214,7 @@ pub(crate) enum Observation<'a> {
         now: Instant,
         is_refused: bool,
     },
-    /// A replica has answered the write of a client while its disk had so much space.
+    /// A replica has answered a client's write, with the given free space on its disk.
     SpaceChecked {
         node: usize,
         free_bytes: u64,
@@ -224,26 +224,26 @@ pub(crate) enum Observation<'a> {
         /// The node lacks events that another owner has reported for this write.
         is_behind: bool,
         is_applied: bool,
-        /// It was refused for a lack of space.
+        /// The write was refused for lack of space.
         is_refused: bool,
     },
     /// A node has let a write to the limited bucket pass, or has refused it for the limit.
     SizeChecked {
         node: usize,
-        /// What its vnodes held when it measured last, scaled to all partitions.
+        /// The size of the bucket at the node's last measurement, scaled to all partitions.
         size: u64,
         limit: Option<u64>,
         puts: bool,
         is_refused: bool,
     },
-    /// A node no longer waits for a running peer, and lacks these of the events that the peer had
+    /// A node no longer waits for a running peer, but lacks some of the events that the peer had
     /// when the node started.
     StartEnded {
         node: usize,
         peer: usize,
         lacking: &'a DotSet,
     },
-    /// An owner says this of itself after the cluster has converged.
+    /// The status that an owner reports after the cluster has converged.
     StatusAtRest { node: usize, status: &'a NodeStatus },
     /// A watcher that had not caught up was shown these events.
     WatcherCatchesUp {
@@ -253,11 +253,11 @@ pub(crate) enum Observation<'a> {
     },
     /// A watcher has applied a page.
     PageApplied {
-        /// The events that it was shown before, and with this page.
+        /// The events that the watcher had been shown before this page, and including this page.
         before: &'a DotSet,
         shown: &'a DotSet,
         copy: &'a BTreeMap<Key, State>,
-        /// What reads show at that clock, if the copy must equal it.
+        /// The states that reads show at the page's clock, if the copy must equal them.
         expected: Option<&'a BTreeMap<Key, State>>,
     },
     /// A watcher was told to start again with a snapshot.
@@ -305,19 +305,19 @@ pub(crate) enum Observation<'a> {
         state: &'a ClusterState,
         stored: Option<&'a StoredState>,
     },
-    /// A node told the members how far it is with a change of the ring.
+    /// A node told the members its progress in a change of the ring.
     MarkAnnounced {
         node: usize,
         mark: Option<Mark>,
         stored: Option<&'a StoredState>,
     },
-    /// A node acknowledged a bucket. So many of so many nodes that own data have stored it, by the
-    /// ring before its decision and after it.
+    /// A node acknowledged a bucket. `holders` counts the data owners that have stored the bucket,
+    /// and all data owners: first in the ring before the decision, then in the ring after it.
     BucketAcknowledged {
         name: &'a str,
         holders: [(usize, usize); 2],
     },
-    /// A node stored these decisions about buckets, while some disk has those `elsewhere`.
+    /// A node stored decisions about buckets. `elsewhere` holds the decisions on some disk.
     DecisionsStored {
         node: usize,
         stored: &'a Decisions,
@@ -353,7 +353,7 @@ pub(crate) struct AnsweredRead<'a> {
 pub(crate) struct ReadQuorum {
     pub(crate) r: u8,
     pub(crate) n: ReplicaCount,
-    /// The region in which it has its quorum; `None` for each.
+    /// The region in which the read has its quorum; `None` if it has a quorum in every region.
     pub(crate) region: Option<usize>,
     pub(crate) began: Instant,
 }

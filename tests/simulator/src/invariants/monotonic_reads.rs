@@ -39,7 +39,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     Ok(())
 }
 
-/// Returns the earlier reads that bind a monotonic read of a key that began at `began`.
+/// Returns the earlier reads of a key that constrain a monotonic read which began at `began`.
 pub(crate) fn earlier_reads(
     ledger: &Ledger,
     subject: usize,

@@ -1,8 +1,8 @@
 //! A write is acknowledged only when w nodes have it, in every region of its scope. Few reads would
-//! notice less, since the other owners get it a moment later.
+//! notice a missing copy, since the other owners get the write a moment later.
 //!
-//! It is checked while no node has lost anything since the write began. The ledger takes no
-//! promise from a node that has left the key's vnode or was removed, so such a write is left to
+//! The invariant is checked while no node has lost anything since the write began. The ledger takes
+//! no promise from a node that has left the key's vnode or was removed, so such a write is left to
 //! `quorum_reads`.
 
 use super::Observation;

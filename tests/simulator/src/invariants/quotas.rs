@@ -1,5 +1,5 @@
 //! In any span of time, a node admits as many requests of a client as its quota allows in that span
-//! and one more second. It refuses a request only if that would be one too many.
+//! and one more second. The node refuses a request only if admitting it would exceed that number.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;

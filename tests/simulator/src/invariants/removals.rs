@@ -1,10 +1,10 @@
-//! An acknowledged removal has removed: a read whose quorum overlaps its own shows nothing that the
-//! client meant to remove.
+//! An acknowledged removal takes effect: a read whose quorum overlaps its own shows nothing that
+//! the client meant to remove.
 //!
-//! That is what its context covers. Without a context, it is every write that was acknowledged
-//! before the removal began, if their quorums overlap too. This is judged by what clients sent and
-//! heard, not by the events that the removal made: it may have made none. It is checked until a
-//! node loses something after those writes.
+//! The client means the versions that its context covers. Without a context, it means every write
+//! that was acknowledged before the removal began, if their quorums overlap too. This is judged by
+//! what clients sent and heard, not by the events that the removal made: it may have made none. The
+//! invariant is checked until a node loses something after those writes.
 
 use super::quorum_reads::must_see;
 use super::{AnsweredRead, Observation};
@@ -43,7 +43,7 @@ fn is_intact(write: &Acked, ledger: &Ledger) -> bool {
     write.revoked.unwrap_or(0) == ledger.revoked() && !ledger.has_unknown_loss
 }
 
-/// Returns a version that a read shows although this change was to remove it.
+/// Returns a version that a read shows although this change should have removed it.
 fn survivor<'a>(
     read: &AnsweredRead<'a>,
     removal: &Acked,

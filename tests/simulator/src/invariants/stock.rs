@@ -1,5 +1,5 @@
 //! A bounded counter is never oversold: clients are told of no more sales than they have added, and
-//! no read shows less than nothing.
+//! no read shows a negative value.
 //!
 //! A spend is forgotten only with the disks of all owners that have acknowledged it. So a spend
 //! counts here while some node is bound to keep it.
@@ -28,7 +28,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     }
 }
 
-/// Returns what may have been added, less what was sold for sure.
+/// Returns an upper bound of the stock: all possible additions, less the certain sales.
 fn most_left(subject: usize, ledger: &Ledger) -> i64 {
     let is_kept = |dots: &[Dot]| dots.iter().any(|&dot| ledger.holders(dot) > 0);
     let operations = ledger.operations.iter().enumerate();

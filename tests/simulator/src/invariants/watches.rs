@@ -1,6 +1,7 @@
-//! What a watcher is shown never steps back, and whenever it has caught up, its copy equals what
-//! reads show. With the default r it is not reset, unless something was lost, cut or deleted,
-//! or no owner had room to begin a journal. It catches up with every write that a read must see.
+//! A watcher's view never goes back in time, and whenever the watcher has caught up, its copy
+//! equals what reads show. With the default r it is not reset, unless something was lost, cut or
+//! deleted, or no owner had room to begin a journal. It catches up with every write that a read
+//! must see.
 
 use super::Observation;
 use super::quorum_reads::must_see;
@@ -58,7 +59,7 @@ fn has_reason_for_reset(ledger: &Ledger) -> bool {
     is_short || ledger.were_all_owners_full || ledger.has_loss || !ledger.dropped.is_empty()
 }
 
-/// Returns whether a read shows this for a key that does not exist.
+/// Returns whether `state` is the state that a read shows for a missing key.
 fn is_empty(state: &State) -> bool {
     match state {
         State::Value(all) | State::Set(all) => all.is_empty(),

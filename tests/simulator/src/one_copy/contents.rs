@@ -89,7 +89,7 @@ impl Contents {
             State::Counter(count) => *value.unwrap_or(&Value::Number(0)) == Value::Number(*count),
             State::Number(number) => value.cloned() == number.map(Value::Number),
             State::Flag(is_on) => *is_on == (value == Some(&Value::Switch(true))),
-            // A sketch counts so few things exactly.
+            // A sketch is exact for so few elements.
             State::Estimate(count) => match value {
                 Some(Value::Things(things)) => things.len() as u64 == *count,
                 _ => *count == 0,

@@ -20,7 +20,7 @@ pub(crate) struct OneCopy {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Possible {
     contents: Contents,
-    /// The times at which it may expire, in milliseconds.
+    /// The times at which the key may expire, in milliseconds.
     end: Option<RangeInclusive<u64>>,
 }
 
@@ -29,7 +29,7 @@ struct Possible {
 pub(crate) struct Turn {
     /// Empty for a read.
     pub(crate) edits: Vec<Edit>,
-    /// What it does to the key's time to live.
+    /// How the request changes the key's time to live.
     pub(crate) expiry: Expiry,
     /// The times of the request and of the answer, in milliseconds.
     pub(crate) during: RangeInclusive<u64>,
@@ -85,7 +85,7 @@ impl OneCopy {
 }
 
 impl Possible {
-    /// Returns what it may be at some moment of a turn.
+    /// Returns the states that the key may be in at some moment of a turn.
     fn aged(&self, during: &RangeInclusive<u64>) -> Vec<Self> {
         match &self.end {
             Some(end) if end.end() + ROUNDING_MS < *during.start() => vec![Self::default()],

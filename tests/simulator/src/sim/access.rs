@@ -18,10 +18,10 @@ use ring::RingState;
 use wire::{AccessChange, AccessRequest, Confirmation, Grant, Quota, Request, Right, Role};
 
 impl Simulation {
-    /// Returns who a caller is.
+    /// Returns the identity under which a caller sends requests.
     pub(crate) fn requester_of(&self, caller: Caller) -> Requester {
         if !self.has_faults() {
-            // Each caller has to finish its work then, whatever became of the grants.
+            // After the faults, every caller must finish its work, whichever grants remain.
             return operator();
         }
         let name = match caller {
@@ -52,7 +52,7 @@ impl Simulation {
         });
     }
 
-    /// Checks whether a node was right to refuse a request for its quota, or not to.
+    /// Checks a node's decision to admit a request or to refuse it for its quota.
     pub(crate) fn observe_quota(&mut self, node: usize, quota: Option<Quota>, is_refused: bool) {
         self.coverage.add("a quota was used up", is_refused.into());
         let now = self.queue.now();

@@ -18,7 +18,7 @@ use wire::{
 pub(crate) struct Tokens {
     /// The context of each key.
     pub(crate) contexts: Vec<Vec<u8>>,
-    /// What the session has seen.
+    /// The session token.
     pub(crate) session: Option<Vec<u8>>,
 }
 

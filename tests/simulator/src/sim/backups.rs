@@ -1,5 +1,5 @@
-//! One backup after the other. The [`Feed`] of the real backup decides which owners are asked, and
-//! the repository is one [`Overlay`] for each partition.
+//! Takes backups, one after the other. The [`Feed`] of the real backup decides which owners are
+//! asked, and the repository is one [`Overlay`] for each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +27,10 @@ pub(crate) struct Backups {
     saved: Backup,
     run: Option<Run>,
     silent: Silent,
-    /// The node in whose region it works.
+    /// The node in whose region the program works.
     pub(super) seed: usize,
     wake_at: Option<Instant>,
-    /// Whether it has backed up the converged cluster.
+    /// Whether the program has backed up the converged cluster.
     is_done: bool,
 }
 
@@ -50,7 +50,7 @@ struct Partition {
 #[derive(Debug)]
 struct Run {
     began: Instant,
-    /// Whether the cluster had converged by then.
+    /// Whether the cluster had converged when this backup began.
     is_last: bool,
     map: Ring,
     backup: Backup,
@@ -285,7 +285,8 @@ impl Simulation {
         let earlier = std::mem::replace(&mut self.backups.saved, run.backup);
         self.backups.is_done = run.is_last;
         if self.plan.has(Feature::Restores) {
-            // In the end the earlier backup takes the keys back in time, and the last one forwards.
+            // After convergence, restoring the earlier backup reverts the keys, and restoring the
+            // last backup brings them up to date again.
             let saved = self.backups.saved.clone();
             let backups = [run.is_last.then_some(&earlier), Some(&saved)];
             backups
@@ -334,5 +335,5 @@ impl Simulation {
     }
 }
 
-/// The shortest time for which a backup has changes kept.
+/// The shortest time for which a backup asks the owners to keep changes.
 const KEEP_MS: u64 = 600_000;

@@ -150,7 +150,8 @@ impl Simulation {
             for vnode in process.manager.vnodes().filter(|_| !dropped.is_empty()) {
                 let (from, to) = data_range(vnode.id(), self.plan.bits);
                 let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {
-                    // A clear goes by its own rules, and stays if it waits for lost events.
+                    // A clear is removed by separate rules, and stays while it waits for lost
+                    // events.
                     let is_clear = RowKey::decode(key).is_ok_and(|row| row.cleared().is_some());
                     rows += usize::from(dropped.has_key(key) && !is_clear);
                     ControlFlow::Continue(())

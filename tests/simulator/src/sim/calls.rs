@@ -31,7 +31,7 @@ pub(crate) struct Calls {
 /// The state that a client keeps from one call to the next.
 #[derive(Debug)]
 pub(super) struct SimulatedClient {
-    /// Tells this client from the earlier ones of its caller.
+    /// Distinguishes this client from earlier clients of the same caller.
     pub(super) number: u64,
     pub(super) ranking: Ranking,
     budget: Budget,
@@ -77,7 +77,8 @@ pub(crate) struct CallEnd {
     /// The ticket of the attempt that this reply belongs to.
     pub(crate) ticket: u64,
     pub(crate) attempts: u32,
-    /// An attempt whose success the program was not told may have been applied, or may still be.
+    /// An attempt may have been applied, or may still be, without the program hearing of its
+    /// success.
     pub(crate) has_unknown_attempt: bool,
 }
 
@@ -106,7 +107,8 @@ impl Simulation {
         owners: &[usize],
         timeout: Instant,
     ) {
-        // A program has many processes, and those that have not met a fault yet run into it.
+        // A program has many processes. A new client stands for a process that has not noticed the
+        // current faults yet, and so runs into them.
         if !self.client_calls.clients.contains_key(&caller) || self.chance(0.5) {
             let client = self.new_client();
             self.client_calls.clients.insert(caller, client);
@@ -164,12 +166,12 @@ impl Simulation {
         }
     }
 
-    /// Ends a call without a result, as a program does that drops its future.
+    /// Ends a call without a result, as when a program drops the call's future.
     pub(crate) fn drop_call(&mut self, caller: Caller) {
         self.client_calls.open.remove(&caller);
     }
 
-    /// Returns a client that has measured the usual latencies, unless it is young.
+    /// Returns a new client. Most have already measured the usual latencies.
     pub(super) fn new_client(&mut self) -> SimulatedClient {
         let mut ranking = Ranking::default();
         let usual = Duration::from_micros(MS + self.up_to(self.plan.delay + self.plan.slow_disk));
@@ -365,7 +367,7 @@ impl Simulation {
         }
     }
 
-    /// Records how a node has done, also for an attempt that no call waits for.
+    /// Updates the ranking of a node with an attempt's outcome, even if no call awaits the attempt.
     fn rank(&mut self, caller: Caller, attempt: &OpenAttempt, failure: Option<&AttemptReport>) {
         let (now, node) = (self.client_time(), attempt.node);
         let ranking = &mut self.client_of(caller).ranking;

@@ -39,7 +39,7 @@ pub(crate) struct Client {
 pub(crate) struct CurrentOperation {
     pub(crate) operation: usize,
     calls: u32,
-    /// The attempts of all those calls.
+    /// The number of attempts in all calls of the operation.
     attempts: u32,
     /// Whether an earlier call may have been applied.
     pub(crate) may_be_applied: bool,
@@ -55,9 +55,9 @@ pub(crate) struct Attempt {
     pub(crate) began: Instant,
     /// How long the client waits.
     pub(crate) until: Instant,
-    /// How many promises had been revoked when it began.
+    /// How many promises had been revoked when the attempt began.
     pub(crate) revoked: u64,
-    /// The events that it created, or that already existed for the operation.
+    /// The events that the attempt created, or that already existed for the operation.
     pub(crate) dots: Vec<Dot>,
 }
 

@@ -43,7 +43,8 @@ impl Simulation {
         }
     }
 
-    /// Notes the events from the index `first` of the ledger on, if a lone, wrong clock timed them.
+    /// Marks the ledger's events from index `first` on as wrongly timed, if the node's clock is
+    /// wrong and the node has no other clock to compare it with.
     fn record_wrong_times(&mut self, node: usize, first: usize) {
         let here = &self.nodes[node];
         let (_, certainty) = here.corrected_moment(self.queue.now());
@@ -209,8 +210,8 @@ impl Simulation {
         self.schedule_timeout(node);
     }
 
-    /// Begins to sync everything written so far, while the committer goes on. The disk does that at
-    /// once or at the end, so what is written meanwhile may be synced or not.
+    /// Begins to sync everything written so far, while the committer continues. The disk syncs
+    /// either now or at the end of the step, so writes in between may or may not be synced.
     fn begin_sync(&mut self, node: usize) {
         let is_done = self.random.bool() && self.sync(node).is_ok();
         self.schedule_disk_step(node, Step::EndSync { is_done });
@@ -309,7 +310,8 @@ impl Simulation {
         self.drive(node, |stack, now| stack.server.handle_output(now, output));
     }
 
-    /// Reads without the committer, unless that is changing the vnode: rows and clocks must match.
+    /// Reads without the committer, unless the committer is changing the vnode: rows and clocks
+    /// must match.
     pub(crate) fn read_inline(&mut self, node: usize, input: &Input) -> Option<RowsWithClock> {
         let here = &self.nodes[node];
         let process = here.process.as_ref()?;

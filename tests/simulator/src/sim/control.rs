@@ -71,7 +71,7 @@ impl Simulation {
     pub(crate) fn send_control(&mut self, from: usize, to: usize, body: Body, delivery: Delivery) {
         let mut delay = self.delay() + self.crossing(from, to);
         if self.loses_message() {
-            // A stream mostly repeats what is lost. Otherwise its connection breaks.
+            // A stream usually retransmits a lost message. Otherwise its connection breaks.
             if delivery == Delivery::Datagram || self.chance(0.2) {
                 return;
             }

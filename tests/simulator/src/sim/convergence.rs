@@ -32,8 +32,8 @@ impl Simulation {
         }
     }
 
-    /// Returns how many milliseconds all wall clocks must skip for every value to expire soon. What
-    /// was written while most of them were ahead lives that much longer.
+    /// Returns how many milliseconds all wall clocks must skip for every value to expire soon.
+    /// Values written while most clocks were ahead live longer by that offset.
     fn time_to_skip(&self) -> i64 {
         let expiries = self
             .ledger

@@ -11,7 +11,7 @@ use protocol::messages::{Cursor, Page};
 #[derive(Debug, Clone, Default)]
 pub struct Coverage {
     paths: BTreeMap<&'static str, u64>,
-    /// In how many runs two features have both taken effect.
+    /// For each pair of features, the number of runs in which both have taken effect.
     pairs: BTreeMap<(Feature, Feature), u64>,
 }
 
@@ -56,7 +56,7 @@ impl Coverage {
             .collect()
     }
 
-    /// Returns those of these paths that no run has taken.
+    /// Returns the given paths that no run has taken.
     #[must_use]
     pub fn unreached<'a>(&self, paths: &[&'a str]) -> Vec<&'a str> {
         let paths = paths.iter().copied();
@@ -106,7 +106,7 @@ pub(crate) struct FullSyncs {
 }
 
 impl FullSyncs {
-    /// Counts what a page shows.
+    /// Counts the full syncs that this page resumes or finishes.
     pub(crate) fn observe(&mut self, page: &Page, coverage: &mut Coverage) {
         if page.from == Cursor::Rows {
             self.begun.insert(page.incarnation);

@@ -23,9 +23,8 @@ pub(crate) struct LostRow {
 }
 
 impl Simulation {
-    /// Flips a bit of a stored row. It does so only if every other owner of the vnode has
-    /// everything that this one has ever settled: data without an intact copy could not be
-    /// repaired.
+    /// Flips a bit of a stored row, but only if every other owner of the vnode has everything that
+    /// this node has ever settled: data without an intact copy could not be repaired.
     pub(crate) fn flip_bit(&mut self, node: usize) {
         let vnodes = self.vnodes_of(node);
         if vnodes.is_empty()
@@ -127,7 +126,7 @@ impl Simulation {
                 let mut versions = row.versions().values();
                 let is_permanent = versions.all(|version| version.expires_ms.is_none());
                 let versions: Vec<Dot> = row.versions().keys().copied().collect();
-                // A scrub restores versions, and not what a row knows of events that were lost.
+                // A scrub restores versions, but not a row's context of lost events.
                 let is_plain = !is_clear && row.context().is_empty();
                 (is_permanent && is_plain && !versions.is_empty()).then_some(LostRow {
                     node,

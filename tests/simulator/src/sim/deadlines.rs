@@ -1,7 +1,7 @@
 //! Checks that nodes do not execute requests after the deadline of their callers.
 //!
 //! The time limit of a peer's call runs from its arrival, because a message cannot tell how long it
-//! was in transit. That of a client's request runs from when the client sent it.
+//! was in transit. The limit of a client's request runs from when the client sent it.
 
 use super::queue::Instant;
 use super::simulation::Simulation;

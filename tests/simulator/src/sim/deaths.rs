@@ -23,7 +23,7 @@ pub(crate) struct Timed {
     request: Request,
     owners: Vec<usize>,
     began: Instant,
-    /// When it got the expected answer.
+    /// When the request got the expected answer.
     ended: Option<Instant>,
 }
 
@@ -113,7 +113,7 @@ impl Simulation {
         use RequestKind::{
             Acquire, ExactWrite, Keys, Read, RefusedWrite, Scan, StrongWrite, Write,
         };
-        // A proposer in another region gets a second.
+        // With several regions, a remote proposer gets a second to answer, which exceeds the bound.
         let strong = [StrongWrite, Acquire].into_iter();
         let strong = strong.filter(|_| self.plan.regions == 1 && self.has_bucket(leases::BUCKET));
         let mut kinds = vec![Write, Read, Scan, Keys, ExactWrite, RefusedWrite];

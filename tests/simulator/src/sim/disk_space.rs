@@ -15,7 +15,7 @@ pub(crate) const RESERVE: u64 = RoomGauge::LEAST;
 pub(crate) const AMPLE: u64 = 1 << 40;
 
 impl Simulation {
-    /// Something else takes the space of a node's disk for a while.
+    /// Fills a node's disk for a while, as another program might.
     pub(crate) fn fill_disk(&mut self, node: usize) {
         let longest = if self.chance(0.25) {
             60 * SECOND
@@ -65,7 +65,8 @@ impl Simulation {
         }
     }
 
-    /// Returns the tickets of the writes that have heard of events which the node lacks.
+    /// Returns the tickets of the writes for which other owners reported events that the node
+    /// lacks.
     pub(crate) fn writes_that_lack_events(&self, node: usize, inputs: &[Input]) -> Vec<u64> {
         let Some(process) = &self.nodes[node].process else {
             return Vec::new();

@@ -32,18 +32,18 @@ pub(crate) struct ExpiringOperation {
     pub(crate) key: u64,
     pub(crate) action: ExpiringAction,
     pub(crate) began: Instant,
-    /// How many of its calls may have been applied.
+    /// How many calls of the operation may have been applied.
     pub(crate) attempts: u32,
-    /// When it succeeded, unless an earlier attempt may still be on its way.
+    /// When the operation succeeded, unless an earlier attempt may still be in transit.
     pub(crate) ended: Option<Instant>,
-    /// The time to live that it was told, in milliseconds.
+    /// The time to live in the answer, in milliseconds.
     pub(crate) told_ttl_ms: Option<u64>,
 }
 
 /// What an operation does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExpiringAction {
-    /// Adds this number to the set, and 8 to its power to the counter.
+    /// Adds this number to the set, and 8 to the power of this number to the counter.
     Add(u32, Expiry),
     Expire(Expiry),
     Delete,

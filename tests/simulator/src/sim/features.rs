@@ -1,12 +1,12 @@
-//! What a run can have, how likely that is, and which pairs cannot run together.
+//! The features that a run can have, their probabilities, and which pairs cannot run together.
 //!
 //! Each seed draws every feature by itself (Groce et al., *Swarm Testing*, ISSTA'12), because one
 //! that is always present can hide the bugs that occur without it.
 
 use fastrand::Rng;
 
-/// Defines [`Feature`] from one line for each: how many runs in a hundred have it, and the path
-/// which shows that it has taken effect, unless it always does.
+/// Defines [`Feature`] from one line per feature: the percentage of runs that have it, and the
+/// coverage path that proves it took effect. Features that always take effect have no path.
 macro_rules! features {
     ($(#[doc = $doc:literal] $name:ident $percent:literal $($witness:literal)?,)*) => {
         /// A shape of the cluster, something that clients or operators do, a limit, or a fault.
@@ -197,7 +197,7 @@ impl Feature {
         TABLE.iter().map(|(feature, ..)| *feature)
     }
 
-    /// Returns the path which shows that it has taken effect, unless it always does.
+    /// Returns the coverage path that proves the feature took effect; `None` if it always does.
     pub(crate) fn witness(self) -> Option<&'static str> {
         TABLE[self as usize].2.first().copied()
     }
@@ -215,11 +215,12 @@ impl Features {
         )
     }
 
-    /// Draws features, each in so many runs of a hundred.
+    /// Draws features, each with the given probability in percent.
     pub(crate) fn draw(seed: u64, shares: impl Iterator<Item = (Feature, u32)>) -> Self {
         let mut features = Self::default();
         for (feature, percent) in shares {
-            // Its name decides, so that a new feature leaves the others of each seed as they are.
+            // The draw depends on the feature's name, so adding a feature does not change which
+            // other features a seed has.
             let is_drawn = random_for(seed, &format!("{feature:?}")).u32(..100) < percent;
             features.set(feature, is_drawn);
         }
@@ -235,7 +236,7 @@ impl Features {
         features
     }
 
-    /// Returns whether it has a feature.
+    /// Returns whether the set contains a feature.
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         self.0 & (1 << feature as u32) != 0
@@ -246,7 +247,7 @@ impl Features {
         self.0 = self.0 & !(1 << feature as u32) | u128::from(is_on) << feature as u32;
     }
 
-    /// Returns its features.
+    /// Returns the features in the set.
     pub fn iter(self) -> impl Iterator<Item = Feature> + Clone {
         Feature::all().filter(move |&feature| self.has(feature))
     }

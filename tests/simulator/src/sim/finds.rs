@@ -138,8 +138,8 @@ impl Simulation {
             return;
         }
         let began = self.queue.now();
-        // Keys are left after a while, because a write without an answer may take effect at any
-        // time.
+        // Writers move on to new keys after a while, because an unanswered write may take effect at
+        // any time.
         let key = Key::new(
             (began / (4 * SECOND) + self.random.u64(..3)).to_string(),
             "",

@@ -1,4 +1,4 @@
-//! How the cluster comes to be, and nodes that have formed another one by accident.
+//! Forms the cluster, and simulates nodes that have formed another cluster by accident.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -84,7 +84,8 @@ impl Simulation {
             (&mut limits.deferred_records, "deferred records", 0),
             (&mut limits.rows_per_page, "page", 1),
             (&mut limits.actors_per_archive, "archive", 2),
-            // A large world has so many rows and events that these would make it late to converge.
+            // A large world has so many rows and events that the two "small" limits would delay
+            // convergence.
             (&mut limits.events_per_pull, "small pull", 1),
             (&mut limits.rows_at_once, "small step", 1),
         ] {
@@ -99,7 +100,7 @@ impl Simulation {
             *limit = self.tiny(name, least).map_or(*limit, |tiny| tiny as u64);
         }
         if self.plan.has(Feature::ShortLogs) && self.plan.is_small() {
-            // No node of a small world is away for so long that it needs more.
+            // No node of a small world is away long enough to need more spare records.
             limits.least_spare_records = random_for(self.plan.seed, "spare").u64(..=4);
             limits.event_log_bytes = random_for(self.plan.seed, "log").u64(..=4) * 250;
         }

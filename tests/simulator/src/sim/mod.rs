@@ -140,9 +140,9 @@ pub struct RunFailure {
     pub plan: Plan,
     /// The name of the invariant.
     pub invariant: &'static str,
-    /// When, in microseconds of virtual time.
+    /// The time of the violation, in microseconds of virtual time.
     pub at: u64,
-    /// How it was violated.
+    /// How the invariant was violated.
     pub what: String,
     /// The hash of all events until then.
     pub trace: u64,

@@ -18,16 +18,16 @@ use wire::Durability;
 /// The result of a monotonic read of a key.
 #[derive(Debug)]
 pub(crate) struct MonotonicResult {
-    /// When it was answered.
+    /// When the read was answered.
     pub(crate) at: Instant,
-    /// The region in which it was confirmed; `None` for each.
+    /// The region in which the read was confirmed; `None` if it was confirmed in every region.
     pub(crate) region: Option<usize>,
-    /// How many promises had been revoked when it began. If that number has grown, a node may have
-    /// lost data that this read relied on.
+    /// How many promises had been revoked when the read began. If that number has grown, a node may
+    /// have lost data that this read relied on.
     pub(crate) revoked: u64,
-    /// The versions that it showed.
+    /// The versions that the read showed.
     pub(crate) versions: BTreeSet<Dot>,
-    /// The versions that earlier reads had shown, but neither this one nor an intermediate one.
+    /// The versions that earlier reads showed and this read no longer shows.
     pub(crate) gone: BTreeSet<Dot>,
 }
 

@@ -85,8 +85,8 @@ impl Simulation {
         self.coverage.count("a node was paused");
     }
 
-    /// Sets a wall clock wrong by minutes, or by up to a day. Unless any clock may be wrong, it is
-    /// always the same node's.
+    /// Sets a wall clock wrong by minutes, or by up to a day. Unless the run allows any clock to be
+    /// wrong, every jump hits the same node.
     fn jump_clock(&mut self, mut node: usize) {
         if !self.plan.has(Feature::WrongClocks) {
             node = random_for(self.plan.seed, "wrong clock").usize(..self.nodes.len());
@@ -167,8 +167,9 @@ impl Simulation {
         }
     }
 
-    /// Waits for a node to have the last copy of an event while another has a later one of the same
-    /// actor, and wipes it. That leaves a gap for ever, which random wipes would hardly do.
+    /// Waits until a node has the last copy of an event while another node has a later event of the
+    /// same actor, and wipes the first node. That leaves a permanent gap, which random wipes rarely
+    /// do.
     pub(crate) fn wipe_last_copy(&mut self, tries: u32) {
         let vnodes = self.nodes.iter().enumerate().flat_map(|(node, here)| {
             let vnodes = here
@@ -346,8 +347,7 @@ impl Simulation {
         }
     }
 
-    /// Returns how many shards the next process of a node has. Each has another number than the
-    /// one before.
+    /// Returns how many shards the next process of a node has. The number changes at each restart.
     fn next_shards(&self, node: usize) -> usize {
         let starts = usize::try_from(self.nodes[node].incarnation).unwrap_or(0);
         if self.plan.has(Feature::Shards) {
@@ -382,7 +382,7 @@ impl Simulation {
         for other in (0..self.nodes.len()).filter(|&other| other != node) {
             let delay = MS + self.up_to(200 * MS);
             self.schedule_reachability(other, delay, node, true);
-            // A node that is down tells when it starts. Until then it is unreachable.
+            // A peer that is down stays unreachable until its own start announces it.
             if self.nodes[other].process.is_some() || now == 0 {
                 self.schedule_reachability(node, delay, other, true);
             }

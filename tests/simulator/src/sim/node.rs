@@ -29,7 +29,7 @@ pub(crate) struct SimNode {
     pub(crate) engine: MemoryEngine,
     /// What the node has stored of its cluster.
     pub(crate) state_file: Option<StoredState>,
-    /// Whether that is the state of another forming.
+    /// Whether the stored state belongs to another forming.
     pub(crate) is_foreign: bool,
     /// When the disk was last replaced or lost data to damage.
     pub(crate) disk_since: Instant,
@@ -40,20 +40,20 @@ pub(crate) struct SimNode {
     pub(crate) started_at: Instant,
     /// How far the wall clock is ahead, in milliseconds.
     pub(crate) wall_ahead: i64,
-    /// What that was when the replica took its last batch.
+    /// The value of `wall_ahead` when the replica took its last batch.
     pub(crate) batch_wall_ahead: i64,
     pub(crate) paused_until: Instant,
-    /// Until then its disk writes nothing.
+    /// The disk writes nothing until this time.
     pub(crate) stalled_until: Instant,
     /// The free space of its disk.
     pub(crate) free_bytes: u64,
     /// When the disk has space again; 0 if it was never full.
     pub(crate) full_until: Instant,
-    /// It does not start before all faults are healed.
+    /// The node does not start until all faults are healed.
     pub(crate) is_held_down: bool,
-    /// Its machine went down with its last process, and refuses no packets.
+    /// The machine went down with its last process, so packets are dropped instead of refused.
     pub(crate) is_unplugged: bool,
-    /// Its last process has stopped in order.
+    /// The node's last process shut down cleanly.
     pub(crate) has_said_goodbye: bool,
     /// The last known state of the clock, which a real node stores on its disk.
     pub(crate) past: Past,
@@ -79,7 +79,7 @@ pub(crate) struct SimProcess {
     pub(crate) gauge: RoomGauge,
     /// Inputs that wait for the committer.
     pub(crate) inbox: CommitQueue,
-    /// Whether a tick is among them.
+    /// Whether the inbox holds a tick.
     pub(crate) has_tick: bool,
     /// Whether the committer is working or scheduled.
     pub(crate) is_busy: bool,
@@ -179,7 +179,7 @@ impl SimNode {
         });
     }
 
-    /// Returns what it has stored of the simulated cluster, not of another forming.
+    /// Returns the node's stored state, unless that state belongs to another forming.
     pub(crate) fn own_state_file(&self) -> Option<&StoredState> {
         self.state_file.as_ref().filter(|_| !self.is_foreign)
     }
@@ -207,8 +207,9 @@ impl SimNode {
         Moment { time, wall_ms }
     }
 
-    /// Returns the time by which the node accepts requests, and how far it can be relied on. As in
-    /// the runtime, the steady clock carries on what the replica has found in its last batch.
+    /// Returns the time by which the node accepts requests, and how reliable that time is. As in
+    /// the runtime, the steady clock extrapolates from the replica's corrected time at its last
+    /// batch.
     pub(crate) fn corrected_moment(&self, now: Instant) -> (Moment, Certainty) {
         let Moment {
             time,

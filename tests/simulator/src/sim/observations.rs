@@ -105,8 +105,8 @@ impl Simulation {
         if done.rows.values().any(|row| row.versions().len() > 1) {
             self.coverage.count("a read showed siblings");
         }
-        // A removed node may not know that. What only it has is lost, and it lacks later writes:
-        // its own answer counts for nothing.
+        // A node may not know that it was removed. Writes that only this node has are lost, and it
+        // lacks later writes, so its own answer does not count.
         let is_removed = self.is_removed(attempt.node);
         let is_alone = is_removed && operation.quorum == 1;
         let subject = operation.subject;

@@ -1,6 +1,6 @@
 //! Operators. They send the requests of the command `starling` to any running node: they create and
 //! change buckets, drain nodes, and give roles to nodes or remove them. Some of their commands are
-//! wrong, and some meet each other.
+//! wrong, and some race with each other.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,8 +27,8 @@ pub(crate) enum Command {
     CreateBucket {
         name: String,
         properties: BucketProperties,
-        /// The nodes that owned data when it was asked. `None` if the node had the decided record,
-        /// which needs no other node.
+        /// The nodes that owned data when the command was sent. `None` if the node already had the
+        /// decided record, and so needs no other node.
         owners: Option<BTreeSet<NodeId>>,
         asked_at: Instant,
     },
@@ -44,21 +44,21 @@ pub(crate) enum Command {
     Drain(bool),
     /// A change of the access rules.
     Access {
-        /// The state right after it.
+        /// The node's state right after the change.
         state: Box<ClusterState>,
-        /// When it was asked for, if it revokes the rights of the guest.
+        /// When the change was requested, if it revokes the rights of the guest.
         revoked: Option<Instant>,
     },
     /// The probe with this number.
     Probe(usize),
-    /// Nothing follows from its answer.
+    /// A command whose answer is not checked.
     Unchecked,
 }
 
 impl Simulation {
     /// An operator sends a command to a node, and sometimes another one does so at the same moment.
     pub(crate) fn operate(&mut self, node: usize) {
-        // Few names are in use at a time, so that commands are repeated and meet each other.
+        // Few names are in use at a time, so that commands repeat and collide.
         let name = format!(
             "extra{}",
             self.queue.now() / (4 * SECOND) + self.random.u64(..3)
@@ -79,7 +79,8 @@ impl Simulation {
     fn create_bucket(&mut self, node: usize, name: String) {
         let kind = [Kind::Value, Kind::Set][self.random.usize(..2)];
         let n = ReplicaCount::new(self.random.u8(1..=3)).ok();
-        // With votes the operator accepts no loss, so a lost node must have no last copy.
+        // In runs with strong buckets the operator accepts no loss, so no node may hold an only
+        // copy.
         let is_safe = |n: &ReplicaCount| u8::from(*n) > 1 || !self.plan.has_votes();
         let n = n.filter(is_safe);
         let n = n.filter(|_| self.chance(0.1)).unwrap_or(self.plan.n);
@@ -204,8 +205,8 @@ impl Simulation {
             return;
         }
         self.removing = Some(node);
-        // With votes the operator accepts no loss. So the node must stay up to hand over if it has
-        // the only copy of some keys, or if owners would wait for it for ever.
+        // In runs with strong buckets the operator accepts no loss. So the node must stay up to
+        // hand over if it has the only copy of some keys, or if owners would wait for it for ever.
         let has_only_copies = self.plan.buckets.iter().any(|&(_, n)| u8::from(n) == 1);
         let is_needed =
             self.plan.has_votes() && (has_only_copies || self.plan.has(Feature::LongPatience));
@@ -413,11 +414,11 @@ impl Simulation {
         let holds = |id: &&NodeId| {
             let node = &self.nodes[self.index_of(**id)];
             let mut stored = node.state_file.iter();
-            // A disk that was replaced since may have held it.
+            // A disk that was replaced since then may have held the bucket.
             node.disk_since >= asked_at
                 || stored.any(|stored| stored.state.buckets.of_name(name).is_some())
         };
-        // The decision itself may have ended a change of the ring, and with it some owners' part.
+        // The decision itself may have ended a change of the ring, and so retired some owners.
         let ring = self.state_of(node).and_then(|state| state.ring.as_ref());
         let owners_now = ring.map(RingState::participants).unwrap_or_default();
         let count = |all: BTreeSet<NodeId>| (all.iter().filter(holds).count(), all.len());

@@ -109,7 +109,8 @@ impl Simulation {
         let now = self.queue.now();
         self.ledger.leave_vnode(node, vnode);
         self.ledger.last_left.insert(vnode, now);
-        // An answer that is still due speaks of this copy, even if the node has a new one by then.
+        // A pending answer refers to this copy of the vnode, even if the node has a new copy by
+        // then.
         if let Some(process) = &mut self.nodes[node].process {
             for (dots, _) in process.peer_writes.values_mut() {
                 dots.retain(|&dot| self.ledger.vnode_of(dot) != Some(vnode));
@@ -130,8 +131,8 @@ impl Simulation {
     }
 
     /// Returns the regions in the scope of an acknowledged write that have owners of its key, each
-    /// with the copies that it must have. None count if an owner may have acknowledged the write
-    /// without being bound by that.
+    /// with the number of copies that it must have. Returns no regions if an owner may have
+    /// acknowledged the write without making a promise.
     pub(crate) fn counted_regions(&self, attempt: &Attempt, w: u8) -> BTreeMap<usize, usize> {
         let operation = &self.ledger.operations[attempt.operation];
         let vnode = self.ledger.subjects[operation.subject].vnode;

@@ -16,11 +16,11 @@ use wire::{Durability, Kind};
 pub struct Plan {
     /// The seed that determines everything else.
     pub seed: u64,
-    /// The family that it is drawn from.
+    /// The family of worlds that the plan is drawn from.
     pub world: World,
     pub(crate) workloads: Workloads,
     pub(crate) bits: QBits,
-    /// What the run has.
+    /// The features of the run.
     pub features: Features,
     /// The only invariant whose violation ends the run. `None` for all.
     pub(crate) focus: Option<&'static str>,
@@ -36,7 +36,7 @@ pub struct Plan {
     pub(crate) buckets: Buckets,
     /// The number of keys of each basic kind.
     pub(crate) keys: usize,
-    /// The number of their clients.
+    /// The number of clients that use these keys.
     pub(crate) clients: usize,
     /// The mean pause between two operations of a client.
     pub(crate) think: Instant,
@@ -52,7 +52,7 @@ pub struct Plan {
     pub(crate) slow_disk: Instant,
     /// The longest transit time of a message.
     pub(crate) delay: Instant,
-    /// What a message between two regions takes beside that.
+    /// The additional transit time of a message between two regions.
     pub(crate) crossing: Instant,
     /// The time after which an unanswered call fails.
     pub(crate) call_timeout: Instant,
@@ -62,7 +62,7 @@ pub struct Plan {
     pub(crate) duplicates: u64,
 }
 
-/// The callers that no feature stands for, because every large run has them.
+/// The workloads that are not features, because every large run has them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Workloads {
     pub(crate) has_clients: bool,
@@ -106,7 +106,7 @@ impl Plan {
             features.set(feature, true);
         }
         features.set(Feature::Regions, false);
-        // The probes take the links for what the simulator has made them, without any packet loss.
+        // The probes assume that links have only the simulator's own faults, and no packet loss.
         features.set(Feature::LastingFaults, false);
         Self {
             over_wire: true,
@@ -227,8 +227,8 @@ impl Plan {
         !self.has(Feature::WrongClocks) && (!self.has(Feature::ClockJumps) || is_outvoted)
     }
 
-    /// Returns how far the corrected clock of a node can be from the right time. It was compared
-    /// with other clocks over links and through batches.
+    /// Returns how far the corrected clock of a node can be from the right time. The error comes
+    /// from comparing clocks over links and through batches.
     pub(crate) fn clock_error(&self) -> Instant {
         let crossing = if self.regions > 1 { self.crossing } else { 0 };
         let round_trip = 2 * (self.delay + crossing + 4 * self.slow_disk);
@@ -240,7 +240,7 @@ impl Plan {
         }
     }
 
-    /// Returns what happens again and again, with the mean time between two of each.
+    /// Returns the recurring faults and commands, each with the mean time between two occurrences.
     pub(crate) fn recurring(&self) -> impl Iterator<Item = (Feature, Instant)> {
         let drawn = RECURRING.iter().filter(|(feature, _)| self.has(*feature));
         drawn.map(|(feature, tenths)| {
@@ -294,7 +294,7 @@ fn draw_buckets(seed: u64, features: Features) -> (ReplicaCount, Buckets) {
     (n, kinds.into_iter().map(bucket).collect())
 }
 
-/// Returns the number of regions, the nodes in each, and how many of all own something at first.
+/// Returns the number of regions, the nodes per region, and the total number of initial owners.
 fn draw_nodes(seed: u64, features: Features, widest: usize) -> (usize, usize, usize) {
     let mut random = random_for(seed, "nodes");
     let changes_ring = features.has(Feature::RingChanges);
@@ -351,7 +351,7 @@ impl fmt::Display for Plan {
     }
 }
 
-/// The shortest and the longest mean time between two of each, in tenths of a second.
+/// The range of the mean time between two occurrences of each feature, in tenths of a second.
 const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::RingChanges, 20..=100),
     (Feature::Commands, 5..=40),

@@ -31,7 +31,7 @@ pub(crate) struct Probe {
     pub(super) vnode: VnodeId,
     tries_left: u32,
     pub(crate) has_succeeded: bool,
-    /// Why its last try has failed, for the report of a violation.
+    /// Why the last try failed, for the report of a violation.
     last_failure: String,
 }
 

@@ -88,7 +88,8 @@ impl Simulation {
         (events, rows)
     }
 
-    /// Records an event that no client of the ledger asked for, if its vnode sends it to nobody.
+    /// Records a new event that the vnode sends to no peer, and that no client of the ledger
+    /// requested.
     fn record_lone_event(
         &mut self,
         node: usize,
@@ -151,7 +152,7 @@ impl Simulation {
 
     /// Returns the versions in the row of a lone event that another event of its batch may have
     /// removed. A pull in that batch may get the row between the two. Only writes outside the
-    /// ledger matter, because it does not know what those cover.
+    /// ledger matter, because the ledger does not know what they cover.
     fn removable_by_others(&self, batch: &WriteBatch, lone: &Event) -> DotSet {
         let logged: DotSet = batch
             .iter()
@@ -248,8 +249,8 @@ impl Simulation {
         });
     }
 
-    /// Returns what an event of a client's write may remove. If the client passed a context, that
-    /// decides, whatever the vnode computed; otherwise it is what the vnode saw.
+    /// Returns the events that an event of a client's write may remove: the client's context if it
+    /// passed one, whatever the vnode computed; otherwise the events that the vnode had seen.
     fn removable_by(&self, operation: usize, change: &Change) -> Context {
         let Change { event, delta } = change;
         let prefix = event.row.prefix();
@@ -320,8 +321,9 @@ impl Simulation {
                 expires_ms: version
                     .and_then(|version| version.expires_ms)
                     .filter(|_| is_operators),
-                // Owners that know of a drop discard what its writes overwrite, so one that has not
-                // heard of it may show such a version until it does.
+                // Owners that know of a drop discard the versions that the bucket's writes
+                // overwrite. An owner that has not heard of the drop may show such a version until
+                // it does.
                 covers: if is_operators {
                     Context::default()
                 } else {
@@ -373,8 +375,8 @@ impl Simulation {
         }
     }
 
-    /// Records what a peer's request asks this node to store or to answer durably. The answer is a
-    /// promise to keep that.
+    /// Records the events that a peer's request asks this node to store or to read durably. The
+    /// answer is a promise to keep those events.
     pub(crate) fn record_request(&mut self, node: usize, call: u64, request: &PeerRequest) {
         if let PeerRequest::Read(read) = request
             && let Some(durability) = read.durable

@@ -16,7 +16,7 @@ use protocol::server::{ClientRequest, Handled};
 use ring::BucketId;
 use wire::{FailureCode, Request, Response};
 
-/// Who sends a request. Most have a number among their kind.
+/// The sender of a request. Most variants carry an index among the callers of their kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Caller {
     Client(usize),
@@ -32,7 +32,7 @@ pub(crate) enum Caller {
     },
     Lease(usize),
     Watcher(usize),
-    /// Without a request of its feed, it reads a strong key.
+    /// A backup: with a request of its feed, or with `None` when it reads a strong key.
     Backup(Option<Asked>),
     Restore,
     Probe(usize),
@@ -70,13 +70,13 @@ pub(crate) struct Pending {
     began: Instant,
 }
 
-/// The response of a node, with what only the checks know.
+/// The response of a node, with details that only the checks see.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) response: Response,
     /// The result of the coordinator, unless the API has answered by itself.
     pub(crate) result: Option<OperationResult>,
-    /// What a page of changes stands for.
+    /// The owner's state behind a page of changes.
     pub(crate) shown: Option<Shown>,
 }
 
@@ -93,7 +93,7 @@ impl Simulation {
         self.send_request(caller, node, request, patience, false);
     }
 
-    /// Like [`Self::request`]. A request that `insists` is served by a node that lags.
+    /// Like [`Self::request`]. With `insists`, even a node that lags serves the request.
     pub(super) fn send_request(
         &mut self,
         caller: Caller,
@@ -188,7 +188,7 @@ impl Simulation {
         }
     }
 
-    /// Hands a request to the server of its node, if that is running.
+    /// Hands a request to the server of its node, if the node is running.
     pub(crate) fn accept_request(&mut self, sent: Sent) {
         let Sent {
             caller,
@@ -229,7 +229,8 @@ impl Simulation {
         self.carry_out_effects(node);
     }
 
-    /// Hands a request to the server of a node, and leaves its effects. `None` if it is down.
+    /// Hands a request to the server of a node, without carrying out the effects. Returns `None` if
+    /// the node is down.
     pub(crate) fn hand_to_server(
         &mut self,
         node: usize,
@@ -282,7 +283,7 @@ impl Simulation {
         }
     }
 
-    /// Returns whether a request is carried out. The others count as lost.
+    /// Returns whether a request is carried out. Otherwise the request counts as lost.
     fn is_served(&self, sent: &Sent) -> bool {
         let known = self.generation_at(sent.node, &sent.bucket);
         let is_elsewhere = known.zip(sent.generation).is_some_and(|(a, b)| a != b);
@@ -331,7 +332,8 @@ impl Simulation {
         self.transmit(0, SimEvent::RequestEnds { ticket, reply });
     }
 
-    /// Checks the result that a coordinator returns. Returns what a page of changes stands for.
+    /// Checks the result that a coordinator returns. For a page of changes, returns the owner's
+    /// state.
     fn observe_operation(
         &mut self,
         node: usize,

@@ -14,7 +14,7 @@ use ring::VnodeId;
 use store::Engine;
 use wire::{Durability, Response};
 
-/// What a process of a peer had in a vnode when a node started.
+/// The events that a peer's process had in a vnode when a node started.
 #[derive(Debug)]
 pub(crate) struct Missed {
     peer: usize,
@@ -25,7 +25,7 @@ pub(crate) struct Missed {
 }
 
 impl Simulation {
-    /// Asks a node to stop, unless the one before is not back yet.
+    /// Asks a node to stop, unless the previously stopped node is not ready again yet.
     pub(crate) fn restart(&mut self, node: usize) {
         let is_back = |(last, incarnation): (usize, u32)| {
             let is_ready = |stack: &Stack| stack.missed.is_none() || !self.has_vnodes(last);
@@ -50,7 +50,8 @@ impl Simulation {
         self.nodes[node].has_said_goodbye = true;
     }
 
-    /// Returns what the other nodes have now, if the run checks that a starting node waits for it.
+    /// Returns the events that the other nodes have now, if the run checks that a starting node
+    /// waits for those events.
     pub(crate) fn events_elsewhere(&self, node: usize) -> Vec<Missed> {
         let mut missed = Vec::new();
         for (peer, there) in self.nodes.iter().enumerate() {

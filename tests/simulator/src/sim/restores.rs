@@ -49,14 +49,14 @@ pub(crate) struct Job {
     step: RestoreStep,
     /// The operation id of the step, and when it began.
     began: (u64, Instant),
-    /// The contents that the step has read so far, and where it goes on.
+    /// The contents that the step has read so far, and the cursor for the next page.
     read: (Vec<Content>, Option<ByteBuf>),
-    /// It also keeps the context of a whole read.
+    /// The survey of the key, which also keeps the context of a whole read.
     survey: KeySurvey,
-    /// It fills a new key, and may be interrupted.
+    /// The job fills a new key, and may be interrupted.
     is_of_new_key: bool,
     progress: KeyProgress,
-    /// After an interruption, it first waits for this.
+    /// After an interruption, the job first waits for these writes.
     in_flight: Option<WritesInFlight>,
     /// The next inspection has to wait until held writes have timed out.
     awaits_held_writes: bool,
@@ -156,7 +156,7 @@ impl Job {
         }
     }
 
-    /// Forgets all that the process of a restore knows, as a new one that continues it does.
+    /// Discards the in-memory state of a restore, as if a new process continued the restore.
     fn interrupt(&mut self, now: Instant) {
         let rules = KeyRules {
             overwrites: Overwrites::Unwritten,
@@ -407,7 +407,8 @@ impl Simulation {
     }
 }
 
-/// Returns whether a later attempt may succeed. Rights to stock are sure to come only at rest.
+/// Returns whether a later attempt may succeed. Rights to stock are certain to arrive only once the
+/// cluster is at rest.
 fn may_pass(kind: FailureKind, is_at_rest: bool) -> bool {
     match kind {
         FailureKind::Insufficient => is_at_rest,

@@ -2,8 +2,9 @@
 //!
 //! They keep the contexts of their reads and writes, and use them late. For most keys, some
 //! requests need only one owner, so that both sides of a network partition write. The other keys
-//! must survive a lost disk. A key is left after a few writes, while the model still allows only a
-//! few states. The keys lie in the buckets of `turns`, and some have a time to live of hours.
+//! must survive a lost disk. Callers move to a new key after a few writes, while the model still
+//! allows only a few states. The keys lie in the buckets of `turns`, and some have a time to live
+//! of hours.
 
 use super::buckets::vnode_of;
 use super::calls::CallEnd;
@@ -104,7 +105,7 @@ impl Simulation {
         ));
         owners.retain(|&owner| !current.has_majority || region_of(&self.plan, owner) == 0);
         let mut owners = self.in_client_order(owners, true);
-        // With one copy, a second attempt might count twice for good.
+        // Without a majority, an attempt at a second owner might count twice permanently.
         if !current.has_majority {
             owners.truncate(1);
         }
@@ -221,7 +222,7 @@ impl Simulation {
         let has_unknown_attempt = end.has_unknown_attempt;
         match (&current.request, end.into_response()) {
             (Request::Write(write), Some(Response::Written(written))) => {
-                // A view names its own write by the time, and all callers begin at one moment.
+                // A view identifies its own write by the start time, but all callers begin at once.
                 let simultaneous = shared
                     .history
                     .calls
@@ -335,7 +336,8 @@ fn view(began: Instant, ended: Instant, has_majority: bool) -> View {
     }
 }
 
-/// Do two writes differ, and count both if they have one id? Of two values, only one would.
+/// Returns whether two writes differ and would both count under one operation id. Of two assigned
+/// values, only one would count.
 fn may_share_id(one: &[Edit], other: &[Edit]) -> bool {
     let adds = |edit: &Edit| matches!(edit.mutation, Mutation::Increment(_) | Mutation::Add(_));
     one != other && one.iter().chain(other).all(adds)

@@ -30,7 +30,7 @@ pub struct SeedRunner<F = fn(u64, bool) -> RunResult> {
     pub paths: &'static [&'static str],
 }
 
-/// The seeds that are left, and what the others have shown.
+/// The seeds that remain, and the results of the finished seeds.
 struct Results<I> {
     seeds: Mutex<I>,
     coverage: Mutex<Coverage>,
@@ -172,5 +172,5 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A path is listed with its seeds if so few have taken it.
+/// A path is listed with its seeds if at most this many seeds have taken it.
 const FEW_SEEDS: usize = 2;

@@ -1,4 +1,4 @@
-//! Drives the [`Server`] of each node, and shows the checks what it does.
+//! Drives the [`Server`] of each node, and reports the server's actions to the checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use protocol::vnode_manager::Input;
 use ring::change::Phase;
 use ring::{MemberState, NodeId};
 
-/// What a process has above its replicas.
+/// The parts of a process above its replicas.
 #[derive(Debug)]
 pub(crate) struct Stack {
     pub(crate) server: Server<SimClient, SimPeer>,
@@ -34,15 +34,15 @@ pub(crate) struct Stack {
     pub(crate) writer: StateWriter,
     /// The peers that the process has a connection to.
     pub(crate) connected: BTreeSet<usize>,
-    /// The members that it no longer dials.
+    /// The members that the process no longer dials.
     pub(crate) removed: BTreeSet<NodeId>,
     /// The buckets whose drop the node may have confirmed.
     pub(crate) dropped: DroppedBuckets,
-    /// When it has admitted requests of the client with a quota.
+    /// When the process admitted each request of the client with a quota.
     pub(crate) within_quota: Vec<Instant>,
-    /// The size of the limited bucket when it measured last. `None` if the check does not know it.
+    /// The size of the limited bucket at the last measurement. `None` if unknown to the check.
     pub(crate) bucket_size: Option<u64>,
-    /// What the others had at its start. `None` once it no longer waits for them.
+    /// The events that peers had when the process started. `None` once it stops waiting for peers.
     pub(crate) missed: Option<Vec<Missed>>,
     /// The layouts that are being made.
     jobs: Vec<LayoutJob>,
@@ -106,7 +106,7 @@ impl Simulation {
         Some(&mut self.nodes[node].process.as_mut()?.stack)
     }
 
-    /// Returns the agreed state as a node knows it, if that is running and has the cluster's.
+    /// Returns the agreed state of a node, if the node is running and belongs to this cluster.
     pub(crate) fn state_of(&self, node: usize) -> Option<&ClusterState> {
         let stack = self.stack(node).filter(|_| !self.nodes[node].is_foreign);
         stack?.control().state()
@@ -126,7 +126,7 @@ impl Simulation {
         }
     }
 
-    /// Does the same for its control machine.
+    /// Hands an input to the control machine of a running node, and carries out the effects.
     pub(crate) fn drive_control(&mut self, node: usize, input: impl FnOnce(&mut Control, Moment)) {
         self.drive(node, |stack, now| {
             stack.server.with_control(|control| input(control, now));
@@ -204,7 +204,7 @@ impl Simulation {
         }
     }
 
-    /// Returns what the runtime would measure of a running node.
+    /// Returns the measurements that the runtime would take of a running node.
     pub(crate) fn measure(&self, node: usize) -> Option<Measurements> {
         let manager = &self.nodes[node].process.as_ref()?.manager;
         Some(Measurements {

@@ -27,7 +27,7 @@ pub(crate) struct ClientSession {
 pub(crate) struct SeenKey {
     /// The events of its own writes, and of the versions that it was shown.
     pub(crate) events: BTreeSet<Dot>,
-    /// Those of them that a later read no longer showed.
+    /// The subset of `events` that a later read no longer showed.
     pub(crate) gone: BTreeSet<Dot>,
 }
 

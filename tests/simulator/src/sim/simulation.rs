@@ -52,7 +52,7 @@ pub(crate) struct Simulation {
     pub(crate) rings: Vec<NodeRing>,
     /// The node that operators have decided to remove. A run has at most one.
     pub(crate) removing: Option<usize>,
-    /// The node that was last asked to stop, and its process then.
+    /// The node that was last asked to stop, and its incarnation at that time.
     pub(crate) restarted: Option<(usize, u32)>,
     /// The nodes that may not have all their votes.
     pub(crate) recovering: BTreeSet<usize>,
@@ -120,7 +120,7 @@ pub(crate) enum SimEvent {
     ControlArrives(Box<ControlMessage>),
     /// The request of a client arrives.
     RequestArrives(Sent),
-    /// Its reply arrives, or the client stops waiting.
+    /// The reply to a client's request arrives, or the client stops waiting.
     RequestEnds {
         ticket: u64,
         reply: Option<Box<Reply>>,
@@ -157,7 +157,7 @@ pub(crate) enum SimEvent {
         node: usize,
         duration: Instant,
     },
-    /// The callers that take turns ask whether their keys are still promised anything.
+    /// The callers that take turns check whether the cluster may have lost their writes.
     LossesAreChecked,
     /// The nemesis looks for a disk whose loss leaves a gap.
     WipeIsDue { tries: u32 },
@@ -178,7 +178,7 @@ pub(crate) enum Step {
     ReleaseOutputs,
     /// The end of a sync in the background.
     EndSync {
-        /// The disk has done it already, without what was written since.
+        /// The disk synced at the start, so later writes are not included.
         is_done: bool,
     },
     HandleTimeout,
@@ -376,7 +376,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Handles events until something is done, for at most `longest`. Returns whether it is.
+    /// Handles events until a condition holds, for at most `longest`. Returns whether it holds.
     pub(crate) fn run_until_done(
         &mut self,
         longest: Instant,

@@ -27,7 +27,7 @@ pub(super) fn limited_bucket(plan: &Plan) -> Option<(String, BucketProperties)> 
 }
 
 impl Simulation {
-    /// Sends the next write, whatever has become of the last one.
+    /// Sends the next write, regardless of the outcome of the last one.
     pub(crate) fn wake_filler(&mut self) {
         if !self.is_exposed_to(Feature::SizeLimits) {
             return;
@@ -56,7 +56,7 @@ impl Simulation {
         self.wake_after(Caller::Filler { puts }, pause);
     }
 
-    /// Lets a node measure its buckets, and counts what it should have found.
+    /// Lets a node measure its buckets, and computes the size that the node should have found.
     pub(crate) fn measure_sizes(&mut self, node: usize, job: SizeJob) {
         let finished = job.run(&self.nodes[node].engine);
         let size = matches!(finished, FinishedJob::Sizes(_, Some(_))).then(|| self.size_at(node));

@@ -1,5 +1,5 @@
-//! What a page of changes stands for: the keys as their owner would show them to a read, at the
-//! moment at which it has sent the page.
+//! The expected contents of a page of changes: the keys as their owner would show them to a read,
+//! at the moment when the owner sent the page.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ pub(crate) struct Shown {
 }
 
 impl Simulation {
-    /// Returns what the result of a poll stands for, if it is a page.
+    /// Returns the owner's state behind the result of a poll, if the result is a page.
     pub(crate) fn shown_to_watcher(
         &self,
         node: usize,
@@ -64,7 +64,7 @@ impl Simulation {
         })
     }
 
-    /// Returns what the result of a backup's request stands for, if it is the last page.
+    /// Returns the owner's state behind the result of a backup's request, if that is the last page.
     pub(crate) fn shown_to_backup(
         &self,
         node: usize,
@@ -99,7 +99,7 @@ impl Simulation {
         all.filter(move |subject| subject.vnode == vnode)
     }
 
-    /// Answers a read from the rows of one node, if they are those of this clock.
+    /// Answers a read from the rows of one node, if its vnode is still at this clock.
     fn read_locally(
         &self,
         node: usize,

@@ -54,8 +54,8 @@ impl Simulation {
         self.crash(node, Crash::Process);
     }
 
-    /// Runs probes, and checks their results. What was not true both before and after them binds
-    /// nobody: a change of the ring may still go on.
+    /// Runs probes, and checks their results. A promise or a verdict is checked only if it holds
+    /// both before and after the probes, because a change of the ring may still be in progress.
     fn probe(&mut self, probes: Vec<Probe>) -> Result<(), Violation> {
         let promised: Vec<bool> = probes.iter().map(|probe| self.is_promised(probe)).collect();
         let verdicts = self.verdicts();
@@ -83,7 +83,7 @@ impl Simulation {
         rings.map(|known| known.ring.layout().id()).collect()
     }
 
-    /// Creates a bucket with an n that no other has, and uses it at once.
+    /// Creates a bucket with an n that no other bucket has, and uses the bucket at once.
     fn probe_new_bucket(&mut self) -> Result<(), Violation> {
         let node = self.random.usize(..self.nodes.len());
         let counts = self.state_of(node).map(|state| state.buckets.counts());

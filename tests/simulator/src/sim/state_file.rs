@@ -96,7 +96,7 @@ impl Simulation {
         crashes
     }
 
-    /// Checks a reply that tells a peer that this node has taken over its state.
+    /// Checks a reply in which this node confirms that it has joined a peer's state into its own.
     pub(crate) fn observe_reply(
         &mut self,
         node: usize,
@@ -136,7 +136,7 @@ impl Simulation {
         }
     }
 
-    /// Checks what a node tells the members of its progress.
+    /// Checks the progress mark that a node announces to the members.
     pub(crate) fn observe_mark(&mut self, node: usize, members: &MemberMap) {
         let here = &self.nodes[node];
         // The record of a removed node is written by the others.

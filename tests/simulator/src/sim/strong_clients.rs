@@ -30,7 +30,7 @@ pub(crate) struct StrongClients {
     versions: BTreeMap<usize, u64>,
     /// The keys that are still to be read after the faults.
     unread: Vec<usize>,
-    /// The values that those reads have found.
+    /// The values that the reads after the faults have found.
     pub(super) values: StrongValues,
 }
 

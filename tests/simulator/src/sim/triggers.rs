@@ -21,13 +21,13 @@ use ring::VnodeId;
 /// Something that a node has just done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trigger {
-    /// It has closed or removed a lifetime, or has cleaned up after a duplicate or a reset.
+    /// The node has closed or removed a lifetime, or has cleaned up after a duplicate or a reset.
     Sweep,
-    /// It has trimmed an event that another owner lacks.
+    /// The node has trimmed an event that another owner lacks.
     Truncation,
-    /// It has sent or received a page of a full sync.
+    /// The node has sent or received a page of a full sync.
     Page,
-    /// It has claimed a term.
+    /// The node has claimed a term.
     Claim,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Triggers {
     held_back: BTreeMap<u64, Instant>,
     /// The node that was struck last.
     struck: usize,
-    /// When its fault ends.
+    /// When the fault of that node ends.
     busy_until: Instant,
 }
 
@@ -77,7 +77,7 @@ impl Triggers {
 }
 
 impl Simulation {
-    /// Aims at an attempt of a write, which is about to be sent to a node.
+    /// May aim a fault at an attempt of a write, which is about to be sent to a node.
     pub(super) fn aim_at_attempt(&mut self, node: usize, ticket: u64) {
         if !self.has_faults() || !self.chance(if self.plan.is_small() { 0.8 } else { 0.03 }) {
             return;
@@ -90,8 +90,8 @@ impl Simulation {
         }
     }
 
-    /// Aims at a request of a process that may die. Its packets are not sent again after its death,
-    /// so only the node can delay the request.
+    /// May aim a fault at a request whose sender may die. A dead sender retransmits no packets, so
+    /// only the receiving node can delay the request.
     pub(super) fn aim_at_received_request(&mut self, ticket: u64) {
         if self.has_faults() && self.chance(0.6) {
             self.triggers.marked.insert(ticket, Stage::Executed);
@@ -136,14 +136,15 @@ impl Simulation {
         }
     }
 
-    /// Strikes a node, and leaves the next attempt to be struck too.
+    /// Strikes a node without counting as a current fault, so that the next attempt can be struck
+    /// too.
     fn aim_beside_attempts(&mut self, node: usize) {
         let busy_until = std::mem::take(&mut self.triggers.busy_until);
         self.aim_at(node);
         self.triggers.busy_until = busy_until;
     }
 
-    /// Looks at an input on its way to the committer.
+    /// Fires the trigger, if any, for an input on its way to the committer.
     pub(super) fn trigger_by_input(&mut self, node: usize, input: &Input) {
         if let Input::Write {
             ticket, command, ..
@@ -154,7 +155,7 @@ impl Simulation {
         }
     }
 
-    /// Looks at a batch that is about to be written.
+    /// Fires the triggers for a batch that is about to be written.
     pub(super) fn trigger_by_batch(
         &mut self,
         node: usize,
@@ -210,7 +211,7 @@ impl Simulation {
         self.triggers.struck = node;
         let mut delay = 0;
         if !matches!(fault, Feature::Pauses | Feature::SlowDisks) {
-            // The node writes its batch, and tells nobody.
+            // The node gets time to write its batch, but no peer hears of that batch.
             delay = 3 * self.plan.slow_disk + MS;
             let is_deaf = self.random.bool();
             for other in (0..self.nodes.len()).filter(|&other| other != node) {

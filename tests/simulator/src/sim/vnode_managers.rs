@@ -23,7 +23,7 @@ pub(crate) struct VnodeManagers {
     dispatcher: Dispatcher,
     /// The shards that ask for a sync in the background with the current batch.
     asking: Vec<usize>,
-    /// The shards for which one is under way.
+    /// The shards for which a sync in the background is in progress.
     syncing: Vec<usize>,
 }
 
@@ -52,7 +52,7 @@ impl VnodeManagers {
         }
     }
 
-    /// Hands the inputs to their shards. Returns what all of them want to write and send.
+    /// Hands the inputs to their shards. Returns the combined writes and outputs of all shards.
     pub(crate) fn handle_batch(
         &mut self,
         now: Moment,

@@ -1,6 +1,6 @@
 //! Consumers of changes: one for each partition of each bucket. The [`WatchFollower`] of the client
-//! library decides for them. They pause, lose sight of nodes, and crash back to the cursor that
-//! they saved last.
+//! library makes their decisions. They pause, lose sight of nodes, and crash back to the cursor
+//! that they saved last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,16 +39,16 @@ pub(crate) struct Watcher {
     candidates: Vec<Key>,
     /// The keys that have once been too large for the small messages of a run.
     unreadable: BTreeSet<Key>,
-    /// The node that it has polled last.
+    /// The node that the watcher polled last.
     polled: usize,
-    /// When it has sent its last poll, if it had not caught up then.
+    /// When the watcher sent its last poll, if it had not caught up then.
     catches_up_since: Option<Instant>,
-    /// A node that it cannot reach, and until when.
+    /// A node that the watcher cannot reach, and until when.
     hidden: (usize, Instant),
-    /// The events that it was shown since its last crash, and since its last reset.
+    /// The events that the watcher was shown since its last crash, and since its last reset.
     shown: DotSet,
     ever_shown: DotSet,
-    /// Whether it has caught up with the converged cluster.
+    /// Whether the watcher has caught up with the converged cluster.
     is_done: bool,
 }
 
@@ -59,7 +59,7 @@ impl Watcher {
         (self.shown, self.candidates) = Default::default();
     }
 
-    /// Applies an event. Returns what it has exercised.
+    /// Applies an event. Returns the coverage path that the event has taken.
     fn apply(&mut self, event: WatchEvent) -> &'static str {
         let (path, key, state) = match event {
             WatchEvent::Changed { key, state, .. } => ("a watcher got a key", key, Some(state)),
@@ -284,7 +284,8 @@ impl Simulation {
         let expires = self.plan.has(Feature::Expiry)
             || TurnBucket::expiring(&self.plan).any(|name| name == state.bucket);
         let states = states.filter(|_| has_all_expiries || !expires);
-        // One that has resumed from an older cursor may keep a write that has lost all its copies.
+        // A watcher that resumed from an older cursor may keep a write that has lost all its
+        // copies.
         let mut states = states.filter(|_| state.ever_shown == shown.clock);
         if let Some(states) = &mut states {
             self.coverage.count("the copy of a watcher was checked");
@@ -325,7 +326,7 @@ impl Simulation {
     /// pause.
     fn disturb(&mut self, watcher: usize, has_changes: bool) -> Instant {
         let has_faults = self.has_faults();
-        // What an owner has shown alone, the others cannot continue from.
+        // Other owners cannot continue from changes that only an isolated owner has shown.
         let polled = self.watchers[watcher].polled;
         let is_alone =
             (0..self.nodes.len()).all(|node| node == polled || !self.can_talk(polled, node));

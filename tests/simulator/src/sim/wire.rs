@@ -47,9 +47,9 @@ pub trait Wire: fmt::Debug {
 /// An event of the transport at a node.
 #[derive(Debug)]
 pub struct WireEvent {
-    /// When it happened.
+    /// When the event happened.
     pub at: u64,
-    /// The node at which it happened.
+    /// The node at which the event happened.
     pub node: usize,
     /// What happened.
     pub kind: WireEventKind,

@@ -137,7 +137,7 @@ impl FromStr for World {
     }
 }
 
-/// Features, each with how many runs in a hundred have it.
+/// Features, each with the percentage of runs that have it.
 type Shares = &'static [(Feature, u32)];
 
 const COMMON: Shares = &[

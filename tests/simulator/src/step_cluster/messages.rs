@@ -13,7 +13,7 @@ use ring::NodeId;
 use store::Engine;
 use wire::Durability;
 
-/// A node that waits for a reply, and which of its machines does.
+/// A node that waits for a reply, and the machine on that node that made the call.
 pub(super) type StepPeer = (NodeId, Caller);
 
 /// The inputs that wait for the replicas of nodes.
@@ -30,7 +30,7 @@ impl StepCluster {
         self.commit_all(Inputs::from([(node, input)]))
     }
 
-    /// Does the same for the effects that a server has.
+    /// Carries out the pending effects of a node's server, and delivers all messages that follow.
     pub(super) fn settle(&mut self, node: NodeId) {
         let mut waiting = Inputs::new();
         self.carry_out_effects(node, &mut waiting);

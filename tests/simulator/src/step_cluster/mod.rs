@@ -49,7 +49,7 @@ pub use operations::{command, dots_of, increment, put};
 
 /// The position of all keys on the ring.
 pub const TOKEN: Token = Token(1);
-/// The tickets below it are those of inputs that a test hands to a replica by itself.
+/// Lower tickets belong to inputs that a test hands directly to a replica.
 const FIRST_TICKET: u64 = 1 << 48;
 /// The interval between two ticks unless a test chooses another, in milliseconds.
 const HALF_A_SECOND: u64 = 500;
@@ -100,7 +100,7 @@ struct StepNode {
     room: Room,
     /// No sync in the background ends.
     is_disk_stuck: bool,
-    /// How far its steady clock is ahead of the true time.
+    /// How far the node's steady clock is ahead of the true time.
     uptime: Duration,
 }
 
@@ -128,7 +128,7 @@ impl StepCluster {
         Self::start_all(nodes, ring, vec![n], config, rows)
     }
 
-    /// Creates nodes with vnodes for each n in `counts`. Those that `ring` lacks own nothing.
+    /// Creates nodes with vnodes for each n in `counts`. Nodes outside `ring` own nothing.
     #[must_use]
     pub fn on_ring(nodes: u64, ring: Ring, counts: Vec<ReplicaCount>) -> Self {
         Self::start_all(nodes, ring, counts, VnodeManagerConfig::default(), 0)
@@ -295,7 +295,7 @@ impl StepCluster {
     }
 
     /// Takes all nodes through a phase of a ring change. Returns how long that took; `None` if they
-    /// have not done within ten seconds what the phase asks.
+    /// have not completed the phase within ten seconds.
     pub fn run_phase(&mut self, phase: Phase) -> Option<Duration> {
         let all: Vec<NodeId> = self.nodes.keys().copied().collect();
         let began = self.ms;

@@ -22,7 +22,7 @@ type Decided = Result<StrongResponse, StrongFailure>;
 pub(super) struct Strong {
     pub(super) scope: StrongScope,
     answers: BTreeMap<u64, Decided>,
-    /// The node whose requests for votes stay on their way, and those requests.
+    /// The node whose requests for votes are held back, and those requests.
     delayed: Option<(NodeId, Vec<Output>)>,
 }
 
@@ -51,7 +51,7 @@ impl Strong {
 }
 
 impl StepCluster {
-    /// Creates nodes whose vnodes all vote. Those that `ring` lacks own nothing.
+    /// Creates nodes whose vnodes all vote. Nodes outside `ring` own nothing.
     #[must_use]
     pub fn with_strong_keys(nodes: u64, ring: Ring, config: VnodeManagerConfig) -> Self {
         let counts = vec![ring.layout().n()];
@@ -68,7 +68,7 @@ impl StepCluster {
         self.set_ring(self.ring.clone());
     }
 
-    /// Hands an attempt of an operation to a node, which has a second for it. Returns its ticket.
+    /// Hands an attempt of an operation to a node, with a deadline of a second. Returns its ticket.
     pub fn send_strong(
         &mut self,
         node: NodeId,
@@ -135,12 +135,12 @@ impl StepCluster {
         KeyPrefix::new(self.n.into(), TOKEN, BucketId(1), key.as_bytes(), b"")
     }
 
-    /// Keeps the requests for votes that a node sends from now on.
+    /// Holds back the requests for votes that a node sends from now on.
     pub fn delay_votes(&mut self, node: NodeId) {
         self.strong.delayed = Some((node, Vec::new()));
     }
 
-    /// Delivers those requests to the nodes that can be reached now.
+    /// Delivers the held requests for votes to the nodes that can be reached now.
     pub fn deliver_votes(&mut self) {
         let Some((from, outputs)) = self.strong.delayed.take() else {
             return;
@@ -153,7 +153,7 @@ impl StepCluster {
         }
     }
 
-    /// Lets no sync of a node end, until it restarts or its disk resumes.
+    /// Stalls all syncs of a node, until the node restarts or its disk resumes.
     pub fn stall_disk(&mut self, node: NodeId) {
         self.node_mut(node).is_disk_stuck = true;
     }
@@ -170,7 +170,8 @@ impl StepCluster {
         node.manager.handle_sync(true);
     }
 
-    /// Sets the steady clock of a node ahead, as if it had run for so much longer than the others.
+    /// Sets the steady clock of a node ahead, as if the node had run `uptime` longer than the
+    /// others.
     pub fn add_uptime(&mut self, node: NodeId, uptime: Duration) {
         self.node_mut(node).uptime += uptime;
     }

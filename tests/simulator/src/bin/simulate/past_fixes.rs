@@ -12,7 +12,7 @@ use protocol::mutants::{Mutant, activate};
 use simulator::environment::number;
 use simulator::sim::{self, World, first_new_seed};
 
-/// The bugs, each with the small family that is about its mechanism.
+/// The bugs, each with the small family of worlds that exercises its mechanism.
 const PAST_FIXES: &[(Mutant, World)] = &[
     (Mutant::RetryLeavesNoRecord, World::Duplicates),
     (Mutant::ResetSparesDuplicate, World::Duplicates),

@@ -1,4 +1,4 @@
-//! What operators have asked for, and what they were told.
+//! The commands of operators, and the answers to them.
 
 use super::Ledger;
 use crate::sim::queue::Instant;
@@ -17,7 +17,7 @@ pub(crate) struct ChangedDefault {
 #[derive(Debug)]
 pub(crate) struct Revocation {
     pub(crate) asked: Instant,
-    /// The nodes that have confirmed it.
+    /// The nodes that have confirmed the revocation.
     pub(crate) nodes: Vec<usize>,
 }
 

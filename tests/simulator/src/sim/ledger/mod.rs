@@ -39,13 +39,13 @@ pub(crate) struct Ledger {
     pub(crate) subjects: Vec<TestKey>,
     /// The generations of each bucket that a node has known.
     pub(crate) generations: BTreeMap<String, BTreeSet<BucketId>>,
-    /// Those of them that a node has known to be dropped.
+    /// The generations that some node has known to be dropped.
     pub(crate) dropped: BTreeSet<BucketId>,
     /// When the deletion of a generation was acknowledged, if it has waited for the owners.
     pub(crate) deleted: BTreeMap<BucketId, Instant>,
     /// The acknowledged creations of the operators' own buckets.
     pub(crate) created: Vec<(String, BucketProperties)>,
-    /// The changes of their defaults.
+    /// The changes to the defaults of the operators' buckets.
     pub(crate) defaults: Vec<ChangedDefault>,
     /// When an operator last asked to grant the guest a right.
     pub(crate) granted: Option<Instant>,
@@ -83,7 +83,8 @@ pub(crate) struct Ledger {
     pub(crate) new_disks: BTreeSet<usize>,
     /// The nodes that were removed from the cluster.
     removed: BTreeSet<usize>,
-    /// The vnodes that nodes have left. What they acknowledge of them from then on binds nobody.
+    /// The vnodes that nodes have left. A node's later acknowledgements for such a vnode are not
+    /// recorded as promises.
     left: BTreeSet<(usize, VnodeId)>,
     /// When a node has last left each vnode.
     pub(crate) last_left: BTreeMap<VnodeId, Instant>,
@@ -127,7 +128,7 @@ pub(crate) struct TestKey {
 #[derive(Debug, Clone)]
 pub(crate) struct SimOperation {
     pub(crate) id: OpId,
-    /// The key that it reads, or the first that it changes.
+    /// The key that the operation reads, or the first key that it changes.
     pub(crate) subject: usize,
     /// The changes to each key; empty for a read.
     pub(crate) changes: Vec<KeyChange>,
@@ -149,7 +150,7 @@ pub(crate) struct KeyChange {
     pub(crate) subject: usize,
     /// The context that the client passes.
     pub(crate) context: Context,
-    /// Its token.
+    /// The context, encoded as a token.
     pub(crate) token: Vec<u8>,
     pub(crate) edits: Vec<FieldEdit>,
 }
@@ -166,7 +167,7 @@ impl fmt::Debug for KeyChange {
 }
 
 impl SimOperation {
-    /// Returns what it adds to a bounded counter, which is negative for a spend.
+    /// Returns the amount that the operation adds to a bounded counter; negative for a spend.
     pub(crate) fn stock_change(&self, subject: usize) -> i64 {
         let changes = self
             .changes
@@ -197,7 +198,7 @@ impl SimOperation {
 /// The outcome of an operation, as far as its client knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClientOutcome {
-    /// It succeeded.
+    /// The operation succeeded.
     Succeeded,
     /// No attempt was applied anywhere.
     NotApplied,
@@ -209,26 +210,26 @@ pub(crate) enum ClientOutcome {
 #[derive(Debug)]
 pub(crate) struct LedgerEntry {
     pub(crate) event: Event,
-    /// The operation that caused it; `None` if the vnode created it by itself.
+    /// The operation that caused the event; `None` if the vnode created the event by itself.
     pub(crate) operation: Option<usize>,
-    /// The value of the version that it wrote; `None` for removals.
+    /// The value of the version that the event wrote; `None` for removals.
     pub(crate) body: Option<Bytes>,
     /// The expiry of that version, in milliseconds since the Unix epoch.
     pub(crate) expires_ms: Option<u64>,
-    /// The events that it may remove: those that its client had seen, or, without a context, its
-    /// coordinator.
+    /// The events that this event may remove: those that its client had seen or, without a context,
+    /// those that its coordinator had seen.
     pub(crate) covers: Context,
     /// The events recorded so far that cover this one.
     pub(crate) covered_by: Vec<Dot>,
 }
 
 impl LedgerEntry {
-    /// Returns whether it removes what another event wrote.
+    /// Returns whether this event removes the version that `other` wrote.
     fn takes(&self, other: &Event) -> bool {
         self.covers.contains(other.dot) && self.is_about(&other.row)
     }
 
-    /// Returns whether it is an event of this row, or a clear of a range that contains the row.
+    /// Returns whether the event belongs to this row, or clears a range that contains the row.
     pub(crate) fn is_about(&self, row: &RowKey) -> bool {
         match self.event.row.cleared() {
             None => self.event.row == *row,
@@ -248,12 +249,12 @@ pub(crate) struct Acked {
     pub(crate) operation: usize,
     pub(crate) dots: Vec<Dot>,
     pub(crate) w: u8,
-    /// The region in which it has its quorum; `None` for each.
+    /// The region in which the write has its quorum; `None` if it has a quorum in every region.
     pub(crate) region: Option<usize>,
-    /// The regions in which the ledger must know of copies, each with their number.
+    /// The number of copies that the ledger must know of, by region.
     pub(crate) counted_regions: BTreeMap<usize, usize>,
-    /// How many promises had been revoked when it began. `None` for a retry, which may rely on
-    /// older ones.
+    /// How many promises had been revoked when the write began. `None` for a retry, which may rely
+    /// on older promises.
     pub(crate) revoked: Option<u64>,
     pub(crate) at: Instant,
 }
@@ -395,7 +396,7 @@ impl Ledger {
 
     /// Returns whether a version may be hidden or gone because of its expiry.
     pub(crate) fn may_have_expired(&self, entry: &LedgerEntry) -> bool {
-        // A majority of wrong clocks removes it at the wrong time, as the manual says.
+        // A majority of wrong clocks removes the version at the wrong time, as the manual says.
         let has_passed = |expiry| {
             expiry <= self.wall_ms + self.plan.clock_error() / MS || !self.plan.has_agreed_time()
         };
@@ -460,7 +461,7 @@ impl Ledger {
         self.promises.get(&dot).map_or(0, BTreeMap::len)
     }
 
-    /// Returns how many of them are in a region.
+    /// Returns how many nodes in a region are bound by a promise to keep an event.
     pub(crate) fn holders_in(&self, dot: Dot, region: usize) -> usize {
         let holders = self.promises.get(&dot).into_iter().flat_map(BTreeMap::keys);
         holders

@@ -25,8 +25,8 @@ impl Ledger {
         vnode.is_some_and(|vnode| self.left.contains(&(node, vnode)))
     }
 
-    /// Has a node got the vnode of an event after this time? Others may still report what its
-    /// earlier copy held.
+    /// Returns whether a node got the vnode of an event after `time`. Other nodes may then still
+    /// report the contents of the node's earlier copy.
     pub(crate) fn has_got_since(&self, node: usize, dot: Dot, time: Instant) -> bool {
         let got = self
             .vnode_of(dot)
@@ -55,7 +55,7 @@ impl Ledger {
         promised.filter(is_of).collect()
     }
 
-    /// Binds a node that has taken over a vnode by what another one had promised.
+    /// Transfers the promises for these events to a node that has taken over their vnode.
     pub(crate) fn promise_all(&mut self, dots: &[Dot], node: usize, now: Instant) {
         for &dot in dots {
             self.promise(dot, node, Durability::Synced, now);

@@ -23,9 +23,9 @@ pub(crate) struct Call {
 pub(crate) struct SimPeer {
     node: usize,
     run_id: u64,
-    /// It is unique in the run, so it serves as the ticket too.
+    /// The id of the call. It is unique in the run, so it also serves as the ticket.
     call: u64,
-    /// What it has asked of the control machine.
+    /// The peer's request to the control machine, if any.
     asked: Option<Box<ClusterRequest>>,
 }
 

@@ -1,9 +1,9 @@
 //! Keys that callers use in turns, with majorities and within one region. The invariant `one_copy`
 //! judges their answers.
 //!
-//! An attempt that a call has abandoned may still be carried out. A key is left for a new one when
-//! the manual promises nothing more about it: after a write whose outcome is unknown, and after the
-//! loss of more than the cluster survives.
+//! An attempt that a call has abandoned may still be carried out. Callers move to a new key when
+//! the manual promises nothing more about the old one: after a write whose outcome is unknown, and
+//! after the loss of more than the cluster survives.
 
 mod requests;
 
@@ -55,12 +55,12 @@ struct TurnKey {
     /// The key was deleted, and its next turn begins when a node sweeps a lifetime.
     awaits_sweep: bool,
     next: NextTurn,
-    /// One of its writes may have been applied twice.
+    /// One of the key's writes may have been applied twice.
     has_duplicates: bool,
-    /// When nodes last carried out attempts of its writes that were not answered, by their tickets.
+    /// When nodes last carried out unanswered attempts of the key's writes, by ticket.
     unanswered: BTreeMap<u64, Instant>,
-    /// The milliseconds in which a time to live ends that a retried write has set. Each attempt
-    /// counts it from its own arrival, and the manual lets the later one prevail.
+    /// The possible expiry times, in milliseconds, if a retried write has set the time to live.
+    /// Each attempt counts from its own arrival, and the manual lets the later attempt prevail.
     retried_end: Option<RangeInclusive<u64>>,
 }
 
@@ -126,7 +126,7 @@ impl Simulation {
         };
     }
 
-    /// Returns the present keys that expire as a whole, as far as a node knows their buckets.
+    /// Returns the current keys that expire as a whole, in the buckets that a node knows.
     pub(crate) fn expiring_turn_keys(&self, node: usize) -> impl Iterator<Item = TestKey> {
         let keys = self.turns.keys.iter().enumerate();
         let keys = keys.filter(|(_, key)| key.bucket.expires);
@@ -143,7 +143,7 @@ impl Simulation {
         })
     }
 
-    /// Leaves all keys while the cluster may have lost acknowledged writes.
+    /// Abandons all keys while the cluster may have lost acknowledged writes.
     pub(crate) fn check_losses(&mut self) {
         if self.may_have_lost_writes() {
             (0..self.turns.keys.len()).for_each(|index| self.leave_turn_key(index));
@@ -203,7 +203,7 @@ impl Simulation {
         self.call(Caller::Turn(index), request, &owners);
     }
 
-    /// Lets the callers go on that wait for the sweep of a lifetime. Returns whether there are any.
+    /// Wakes the callers that wait for the sweep of a lifetime. Returns whether there are any.
     pub(super) fn wake_turns_after_sweep(&mut self) -> bool {
         let mut has_woken = false;
         for index in 0..self.turns.keys.len() {
@@ -465,6 +465,5 @@ impl Simulation {
     }
 }
 
-/// For so long after a node has carried out an attempt that nobody waits for, the manual lets a
-/// read show it.
+/// How long the manual lets a read show an abandoned attempt after a node has carried it out.
 const SHORT_MOMENT: Instant = 45 * MS;

@@ -14,9 +14,9 @@ use wire::{Edit, Expiry, KeyExpiry, Kind, Mutation, Part, Pick, Siblings};
 pub(crate) struct TurnBucket {
     pub(crate) kind: Kind,
     pub(crate) expires: bool,
-    /// Whether its callers may use what depends on wall clocks.
+    /// Whether callers may use features that depend on wall clocks.
     has_right_clocks: bool,
-    /// Its callers delete their key often, and give it little time to live.
+    /// Callers delete their key often, and give it a short time to live.
     is_hurried: bool,
 }
 
@@ -101,7 +101,7 @@ impl TurnBucket {
         !self.expires && matches!(self.kind, Kind::Register | Kind::Value)
     }
 
-    /// Returns how a turn reads its key. Half of those of a map name all of its fields.
+    /// Returns the part of its key that a turn reads. Half of the reads of a map name every field.
     pub(super) fn part_to_read(self, number: u64) -> Part {
         if self.kind != Kind::Map || number.is_multiple_of(2) {
             return Part::Whole;
@@ -112,7 +112,8 @@ impl TurnBucket {
 
     /// Draws a request. `number` is unique.
     pub(super) fn draw(self, number: u64, random: &mut Rng) -> Wish {
-        // Some outlast the run, so that the last backup and the watchers have to know them.
+        // Some times to live outlast the run, so that the last backup and the watchers must carry
+        // them.
         let is_long = random.u32(..if self.is_hurried { 3 } else { 6 }) == 0 && self.expires;
         let longest_ms = if self.is_hurried { 2_000 } else { 6_000 };
         let ttl_ms = random.u64(200..=longest_ms) + 3_600_000 * u64::from(is_long);
@@ -137,7 +138,7 @@ impl TurnBucket {
             )],
         };
         if self.has_expiring_values() && edits[0].mutation != Mutation::Delete {
-            // The model knows one time to live for a key, and a hidden default would have its own.
+            // The model has one time to live per key, but a hidden default would have its own.
             if let Mutation::PutDefault(value) = &edits[0].mutation {
                 edits[0].mutation = Mutation::Put(value.clone());
             }
