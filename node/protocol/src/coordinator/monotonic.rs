@@ -292,6 +292,8 @@ impl Confirmation {
 /// The initial pause between rounds, which are repeated because messages may be lost. Doubles with
 /// each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// Leaves a read several rounds per second. With ten times the pause, a few lost messages would use
+/// up its deadline.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// A pull that has not ended after this time may be lost.

@@ -258,6 +258,8 @@ impl CatchUp {
 
 /// The initial pause between rounds over the owners. Doubles with each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
+/// Leaves several rounds within `LOST_AFTER`. A longer pause would notice arriving events late; a
+/// much shorter one would flood the owners while an event is missing.
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 /// How long to wait for a peer before also asking the next peer.
 const PEER_TIMEOUT: Duration = Duration::from_millis(50);

@@ -259,4 +259,6 @@ fn aliases_beside_removed(KeyedRow { key, row }: &KeyedRow, replies: &Replies) -
 /// node sooner.
 const YOUNG_MS: u64 = 40;
 const MOST_FAILED_PULLS: u8 = 7;
+/// How long each of the last rounds waits for an owner that is still pulling. Much less would give
+/// up on a busy owner; much more would spend the read's deadline on one that cannot pull.
 const TIME_FOR_A_PULL: Duration = Duration::from_millis(250);

@@ -335,4 +335,6 @@ impl<C: Client, P> Server<C, P> {
     }
 }
 
+/// Each review takes a measurement, and the end of the start-up is noticed up to this much late. A
+/// longer interval would slow down every step of a rolling restart.
 const REVIEW_START_UP_EVERY: Duration = Duration::from_millis(100);

@@ -218,7 +218,11 @@ const LEAST_LIMIT: usize = 8 << 20;
 const MAX_WAITING: usize = 4_096;
 /// Connections copy a response this small into a buffer of their own.
 pub const SMALL_RESPONSE: usize = 16 << 10;
+/// How long an undelivered response counts towards the limit. Much less would let responses in
+/// normal transit escape the limit; much more would let a slow client stall all other reads.
 const SLOW_CLIENT: Duration = Duration::from_secs(1);
+/// How often waiting reads check for freed memory. The interval adds to their latency, and the
+/// timer runs only while a read waits.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

@@ -65,6 +65,8 @@ impl<C: Client, P> Server<C, P> {
     }
 }
 
+/// Just above the default interval between comparisons (at most 1.25 s with jitter), so a healthy
+/// node need not ask. Far below `LIFE`, so verdicts are renewed before they expire.
 const ASK_AFTER: Duration = Duration::from_millis(1_500);
 
 /// How long a verdict counts. A hung replica is asked something at least once within this time.

@@ -83,10 +83,15 @@ impl Backoff {
     }
 }
 
+/// Fits `FEWEST_ATTEMPTS` well into `PERMANENT_AFTER`. Ten times as long would delay both the
+/// recovery from a transient error and the detection of damage.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+/// Keeps a broken disk from causing constant restarts, yet a repair is noticed within a minute.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Attempts that must have failed before a failure counts as permanent.
 const FEWEST_ATTEMPTS: u32 = 5;
+/// Far above `LONGEST_PAUSE`, or the pause itself would reset the backoff. If it were much longer,
+/// unrelated transient errors would add up to a permanent one.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

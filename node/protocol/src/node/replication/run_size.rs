@@ -55,7 +55,11 @@ const BYTES_PER_MICROSECOND: u128 = 64;
 const EVENTS_PER_MILLISECOND: u128 = 40;
 /// A few pages, so that the source reads the next run while the receiver stores this one.
 const LEAST_BYTES: usize = 128 << 10;
+/// Lets a tiny estimate of the round trip recover, which an eighth alone would raise too slowly.
+/// With a much larger step, one late answer would inflate the runs on a fast link.
 const LEAST_RISE: Duration = Duration::from_micros(100);
+/// A run this quick may double and still arrive well within the default call timeout of 5 s. A
+/// limit below the round trip would keep the runs on a long link at their least size.
 const QUICK: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -330,6 +330,8 @@ impl Owner<'_, '_> {
 
 /// Bounds on the interval at which a value's remaining time to live is stored.
 const SHORTEST_STEP: Duration = Duration::from_secs(5);
+/// Costs a long-lived value one write an hour. A restart loses the time counted since the last
+/// write, so a longer step would delay the expiry by more.
 const LONGEST_STEP: Duration = Duration::from_secs(3_600);
 
 /// How long a waiter keeps its place without renewing. Clients renew at least every 3 seconds.

@@ -107,4 +107,6 @@ impl VnodeManager {
     }
 }
 
+/// A restart repeats at most this much of a pass, which is little beside the hours that a pass can
+/// take. A shorter interval would only add writes.
 const STORE_EVERY: Duration = Duration::from_secs(60);

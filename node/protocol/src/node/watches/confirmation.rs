@@ -239,4 +239,6 @@ fn neighbours(vnode: &Vnode) -> impl Iterator<Item = (NodeId, &PeerView)> {
 
 /// The memory limit for waiting pages. At the limit, further polls stay queued and unread.
 const MAX_BYTES: usize = 32 << 20;
+/// The pause before an owner that has refused is asked again. A longer pause holds pages back from
+/// their watchers; a much shorter one floods an owner that is still pulling.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

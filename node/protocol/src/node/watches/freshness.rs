@@ -221,4 +221,6 @@ fn clock_of(vnode: VnodeId) -> ReadRows {
 
 /// A healthy owner pulls a missing write within this time.
 const TOLERATED_LAG: Duration = Duration::from_secs(2);
+/// How often polls that wait for a clock query are rechecked. Each check visits all of them, and a
+/// longer interval adds to the time that a watcher needs to catch up.
 const LOOK_EVERY: Duration = Duration::from_millis(20);

@@ -74,8 +74,14 @@ impl BackgroundShare {
 
 /// The background [work](Cost::work) in flight beside live traffic.
 const MAX_WORK: usize = 32;
-/// Operations that take longer than these wait for a disk or another region, not for this node.
+/// Operations that take longer than this wait for a disk or another region, not for this node.
 const LIVE_COUNTS_FOR: Duration = Duration::from_millis(3);
+/// Older background operations no longer count as in flight. Much less would let background work
+/// queue up before live operations; much more would let a slow peer stall that work.
 const BACKGROUND_COUNTS_FOR: Duration = Duration::from_millis(50);
+/// Background work is unlimited after this long without live traffic. Much less would lift the
+/// limit between the requests of a light load; much more would throttle an idle node.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// Caps the rest after a large background operation, so that about ten a second may begin even if
+/// live traffic leaves no gaps.
 const LONGEST_REST: Duration = Duration::from_millis(100);

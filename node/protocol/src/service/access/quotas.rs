@@ -83,5 +83,9 @@ fn cost(amount: usize, per_second: u64) -> Duration {
     Duration::from_nanos(u64::try_from(nanoseconds.unwrap_or(0)).unwrap_or(u64::MAX))
 }
 
+/// How much of its quota a client may use at once. Much less would refuse bursts that stay within
+/// the quota per second; much more would let an idle client save up enough to swamp the node.
 const BURST: Duration = Duration::from_secs(1);
+/// How often clients without debt are forgotten. Pruning scans all clients during a request, so it
+/// is rare; a longer interval only keeps idle entries longer.
 const PRUNE_EVERY: Duration = Duration::from_secs(10);

@@ -153,4 +153,5 @@ fn entries(missing: &Missing) -> usize {
 const MAX_LOGS: usize = 1_024;
 /// One refusal of a requester is logged in this time, after the first hundred.
 const LOG_EVERY: Duration = Duration::from_secs(1);
+/// A debt of 99 times `LOG_EVERY` still admits one more refusal, so a hundred are logged at once.
 const LOG_BURST: Duration = Duration::from_secs(99);

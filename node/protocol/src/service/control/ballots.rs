@@ -329,4 +329,6 @@ const QUORUM_WITHIN: Duration = Duration::from_secs(3);
 const LAST_VOTES_WITHIN: Duration = Duration::from_secs(1);
 /// The bounds of the time that one phase of a rival is expected to take.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(25);
+/// A node yields for up to four times this long. At ten times the value, one pause could exceed
+/// `QUORUM_WITHIN`; at a tenth, rivals on long links would keep interrupting each other.
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);

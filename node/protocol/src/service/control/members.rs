@@ -389,6 +389,8 @@ const BOOT_MARGIN: u64 = 1 << 32;
 const TIE_BREAK_MS: u64 = 1 << 24;
 /// If gossip has been due for this long, the process was paused.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How late the end of a quarantine is noticed, and how stale the gauges of members can be. Each
+/// review visits all members, so it does not run at every timeout of gossip.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 /// How often a node that hears no peer announces itself again.
 const INTRODUCE_EVERY: Duration = Duration::from_secs(5);

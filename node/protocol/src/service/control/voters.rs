@@ -134,4 +134,6 @@ impl Control {
 const TURN: Duration = Duration::from_millis(200);
 /// How many nodes it waits for at most.
 const MOST_TURNS: usize = 10;
+/// Several times `TURN`, so that another node's ballot can finish undisturbed. A much longer pause
+/// would delay changes of the voters, and the ring changes that wait for them.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

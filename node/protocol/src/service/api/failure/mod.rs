@@ -391,9 +391,13 @@ fn busy(retry_after_ms: u32, message: impl Into<String>) -> Failure {
 
 // When clients should retry, in milliseconds.
 const OVERLOAD_PASSES_MS: u32 = 100;
+/// Much less would use up a client's retries before the node has recovered its vnodes.
 const START_TAKES_MS: u32 = 500;
+/// Room returns only as records are freed or expire, so quick retries would just add load.
 const RECORDS_EXPIRE_MS: u32 = 1_000;
+/// Time to catch up with another owner. Much less would use up the retries of a client first.
 const OWNER_IS_HEARD_MS: u32 = 500;
+/// Time for rights to arrive from another owner. Never 0, which clients read as sold out.
 const RIGHTS_MOVE_MS: u32 = 200;
 /// Longer than the timeout of most calls, so that clients do not retry within one call.
 const OWNERS_RETURN_MS: u32 = 10_000;
