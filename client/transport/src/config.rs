@@ -148,4 +148,6 @@ const CONNECTION_WINDOW: u32 = 24 * 1024 * 1024;
 /// The maximum size of the datagrams queued in each direction. Above the limit the oldest are
 /// dropped.
 const DATAGRAM_BUFFER: usize = 64 * 1024;
+/// How long a peer may hold back an acknowledgement. QUIC adds this to its probe timeout, so more
+/// slows the recovery of a lost packet; much less costs more packets with nothing but an ACK.
 const ACK_DELAY: Duration = Duration::from_millis(5);

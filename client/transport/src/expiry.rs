@@ -206,4 +206,6 @@ pub(super) fn date(at: Duration) -> String {
 }
 
 const DAY: u64 = 24 * 3_600;
+/// Leaves operators weeks to renew a certificate. At ten times as long, a certificate for one year
+/// would cause warnings for most of its life.
 const WARN_BEFORE: Duration = Duration::from_secs(30 * DAY);

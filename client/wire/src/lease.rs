@@ -179,6 +179,8 @@ fn milliseconds(duration: Duration) -> u32 {
 const LONGEST_WAIT: Duration = Duration::from_secs(3);
 /// A waiter gives up after this long of consecutive failures.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(15);
+/// The pause after a failed request. A holder renews after a third of the time to live, so many
+/// retries must fit into the rest. A much shorter pause would hammer a failing node.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

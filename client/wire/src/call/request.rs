@@ -173,4 +173,5 @@ fn age_ms(age: Option<Duration>) -> u64 {
 const LARGEST_MARGIN: Duration = Duration::from_millis(50);
 /// Nodes refuse to work longer on one request. A call with a longer timeout sends it again.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The smallest timeout that a request can state, because its times are whole milliseconds.
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(1);
