@@ -72,6 +72,7 @@ make_deb() {
 
     # postinst fills the directories in /etc.
     mkdir -p "$root/DEBIAN" "$root"/etc/starling{,-backup,-gateway,-redis}
+    install -D -m 644 "$deploy/debian/needrestart.conf" "$root/etc/needrestart/conf.d/starling.conf"
     install -m 755 "$deploy"/debian/{postinst,prerm,postrm} "$root/DEBIAN"
     sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" \
         -e "s/@LIBRARIES@/$(libraries)/" -e "s/@SIZE@/$(du -sk "$root" | cut -f 1)/" \

@@ -38,6 +38,7 @@ async fn the_installed_service_starts_and_notifies_systemd() -> anyhow::Result<(
     ensure!(fs::read_to_string(root.join("etc/passwd"))?.starts_with("starling:"));
     ensure!(root.join("usr/share/man/man1/starling-get.1.gz").exists());
     ensure!(root.join("etc/starling-gateway/environment").exists());
+    ensure!(root.join("etc/needrestart/conf.d/starling.conf").exists());
     complete(&root).await?;
     configure_for_systemd_254(directory.path(), &root).await?;
     serve(directory.path(), &root).await?;
