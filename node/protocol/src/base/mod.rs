@@ -7,7 +7,7 @@
 //! | [`field_index`] | the entries of secondary indexes |
 //! | [`storage`], [`disk_space`] | the store as an argument; write limits on a nearly full disk |
 //! | [`event`], [`command`] | a change to a row; a coordinator's write request to a vnode |
-//! | [`cost`] | the work and memory that a request takes |
+//! | [`cost`], [`meter`] | the work and memory that a request takes; a limit on a rate |
 //! | [`log_entry`] | the stored form of an event |
 //! | [`messages`] | messages between replicas |
 //! | [`archives`] | the old part of a clock under a name |
@@ -28,5 +28,6 @@ pub mod lifetimes;
 pub(crate) mod log_entry;
 pub mod marks;
 pub mod messages;
+pub(crate) mod meter;
 pub mod proposals;
 pub mod storage;

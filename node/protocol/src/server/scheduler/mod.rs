@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use super::read_memory::Connection;
 use crate::base::cost::Cost;
+use crate::base::meter::Meter;
 use background::BackgroundShare;
 use common::time::Time;
 use ring::Token;
@@ -72,8 +73,8 @@ enum Flow {
 #[derive(Debug, Default)]
 struct FlowState {
     tickets: BTreeSet<u64>,
-    /// When the allowed rate will have covered the writes that have begun.
-    paid_at: Time,
+    /// How far the writes that have begun are ahead of the allowed rate.
+    meter: Meter,
 }
 
 impl Demand {
@@ -139,7 +140,7 @@ impl Scheduler {
         }
         if self.review_at.take_if(|at| *at <= now).is_some() {
             self.flows
-                .retain(|_, flow| !flow.tickets.is_empty() || now < flow.paid_at);
+                .retain(|_, flow| !flow.tickets.is_empty() || flow.meter.is_in_debt(now));
             for flow in Vec::from_iter(self.flows.keys().copied()) {
                 self.advance(now, flow);
             }
@@ -175,7 +176,7 @@ impl Scheduler {
         while let Some(state) = self.flows.get(&flow)
             && let Some(&ticket) = state.tickets.first()
         {
-            let debt = state.paid_at.since(now.after(BURST));
+            let debt = state.meter.wait(now, BURST);
             if self.waiting[&ticket].lag > 0 && !debt.is_zero() {
                 pause = debt.max(REVIEW_EVERY);
                 break;
@@ -216,7 +217,7 @@ impl Scheduler {
         let flow = self.flows.entry(demand.flow()).or_default();
         flow.tickets.remove(&ticket);
         if decision == Decision::Begin {
-            flow.paid_at = flow.paid_at.max(now).after(demand.pace());
+            flow.meter.charge(now, demand.pace());
             if demand.is_background {
                 self.background.begin(now, ticket, demand.cost);
             }

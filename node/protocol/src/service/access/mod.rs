@@ -12,7 +12,6 @@
 
 mod decision;
 mod grants;
-mod meter;
 mod quotas;
 mod refusals;
 mod rules;

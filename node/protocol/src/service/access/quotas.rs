@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::meter::Meter;
+use crate::base::meter::Meter;
 use crate::mutants::mutant;
 use common::time::Time;
 use wire::{Quota, Role};
@@ -61,9 +61,8 @@ impl Quotas {
     fn usage_of(&mut self, now: Time, client: &Role, quota: Quota) -> &mut Usage {
         if self.prune_at <= now {
             self.prune_at = now.after(PRUNE_EVERY);
-            let is_in_debt = |meter: Meter| !meter.wait(now, Duration::ZERO).is_zero();
             self.usage
-                .retain(|_, usage| is_in_debt(usage.requests) || is_in_debt(usage.bytes));
+                .retain(|_, usage| usage.requests.is_in_debt(now) || usage.bytes.is_in_debt(now));
         }
         let usage = self.usage.entry(client.clone()).or_default();
         // An operator who raises a quota wants the client to go on at once.

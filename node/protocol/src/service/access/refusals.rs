@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::meter::Meter;
 use super::{Lack, Policy};
+use crate::base::meter::Meter;
 use common::time::Time;
 use wire::{AccessAudit, MissingRight, Right, Role};
 

@@ -7,18 +7,22 @@ use common::time::Time;
 
 /// How far a user is ahead of its rate.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Meter {
+pub(crate) struct Meter {
     /// When everything so far is paid for.
     paid_at: Time,
 }
 
 impl Meter {
     /// Returns how long it takes until the debt is at most `allowed`.
-    pub(super) fn wait(self, now: Time, allowed: Duration) -> Duration {
+    pub(crate) fn wait(self, now: Time, allowed: Duration) -> Duration {
         self.paid_at.since(now.after(allowed))
     }
 
-    pub(super) fn charge(&mut self, now: Time, cost: Duration) {
+    pub(crate) fn is_in_debt(self, now: Time) -> bool {
+        now < self.paid_at
+    }
+
+    pub(crate) fn charge(&mut self, now: Time, cost: Duration) {
         self.paid_at = self.paid_at.max(now).after(cost);
     }
 }
