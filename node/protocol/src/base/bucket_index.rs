@@ -5,7 +5,7 @@
 //!   "indexed" | vnode  ->  bucket u64 ...        the index is complete, except for these buckets
 //! ```
 //!
-//! The index is local to a node. `node/lifecycle/indexes` decides which buckets are in it.
+//! The index is local to a node. `node/lifecycle/bucket_indexes` decides which buckets are in it.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

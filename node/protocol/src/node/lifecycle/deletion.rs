@@ -25,7 +25,7 @@ impl Vnodes {
         self.last_dropped = known.len();
         for id in known {
             self.slots.remove(id);
-            self.indexes.forget(id);
+            self.bucket_indexes.forget(id);
             self.field_indexes.forget(id);
             delete_all(id, self.topology.bits(), &mut batch.stage);
             batch.touched.push(id);

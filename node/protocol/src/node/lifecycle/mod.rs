@@ -15,9 +15,9 @@
 //! damaged bytes before a request needs them.
 
 mod backoff;
+mod bucket_indexes;
 mod deletion;
 mod field_indexes;
-mod indexes;
 mod quarantine;
 mod quiet;
 mod scrub_pass;

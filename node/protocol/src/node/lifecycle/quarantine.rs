@@ -274,7 +274,7 @@ impl Vnodes {
                 return Ok(None);
             }
             delete_all(id, bits, &mut batch.stage);
-            self.indexes.forget(id);
+            self.bucket_indexes.forget(id);
             self.field_indexes.forget(id);
             self.restart_empty(id, &batch.stage).map(Some)
         });

@@ -16,8 +16,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::bucket_indexes::BucketIndexes;
 use super::field_indexes::FieldIndexes;
-use super::indexes::Indexes;
 use crate::base::keys::{DroppedBuckets, damaged_key};
 use crate::base::messages::Refusal;
 use crate::base::storage::{ReadAhead, Source, SourceError, Stage, Table};
@@ -54,7 +54,7 @@ pub(crate) struct Vnodes {
     pub(super) last_dropped: usize,
     pub(super) random: fastrand::Rng,
     pub(crate) pass: Pass,
-    pub(super) indexes: Indexes,
+    pub(super) bucket_indexes: BucketIndexes,
     pub(crate) field_indexes: FieldIndexes,
     /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
     pub(super) alarms: BTreeSet<(u64, VnodeId)>,
@@ -91,7 +91,7 @@ impl Vnodes {
             last_dropped: 0,
             random,
             pass: Pass::default(),
-            indexes: Indexes::default(),
+            bucket_indexes: BucketIndexes::default(),
             field_indexes: FieldIndexes::default(),
             alarms: BTreeSet::new(),
             record_alarms: BTreeSet::new(),
@@ -182,7 +182,7 @@ impl Vnodes {
             }
         }
         self.dropped = dropped;
-        self.indexes.handle_dropped_buckets();
+        self.bucket_indexes.handle_dropped_buckets();
     }
 
     /// Tells the rest of the node which archives this batch has changed.
@@ -285,7 +285,7 @@ impl Vnodes {
         let now = batch.now.time;
         let error = self.pass.run(now, rows, &mut self.slots, &batch.stage)?;
         for id in self.pass.checked.drain(..) {
-            self.indexes.request_check(id);
+            self.bucket_indexes.request_check(id);
         }
         self.read_error = error.or_else(|| self.read_error.take());
         Ok(())
@@ -332,7 +332,7 @@ impl Vnodes {
 
     /// Reloads every serving vnode after a failed batch, since memory may be ahead of the store.
     pub(crate) fn restart_all(&mut self, now: Time, source: &dyn Source) {
-        self.indexes = Indexes::default();
+        self.bucket_indexes = BucketIndexes::default();
         self.field_indexes.review();
         self.handle_failed_batch(source);
         for id in self.keys().copied().collect::<Vec<_>>() {

@@ -162,7 +162,7 @@ impl VnodeManager {
         }
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
-        self.housekeeping.has_more |= self.vnodes.maintain_indexes(&config.limits, batch)?;
+        self.housekeeping.has_more |= self.vnodes.maintain_bucket_indexes(&config.limits, batch)?;
         self.housekeeping.has_more |= self
             .vnodes
             .maintain_field_indexes(config.limits.rows_at_once, batch)?;

@@ -287,7 +287,7 @@ impl VnodeManager {
         self.rights().retry(batch)?;
         self.strong().drive(batch)?;
         // Polls scan by the index, and write only to the reserved bucket, which is not indexed.
-        self.vnodes.update_indexes(&mut batch.stage)?;
+        self.vnodes.update_bucket_indexes(&mut batch.stage)?;
         self.watches().drive(batch)?;
         self.update_field_indexes(batch);
         for (ticket, search) in std::mem::take(&mut batch.finds) {

@@ -141,7 +141,7 @@ impl VnodeManager {
         }
         if let Selection::Keys { .. } = read.selection {
             // Listings use the bucket index, which must include this batch's earlier writes.
-            self.vnodes.update_indexes(&mut batch.stage)?;
+            self.vnodes.update_bucket_indexes(&mut batch.stage)?;
         }
         let Some(vnode) = self.vnodes.get(&read.vnode) else {
             return Ok(Err(self.vnodes.refusal(read.vnode)));

@@ -21,9 +21,9 @@ use ring::VnodeId;
 
 /// The cached state of each vnode's index, reloaded from the store after a failed batch.
 #[derive(Debug, Default)]
-pub(super) struct Indexes(BTreeMap<VnodeId, Index>);
+pub(super) struct BucketIndexes(BTreeMap<VnodeId, Index>);
 
-impl Indexes {
+impl BucketIndexes {
     fn of(&mut self, id: VnodeId, source: &dyn Source) -> Result<&mut Index, SourceError> {
         Ok(match self.0.entry(id) {
             Entry::Occupied(known) => known.into_mut(),
@@ -50,13 +50,16 @@ impl Indexes {
 
 impl Vnodes {
     /// Stages the entries of all rows that a batch has changed so far.
-    pub(crate) fn update_indexes(&mut self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
+    pub(crate) fn update_bucket_indexes(
+        &mut self,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
         let mut entries = Vec::new();
         for (row, stored) in stage.changed_rows() {
             let Some((id, bucket)) = vnode_of(row, self.topology.bits()).zip(bucket_of(row)) else {
                 continue;
             };
-            if self.indexes.of(id, stage)?.handle_change(bucket) {
+            if self.bucket_indexes.of(id, stage)?.handle_change(bucket) {
                 entries.push((entry_key(id, bucket, row), stored.is_some()));
             }
         }
@@ -71,7 +74,7 @@ impl Vnodes {
     }
 
     /// Takes a step of the work on the indexes. Returns whether the next step should follow soon.
-    pub(crate) fn maintain_indexes(
+    pub(crate) fn maintain_bucket_indexes(
         &mut self,
         limits: &Limits,
         batch: &mut Batch<'_>,
@@ -79,7 +82,7 @@ impl Vnodes {
         // Wait for the gate: after a rollback, the older release would not maintain the index.
         let may_build = self.conditions.gate.has(Feature::BucketIndex) && self.takes_growth();
         let has_work = |id: &VnodeId| {
-            self.indexes
+            self.bucket_indexes
                 .0
                 .get(id)
                 .is_none_or(|index| index.may_have_dropped || (may_build && index.is_due(limits)))
@@ -89,12 +92,12 @@ impl Vnodes {
             return Ok(false);
         }
         due.sort_by_key(|id| {
-            self.indexes
+            self.bucket_indexes
                 .0
                 .get(id)
                 .map(|index| (!index.may_have_dropped, !index.is_urgent()))
         });
-        self.update_indexes(&mut batch.stage)?;
+        self.update_bucket_indexes(&mut batch.stage)?;
         let mut rows_left = limits.rows_at_once;
         for id in due {
             let stepped = self.step_index(id, may_build, limits, batch);
@@ -103,7 +106,7 @@ impl Vnodes {
             };
             rows_left = rows_left.saturating_sub(rows.max(ROWS_PER_VNODE));
             if rows_left == 0 {
-                return Ok(self.indexes.0.get(&id).is_some_and(Index::is_urgent));
+                return Ok(self.bucket_indexes.0.get(&id).is_some_and(Index::is_urgent));
             }
         }
         Ok(false)
@@ -118,7 +121,7 @@ impl Vnodes {
         batch: &mut Batch<'_>,
     ) -> Result<usize, SourceError> {
         let dropped = self.dropped().clone();
-        let index = self.indexes.of(id, &batch.stage)?;
+        let index = self.bucket_indexes.of(id, &batch.stage)?;
         let before = batch.stage.bytes();
         let stepped = if index.may_have_dropped {
             if index.misses_any(&dropped)
