@@ -53,6 +53,7 @@ fn sort_data(data: &mut Data<'_>, level: Sort) {
 pub(crate) fn rank(value: &Value<'_>) -> Vec<u8> {
     match value {
         Value::String(text) => text.as_bytes().to_vec(),
+        // The rank only orders. A value that cannot be encoded fails when it is written.
         other => rmp_serde::to_vec(other).unwrap_or_default(),
     }
 }

@@ -72,7 +72,8 @@ pub use backup::{
 };
 pub use buckets::{BucketChange, BucketDetails, BucketSetting, Sample, SampleRequest};
 pub use codec::{
-    Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, trailing_bytes,
+    Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, encode_own,
+    trailing_bytes,
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, format_duration, parse_duration};

@@ -110,7 +110,7 @@ fn is_id_used(error: &Error) -> bool {
 
 /// Returns an edit that changes nothing, and differs between two forms.
 fn claim(edits: &[Edit]) -> Edit {
-    let contents = rmp_serde::to_vec(edits).unwrap_or_default();
+    let contents = wire::encode_own(edits);
     no_change(&hash_of_value(&contents).to_be_bytes())
 }
 

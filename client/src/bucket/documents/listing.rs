@@ -210,7 +210,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
                 .as_ref()
                 .is_none_or(|last| (token(last), last) < (token(&key), &key))
             {
-                let last = hex::encode(rmp_serde::to_vec(&key).unwrap_or_default());
+                let last = hex::encode(wire::encode_own(&key));
                 let cursor = self
                     .keys
                     .cursor()

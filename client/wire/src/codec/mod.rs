@@ -102,6 +102,17 @@ pub fn encode(message: &impl Serialize, buffer: &mut BytesMut) -> Result<(), Wir
     outcome
 }
 
+/// Returns the MessagePack of one of Starling's own types, without a version or a limit on its size.
+///
+/// # Panics
+/// If the type's `Serialize` fails, which none of Starling's does. So a user's type must not be
+/// passed. Any bytes in place of the panic could be stored or sent.
+#[must_use]
+#[expect(clippy::expect_used, reason = "only a bug can make it fail")]
+pub fn encode_own(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
+    rmp_serde::to_vec(value).expect("MessagePack can express Starling's own types")
+}
+
 /// Decodes a request from all of `bytes`.
 ///
 /// # Errors

@@ -284,7 +284,7 @@ impl<C: Client, P> Server<C, P> {
     fn hash_map(&self) -> Option<u64> {
         let state = self.control()?.state()?;
         let shown = (self.api.topology().ok()?, &state.access, state.gate);
-        Some(xxh3_64(&rmp_serde::to_vec(&shown).ok()?))
+        Some(xxh3_64(&wire::encode_own(&shown)))
     }
 
     /// Changes what the readiness depends on, and shows the result.

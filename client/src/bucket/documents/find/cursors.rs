@@ -10,8 +10,7 @@ use wire::FindCursor;
 
 pub(super) fn encode(position: &FindCursor, is_descending: bool) -> String {
     let binding = if is_descending { DESCENDING } else { ASCENDING };
-    // Without the position, the cursor counts as damaged.
-    cursor::encode(binding, rmp_serde::to_vec(position).into_iter().flatten())
+    cursor::encode(binding, wire::encode_own(position))
 }
 
 pub(super) fn decode(text: &str, is_descending: bool) -> Result<FindCursor, Error> {

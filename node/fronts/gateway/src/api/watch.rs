@@ -381,10 +381,10 @@ fn convert(partition: u32, change: Event) -> sse::Event {
     event(name, &data)
 }
 
+#[expect(clippy::expect_used, reason = "an empty event would hide a change")]
 fn event(name: &str, data: &impl Serialize) -> sse::Event {
-    sse::Event::default()
-        .event(name)
-        .data(serde_json::to_string(data).unwrap_or_default())
+    let json = serde_json::to_string(data).expect("the keys of an event are strings");
+    sse::Event::default().event(name).data(json)
 }
 
 /// The id after which a watch continues from its checkpoint, or else with a reset and a snapshot.

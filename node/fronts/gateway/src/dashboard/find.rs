@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::keys::{Choice, PAGE, names};
+use super::keys::{Choice, PAGE, names, query_of};
 use super::layout;
 use crate::api::FindOptions;
 use crate::problem::Problem;
@@ -88,7 +88,7 @@ pub(super) async fn hits(
             limit: None,
             ..options
         };
-        let query = serde_urlencoded::to_string(next).unwrap_or_default();
+        let query = query_of(&next);
         format!("{}&{query}", Choice::of(bucket, None).link("keys"))
     });
     Ok(html! {

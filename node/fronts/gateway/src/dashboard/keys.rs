@@ -63,11 +63,17 @@ impl Choice {
     }
 
     pub(super) fn link(&self, path: &str) -> String {
-        format!(
-            "{path}?{}",
-            serde_urlencoded::to_string(self).unwrap_or_default()
-        )
+        format!("{path}?{}", query_of(self))
     }
+}
+
+/// Returns the parameters of a page as the query of a link.
+#[expect(
+    clippy::expect_used,
+    reason = "a link without them would show another page"
+)]
+pub(super) fn query_of(parameters: &impl Serialize) -> String {
+    serde_urlencoded::to_string(parameters).expect("parameters are texts, numbers and flags")
 }
 
 pub(super) async fn page(

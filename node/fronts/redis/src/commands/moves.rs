@@ -64,7 +64,7 @@ fn check_deadline(entry: &mut Entry, words: &[Bytes]) -> Outcome {
 }
 
 fn encode(record: &Record) -> Bytes {
-    rmp_serde::to_vec(record).unwrap_or_default().into()
+    starling::wire::encode_own(record).into()
 }
 
 /// Reads the reply of a [dump](Call::dump).

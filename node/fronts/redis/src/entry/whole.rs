@@ -26,7 +26,7 @@ pub enum Contents {
 impl Contents {
     /// Encodes the contents as the value of a strong key.
     pub(crate) fn to_whole(&self) -> Vec<u8> {
-        rmp_serde::to_vec(self).unwrap_or_default()
+        starling::wire::encode_own(self)
     }
 }
 

@@ -52,8 +52,10 @@ impl VnodeManager {
             if let Some(bookmarks) = stored.and_then(|bytes| rmp_serde::from_slice(&bytes).ok()) {
                 self.resume(bookmarks);
             }
-        } else if let Some(bytes) = self.bookmarks().and_then(|it| rmp_serde::to_vec(&it).ok()) {
-            batch.stage.put(Table::Meta, key, bytes);
+        } else if let Some(bookmarks) = self.bookmarks() {
+            batch
+                .stage
+                .put(Table::Meta, key, wire::encode_own(&bookmarks));
         }
     }
 

@@ -44,7 +44,7 @@ impl ClientApi {
         let watched = Watched {
             name: bucket.id,
             bucket: bucket.storage_id(),
-            scope: xxh3_64(&rmp_serde::to_vec(&watch.scope).unwrap_or_default()),
+            scope: xxh3_64(&wire::encode_own(&watch.scope)),
             tells_siblings: cluster.gate.has(Feature::SiblingsInCursors),
             is_strong: bucket.is_strong(),
             query: StateQuery::new(bucket.kind, bucket.siblings, now),

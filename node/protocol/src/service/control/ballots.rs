@@ -168,9 +168,11 @@ impl Control {
         if ballots.paused_until.is_some() || (ballots.tasks.is_empty() && !is_upkeep_due) {
             return;
         }
-        let Some(state) = self.exchange.state() else {
+        let Some((state, encoded)) = self.exchange.state().zip(self.exchange.encoded_state())
+        else {
             return;
         };
+        let encoded = ByteBuf::from(encoded);
         let promised = self.exchange.voter().promised().unwrap_or_default();
         ballots.last_round = ballots.last_round.max(promised.round).saturating_add(1);
         let ballot = Ballot {
@@ -182,7 +184,6 @@ impl Control {
         if !tally.may_reach_quorum() {
             return self.give_up(now.time, now.time, &tally);
         }
-        let state = ByteBuf::from(self.exchange.encoded_state().unwrap_or_default());
         let own = self.exchange.prepare(now, ballot);
         let attempt = Attempt {
             begun: now.time,
@@ -190,7 +191,11 @@ impl Control {
             tally,
             proposed: None,
         };
-        self.ask(now, attempt, ClusterRequest::Prepare { ballot, state }, own);
+        let prepare = ClusterRequest::Prepare {
+            ballot,
+            state: encoded,
+        };
+        self.ask(now, attempt, prepare, own);
     }
 
     fn continue_attempt(&mut self, now: Moment, mut attempt: Attempt) {

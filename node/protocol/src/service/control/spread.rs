@@ -109,8 +109,9 @@ impl Control {
         };
         let peers = self.wait_for(ticket, change, members, now.time.after(within));
         self.promise(now, Promise::Change { ticket });
-        let state = ByteBuf::from(self.exchange.encoded_state().unwrap_or_default());
-        self.offer(peers, Call::Change(ticket), Offer::State(state));
+        if let Some(state) = self.exchange.encoded_state().map(ByteBuf::from) {
+            self.offer(peers, Call::Change(ticket), Offer::State(state));
+        }
         self.finish_changes(now);
     }
 

@@ -69,12 +69,11 @@ pub(super) fn encode(
     voter: Option<&Voter>,
 ) -> Vec<u8> {
     let mut bytes = encoded.to_vec();
-    // Both consist of numbers and names, so encoding does not fail.
     if voter.is_some() || progress != progress_at_rest(state) {
-        bytes.extend(rmp_serde::to_vec(&progress).unwrap_or_default());
+        bytes.extend(wire::encode_own(&progress));
     }
     if let Some(voter) = voter {
-        bytes.extend(rmp_serde::to_vec(voter).unwrap_or_default());
+        bytes.extend(wire::encode_own(voter));
     }
     bytes
 }

@@ -348,7 +348,7 @@ impl Restore<'_> {
 }
 
 fn hash_of(value: &impl serde::Serialize) -> u128 {
-    xxh3_128(&rmp_serde::to_vec(value).unwrap_or_default())
+    xxh3_128(&starling::wire::encode_own(value))
 }
 
 const BUCKETS_AT_ONCE: usize = 16;

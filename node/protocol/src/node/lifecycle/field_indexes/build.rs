@@ -48,7 +48,7 @@ impl Build {
 
     pub(super) fn save(&self, vnode: VnodeId, stage: &mut Stage<'_>) {
         let key = self.index.id.marker_key(vnode);
-        let mut marker = rmp_serde::to_vec(self).unwrap_or_default();
+        let mut marker = wire::encode_own(self);
         marker.extend(checksum(&key, &marker));
         stage.put(Table::Meta, key, marker);
     }

@@ -114,8 +114,7 @@ impl Exchange {
                 reason: "this node was permanently removed from the cluster".to_owned(),
             }),
             Offer::Digest(_) | Offer::State(_) => {
-                let ring = rmp_serde::to_vec(&state.ring).unwrap_or_default();
-                let ring = ByteBuf::from(ring);
+                let ring = ByteBuf::from(wire::encode_own(&state.ring));
                 let forming = Some(state.secret.forming());
                 Err(ClusterRefusal::Removed { ring, forming })
             }
