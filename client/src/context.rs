@@ -15,12 +15,12 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 use thiserror::Error;
 
 use crate::error::{Error, ErrorKind};
-use crate::hex;
 use ring::{BucketId, ClusterId, Token};
 use wire::{Key, MAX_CONTEXT};
 
@@ -44,9 +44,7 @@ impl Context {
 
     /// Returns the context as hexadecimal text, for a header, a form or a file.
     pub fn to_token(&self) -> String {
-        let head = [VERSION].into_iter().chain(self.binding.to_be_bytes());
-        let bytes = head.chain(self.token.iter().copied());
-        hex::encode(bytes)
+        HEXLOWER.encode(&[&[VERSION][..], &self.binding.to_be_bytes(), &self.token].concat())
     }
 
     /// Reads a text that [`Context::to_token`] has returned.
@@ -60,7 +58,9 @@ impl Context {
                 limit: HEAD + MAX_CONTEXT,
             });
         }
-        let bytes = hex::decode(text).ok_or(BadContextToken::Damaged)?;
+        let bytes = HEXLOWER
+            .decode(text.as_bytes())
+            .or(Err(BadContextToken::Damaged))?;
         let Some((&[version, binding @ ..], token)) = bytes.split_first_chunk::<HEAD>() else {
             return Err(BadContextToken::Damaged);
         };

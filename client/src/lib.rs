@@ -228,7 +228,6 @@ mod clock;
 mod context;
 mod error;
 pub mod field;
-mod hex;
 mod key_target;
 mod lock;
 mod notice;

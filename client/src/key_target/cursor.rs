@@ -8,13 +8,14 @@
 //!   +---------+-------------------------------------+------------------------------------+
 //! ```
 
+use data_encoding::HEXLOWER;
+
 use crate::error::{Error, ErrorKind};
-use crate::hex;
 
 /// Returns the text of a position.
 pub(crate) fn encode(binding: u64, position: impl IntoIterator<Item = u8>) -> String {
     let head = [VERSION].into_iter().chain(binding.to_be_bytes());
-    hex::encode(head.chain(position))
+    HEXLOWER.encode(&Vec::from_iter(head.chain(position)))
 }
 
 /// Returns the position in a cursor. Fails if the cursor is damaged or has another binding.
@@ -28,7 +29,7 @@ pub(crate) fn decode(cursor: &str, binding: u64) -> Result<Vec<u8>, Error> {
 
 /// Returns the binding and the position of a cursor, if it is one.
 pub(crate) fn split(cursor: &str) -> Option<(u64, Vec<u8>)> {
-    let bytes = hex::decode(cursor)?;
+    let bytes = HEXLOWER.decode(cursor.as_bytes()).ok()?;
     let (&[version, binding @ ..], position) = bytes.split_first_chunk::<9>()?;
     (version == VERSION).then(|| (u64::from_be_bytes(binding), position.to_vec()))
 }

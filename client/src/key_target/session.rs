@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
 use crate::call::{CallOptions, CallReply, ClientCore};
 use crate::error::{Error, ErrorKind};
-use crate::hex;
 use crate::lock::lock;
 use ring::FormingId;
 use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
@@ -67,7 +67,7 @@ impl SessionState {
                 head.chain(token.iter().copied())
             })
         });
-        hex::encode([VERSION].into_iter().chain(tokens))
+        HEXLOWER.encode(&Vec::from_iter([VERSION].into_iter().chain(tokens)))
     }
 
     /// Runs a read, a scan or a write in this session.
@@ -150,7 +150,7 @@ fn decode(text: &str) -> Option<SeenTokens> {
     if text.len() > 2 * (1 + MAX_SESSION_BYTES + 8 * MAX_TOKENS) {
         return None;
     }
-    let bytes = hex::decode(text)?;
+    let bytes = HEXLOWER.decode(text.as_bytes()).ok()?;
     let (&VERSION, mut rest) = bytes.split_first()? else {
         return None;
     };
@@ -181,7 +181,7 @@ const TOO_LARGE: &str = "the session has become too large; nothing was sent: sta
 #[cfg(test)]
 mod tests {
     use super::{ByteBuf, SeenTokens, decode};
-    use crate::hex;
+    use data_encoding::HEXLOWER;
 
     #[test]
     fn a_token_is_read_as_it_was_written_and_a_damaged_one_is_refused() {
@@ -199,9 +199,9 @@ mod tests {
             (7, vec![token(b"abc"), token(b"")]),
             (256, vec![token(b"d")]),
         ]);
-        assert_eq!(decode(&hex::encode(bytes.clone())), Some(expected));
+        assert_eq!(decode(&HEXLOWER.encode(&bytes)), Some(expected));
         for end in [0, 2, 9, 11, 13] {
-            assert_eq!(decode(&hex::encode(bytes[..end].to_vec())), None, "{end}");
+            assert_eq!(decode(&HEXLOWER.encode(&bytes[..end])), None, "{end}");
         }
         assert_eq!(decode("zz"), None);
     }

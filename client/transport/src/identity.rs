@@ -218,11 +218,11 @@ impl FromStr for Principal {
     fn from_str(uri: &str) -> Result<Self, Self::Err> {
         let parse = || {
             let mut parts = uri.strip_prefix(SCHEME)?.split('/');
-            let cluster = ClusterId(parse_hex(parts.next()?, 32)?);
+            let cluster = parts.next()?.parse().ok()?;
             let role = parts.next()?;
             let name = parts.next()?;
             let role = match (role, parts.next()) {
-                ("node", None) => Role::Node(NodeId(u64::try_from(parse_hex(name, 16)?).ok()?)),
+                ("node", None) => Role::Node(name.parse().ok()?),
                 ("client", None) => Role::Client(parse_name(name)?),
                 ("admin", None) => Role::Admin(parse_name(name)?),
                 _ => return None,
@@ -338,17 +338,6 @@ pub enum IdentityError {
          a file of its own"
     )]
     SeveralHolders,
-}
-
-/// Reads exactly `digits` hexadecimal digits. `from_str_radix` also accepts a sign, and fewer
-/// digits.
-fn parse_hex(text: &str, digits: usize) -> Option<u128> {
-    let all_hex = text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if all_hex {
-        u128::from_str_radix(text, 16).ok()
-    } else {
-        None
-    }
 }
 
 /// Reads a name that is safe in a log line or a path.

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use futures_util::future::join_all;
 use futures_util::stream::{self, BoxStream};
 use serde::Serialize;
@@ -19,7 +20,6 @@ use serde::de::DeserializeOwned;
 use super::{Document, Documents};
 use crate::bucket::Keys;
 use crate::error::Error;
-use crate::hex;
 use crate::key_target::cursor;
 use crate::operations::{Entry, MultiGetItem};
 use wire::{Key, MAX_PAGE, Scope};
@@ -103,7 +103,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
     pub fn resume(mut self, cursor: &str) -> Self {
         if !cursor.is_empty() {
             let (of_keys, last) = cursor.split_once('.').unwrap_or_default();
-            let last = hex::decode(last).and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
+            let last = HEXLOWER.decode(last.as_bytes()).ok();
+            let last = last.and_then(|bytes| rmp_serde::from_slice(&bytes).ok());
             self.resumed_after = last.map(Some).ok_or_else(cursor::damaged);
             self.keys = self.keys.resume(of_keys);
             self.cursor = Some(cursor.to_owned());
@@ -210,7 +211,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Listing<T> {
                 .as_ref()
                 .is_none_or(|last| (token(last), last) < (token(&key), &key))
             {
-                let last = hex::encode(wire::encode_own(&key));
+                let last = HEXLOWER.encode(&wire::encode_own(&key));
                 let cursor = self
                     .keys
                     .cursor()
