@@ -55,7 +55,8 @@ pub enum TransportError {
     /// The node did not answer, or the handshake did not finish in time.
     #[error(
         "no connection to {address} within {after:?}; nothing was sent: check that a node is \
-         listening on that UDP port, or try another node"
+         listening on that UDP port, and that the network carries datagrams of 1,200 bytes with \
+         ECN marks (docs/operate.md), or try another node"
     )]
     ConnectTimeout {
         /// The address to connect to.
