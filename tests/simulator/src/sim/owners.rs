@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::clients::Attempt;
-use super::queue::SECOND;
+use super::record::STALE_REPORTS;
 use super::regions::region_of;
 use super::simulation::Simulation;
 use crdt::Dot;
@@ -176,6 +176,3 @@ impl Simulation {
         owners.map(|owner| self.index_of(owner)).collect()
     }
 }
-
-/// How long after a disk was replaced other nodes may still act on what the old disk contained.
-const STALE_REPORTS: u64 = 12 * SECOND;

@@ -527,4 +527,4 @@ fn decode(key: &[u8], value: &[u8]) -> Event {
 
 const VALID: &str = "a batch holds only bytes that can be decoded";
 /// How long after a disk was replaced other nodes may still act on what the old disk contained.
-const STALE_REPORTS: Instant = 12 * SECOND;
+pub(super) const STALE_REPORTS: Instant = 12 * SECOND;
