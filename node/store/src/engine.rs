@@ -79,6 +79,8 @@ pub struct EngineStatistics {
     pub write_buffer_bytes: u64,
     /// How often writers were slowed down or stopped since the store was opened.
     pub stalls: u64,
+    /// How many rows and ranges RocksDB was asked for since the store was opened.
+    pub lookups: u64,
     /// About how many rows each table has, by [`Table::index`].
     pub rows: [u64; Table::COUNT],
 }

@@ -81,6 +81,8 @@ pub struct Statistics {
     pub disk_bytes: u64,
     /// How often the store has slowed its writers down, or stopped them.
     pub stalls: u64,
+    /// How many rows and ranges the store has looked up behind its cache of rows.
+    pub lookups: u64,
     /// The memory of the store's caches.
     pub cache_bytes: u64,
     /// The memory of the store's write buffers.

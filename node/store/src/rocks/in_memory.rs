@@ -38,6 +38,7 @@ impl Source for InMemory<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
         let family = self.engine.database.family(table)?;
         self.engine.rows.get_from(table, key, || {
+            self.engine.count_lookup();
             let value = self.engine.database.db.get_cf_opt(family, key, &options());
             value.map_err(|error| self.failed(&error))
         })

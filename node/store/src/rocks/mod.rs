@@ -79,6 +79,8 @@ pub struct RocksEngine {
     file_sizes: FileSizes,
     /// How many flushes and compactions had failed at the last look.
     background_errors: AtomicU64,
+    /// The reads of a row or a range that the caches of rows and indexes have left to RocksDB.
+    lookups: AtomicU64,
 }
 
 impl RocksEngine {
@@ -129,6 +131,7 @@ impl RocksEngine {
             garbage,
             reclaimer,
             row_counter,
+            lookups: AtomicU64::new(0),
             background_errors: AtomicU64::new(0),
         })
     }
@@ -174,8 +177,13 @@ impl RocksEngine {
         options.set_total_order_seek(range.reverse || !is_of_one_key);
         options.set_iterate_lower_bound(range.from);
         options.set_iterate_upper_bound(range.to);
+        self.count_lookup();
         let iterator = self.database.db.raw_iterator_cf_opt(family, options);
         visit_all(iterator, range, visit)
+    }
+
+    fn count_lookup(&self) {
+        self.lookups.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Waits until no flush or compaction is left, and their input files are deleted.
@@ -197,6 +205,7 @@ impl Source for RocksEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
         let family = self.database.family(table)?;
         let value = self.rows.get_from(table, key, || {
+            self.count_lookup();
             let value = self.database.db.get_cf(family, key);
             value.map_err(|error| self.unreadable(&error))
         })?;
@@ -326,6 +335,7 @@ impl Engine for RocksEngine {
                 .map(|&table| self.database.number(table, SIZE_ALL_MEM_TABLES))
                 .sum(),
             stalls: stalls.sum(),
+            lookups: self.lookups.load(Ordering::Relaxed),
             rows,
         }
     }

@@ -21,6 +21,7 @@ impl<'a> Snapshot<'a> {
 impl Source for Snapshot<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
         let family = self.engine.database.family(table)?;
+        self.engine.count_lookup();
         let value = self.snapshot.get_cf(family, key);
         value.map_err(|error| self.engine.unreadable(&error))
     }

@@ -368,3 +368,15 @@ fn short_lived_rows_do_not_lower_the_count_of_the_others_after_a_restart() {
     }
     assert_eq!(engine.statistics().rows_of(Table::Data), 1_000);
 }
+
+#[test]
+fn only_reads_that_miss_the_row_cache_count_as_lookups() {
+    let directory = filled();
+    let engine = RocksEngine::open(directory.path(), RocksConfig::default()).expect("the database");
+    let before = engine.statistics().lookups;
+    for key in [1_u16, 2, 1, 1] {
+        let row = engine.get(Table::Data, &key.to_be_bytes());
+        assert!(row.expect("a read").is_some());
+    }
+    assert_eq!(engine.statistics().lookups - before, 2);
+}

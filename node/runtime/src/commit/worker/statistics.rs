@@ -68,6 +68,7 @@ impl Worker {
             rows: engine.rows_of(Table::Data),
             disk_bytes: engine.disk_bytes,
             stalls: engine.stalls,
+            lookups: engine.lookups,
             cache_bytes: engine.cache_bytes,
             write_buffer_bytes: engine.write_buffer_bytes,
             connections_at_limit: self.parts.metrics.connections_at_limit(),

@@ -180,6 +180,9 @@ table! {
         store_pressure: Gauge => statistics.pressure.into();
         /// Write stalls and slowdowns since the store was opened. Usually 0.
         store_stalls: Gauge => statistics.stalls;
+        /// Lookups of a row or a range in RocksDB since the store was opened. Rows in the row cache
+        /// need none.
+        store_lookups: Gauge => statistics.lookups;
         /// Bytes of the event log and the records that it holds back, estimated. It grows while an
         /// owner is down.
         event_log_bytes: Gauge => statistics.log.bytes;
