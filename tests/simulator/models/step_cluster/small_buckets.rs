@@ -4,7 +4,7 @@ use protocol::bucket_index::entry_key;
 use protocol::keys::{KeyPrefix, data_range};
 use protocol::messages::{PeerReply, PeerRequest, Range, ReadRows, RowsRead, Selection};
 use protocol::mutants::{Mutant, assert_catches};
-use protocol::storage::Table;
+use protocol::storage::{Source, Table};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::{BucketId, NodeId, Token};
 use simulator::step_cluster::{StepCluster, put};
@@ -22,11 +22,14 @@ fn beside(rows: u64) -> StepCluster {
 
 fn write(cluster: &mut StepCluster, keys: std::ops::Range<u64>) {
     for key in keys {
-        let mut command = put(key);
-        command.targets[0].prefix =
-            KeyPrefix::new(3, Token(key << 40), SMALL, &key.to_be_bytes(), b"");
-        cluster.write_at(NodeId(1), command, false).unwrap();
+        write_as(cluster, key, key);
     }
+}
+
+fn write_as(cluster: &mut StepCluster, sequence: u64, key: u64) {
+    let mut command = put(sequence);
+    command.targets[0].prefix = KeyPrefix::new(3, Token(key << 40), SMALL, &key.to_be_bytes(), b"");
+    cluster.write_at(NodeId(1), command, false).unwrap();
 }
 
 fn list(cluster: &mut StepCluster) -> RowsRead {
@@ -77,6 +80,19 @@ fn a_write_right_after_a_restart_is_listed() {
         write(&mut cluster, 10..11);
         list(&mut cluster).rows.len() == 11
     });
+}
+
+#[test]
+fn a_write_to_a_stored_row_does_not_write_its_entry_again() {
+    let mut cluster = beside(1_000);
+    let row = list(&mut cluster).rows[0].key.clone();
+    let entry = entry_key(cluster.vnode(), SMALL, row.as_bytes());
+    // Only the key of an entry counts, so a value shows whether the entry is written.
+    cluster.store(NodeId(1), Table::Meta, &entry, Some(b"kept"));
+    write_as(&mut cluster, 10, 0);
+    let stored = cluster.engine(NodeId(1)).get(Table::Meta, &entry);
+    assert_eq!(stored.unwrap().as_deref(), Some(&b"kept"[..]));
+    assert_eq!(list(&mut cluster).rows.len(), 10);
 }
 
 #[test]

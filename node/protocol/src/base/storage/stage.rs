@@ -74,6 +74,11 @@ impl<'a> Stage<'a> {
         self.changes.changes_of(Table::Data)
     }
 
+    /// Returns whether the batch writes or deletes a key, alone or with a range.
+    pub(crate) fn changes(&self, table: Table, key: &[u8]) -> bool {
+        self.changes.of(table).get(key).is_some() || self.changes.removes(table, key)
+    }
+
     /// Returns whether the batch deletes the rows of a whole vnode.
     pub(crate) fn deletes_vnode(&self) -> bool {
         self.changes.removed_from(Table::Data).next().is_some()
@@ -241,8 +246,7 @@ impl Source for Stage<'_> {
     fn outline(&self, key: &[u8]) -> Option<Outline> {
         let outline = self.source.outline(key)?;
         // The store's outline is stale if this batch has changed the row.
-        let is_staged = self.changes.of(Table::Data).get(key).is_some();
-        (!is_staged && !self.changes.removes(Table::Data, key)).then_some(outline)
+        (!self.changes(Table::Data, key)).then_some(outline)
     }
 
     fn scan_range(

@@ -60,7 +60,10 @@ impl Vnodes {
                 continue;
             };
             if self.bucket_indexes.of(id, stage)?.handle_change(bucket) {
-                entries.push((entry_key(id, bucket, row), stored.is_some()));
+                let entry = entry_key(id, bucket, row);
+                if stored.is_none() || !has_entry(stage, row, &entry) {
+                    entries.push((entry, stored.is_some()));
+                }
             }
         }
         mutant!(RowNotIndexed => entries.clear());
@@ -141,6 +144,18 @@ impl Vnodes {
             .extend((batch.stage.bytes() != before).then_some(id));
         stepped
     }
+}
+
+/// Returns whether a changed row needs no new entry. A row that was stored before the batch has its
+/// entry, or gets it from the pass that builds the index.
+fn has_entry(stage: &Stage<'_>, row: &[u8], entry: &[u8]) -> bool {
+    // The row was read for its change, so a cache answers, while the entry would be looked up in
+    // the files. After an error, the entry is simply written.
+    let store = stage.source();
+    let was_stored =
+        || store.outline(row).is_some() || matches!(store.get(Table::Data, row), Ok(Some(_)));
+    // The batch may have deleted the row and its entry, and then created the row again.
+    !stage.changes(Table::Meta, entry) && was_stored()
 }
 
 /// The fixed cost of visiting a vnode, in row reads.
