@@ -93,7 +93,7 @@ SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
 	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
 	unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
-	deny semver instructions vm fuzz fix reference bench drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
+	deny semver instructions storage vm fuzz fix reference bench drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # Most targets compile whole crates once. Incremental data would only cost them time and gigabytes.
 unit simulate: export CARGO_INCREMENTAL = 1
@@ -230,7 +230,7 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: deny semver lean doc mutants crates newest upgrade chart gateway redis instructions vm ## What must pass before a release, besides `make test-all`.
+release-check: deny semver lean doc mutants crates newest upgrade chart gateway redis instructions storage vm ## What must pass before a release, besides `make test-all`.
 
 deny: setup ## Checks the licences, sources, duplicates and advisories of all dependencies.
 	$(call step,dependencies,deploy/cargo_checks.sh deny)
@@ -252,6 +252,9 @@ redis: setup ## Runs the Redis libraries of six languages against the front.
 
 instructions: ## Fails if an operation takes 5 % more instructions than recorded.
 	$(call step,instructions,deploy/setup.sh optimised deploy/check_instructions.sh)
+
+storage: $(BINARY) ## Fails if an operation takes a quarter more lookups or bytes than recorded.
+	$(call step,storage,deploy/check_storage.sh $(BINARY))
 
 vm: setup $(BINARY) ## The package in a virtual Debian: an upgrade, a kill and power cuts. Needs root.
 	$(call step,virtual machine,deploy/vm/host.sh $(lastword $(RELEASES)) $(BINARY))

@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# Counts the storage work of three nodes for each operation, and fails if a count has grown by more
+# than a quarter: lookups in RocksDB, bytes in write batches, and bytes that flushes and compactions
+# write. The cache and the write buffer are small, so that the store outgrows them within a minute.
+#
+#   deploy/check_storage.sh BINARY
+set -euo pipefail
+
+starling=${1:?Usage: deploy/check_storage.sh BINARY}
+keys=200000
+
+# Lookups, bytes written, bytes compacted. Lower them after a gain; explain a rise in its commit.
+declare -A recorded=([overwrite]='4.9 990 710' [get]='1.6 0 0' [counter]='0.1 750 220')
+
+mkdir -p target
+work=$(mktemp -d target/storage.XXXXXX)
+STARLING_STORAGE_CACHE=16MiB STARLING_STORAGE_WRITE_BUFFER=4MiB STARLING_STORAGE_RESERVE=32MiB \
+    "$starling" demo --skip-job --persist "$work/demo" --ready-file "$work/ready" \
+    </dev/null >"$work/log" 2>&1 &
+demo=$!
+trap 'kill "$demo" && wait "$demo"; rm -rf "$work"' EXIT
+until [ -s "$work/ready" ]; do
+    kill -0 "$demo" || { cat "$work/log" >&2 && exit 1; }
+    sleep 0.1
+done
+STARLING_URL=$(cut -d "'" -f 2 "$work/ready")
+export STARLING_URL
+
+metric() {
+    sed -n 's/^http = "\(.*\)"/\1/p' "$work"/demo/n*.toml | xargs -I NODE curl -sSf NODE/metrics |
+        awk -v name="starling_$1" '$1 == name { sum += $2 } END { printf "%.0f\n", sum }'
+}
+
+compacted() {
+    local node
+    for node in $(pgrep --parent "$demo"); do grep -l '^rocksdb:' "/proc/$node"/task/*/comm; done |
+        sed 's/comm$/io/' | xargs cat | awk '$1 == "wchar:" { sum += $2 } END { printf "%.0f\n", sum }'
+}
+
+# Prints the three totals once compactions have ended. Metrics lag by up to a second.
+totals() {
+    local before=
+    until [ "$before" = "$(compacted)" ]; do
+        before=$(compacted)
+        sleep 2
+    done
+    echo "$(metric store_lookups) $(metric written_bytes_total) $before"
+}
+
+bench() {
+    "$starling" bench --prefix storage --timeout 30s "$@" >"$work/notes" 2>&1 ||
+        { cat "$work/notes" >&2 && return 1; }
+}
+
+status=0
+check() {
+    local workload=$1 before
+    before=$(totals)
+    bench --workload "$@" --no-load --count "$keys"
+    echo "$before $(totals) ${recorded[$workload]}" | awk -v name="$workload" -v count="$keys" '{
+        split("lookups,bytes written,bytes compacted", measures, ",")
+        for (at = 1; at <= 3; at++) {
+            each = ($(at + 3) - $at) / count
+            # Background work adds a little to counts that would otherwise be zero.
+            grown = each > 1.25 * $(at + 6) + (at == 1 ? 0.1 : 20)
+            printf "%s: %.1f %s; %s are recorded%s\n", name, each, measures[at], $(at + 6),
+                grown ? ", so that is over a quarter more" : ""
+            failed += grown
+        }
+        exit failed > 0
+    }' || status=1
+}
+
+values=(--bucket bench-latest --keys "$keys")
+bench --workload overwrite "${values[@]}" --count 1
+check overwrite "${values[@]}"
+check get "${values[@]}"
+# These counters are a small bucket beside the values, and fit into the cache. Their first run is
+# not counted, because it flushes the last overwrites.
+bench --workload counter --keys 2000 --count "$keys"
+check counter --keys 2000
+exit "$status"
