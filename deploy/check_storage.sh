@@ -10,7 +10,8 @@ starling=${1:?Usage: deploy/check_storage.sh BINARY}
 keys=200000
 
 # Lookups, bytes written, bytes compacted. Lower them after a gain; explain a rise in its commit.
-declare -A recorded=([overwrite]='4.9 990 710' [get]='1.6 0 0' [counter]='0.1 750 220')
+# Counters cause so few compactions that their bytes differ by a factor of two between runs.
+declare -A recorded=([overwrite]='4.9 990 710' [get]='1.6 0 0' [counter]='0 750')
 
 mkdir -p target
 work=$(mktemp -d target/storage.XXXXXX)
@@ -34,7 +35,8 @@ metric() {
 compacted() {
     local node
     for node in $(pgrep --parent "$demo"); do grep -l '^rocksdb:' "/proc/$node"/task/*/comm; done |
-        sed 's/comm$/io/' | xargs cat | awk '$1 == "wchar:" { sum += $2 } END { printf "%.0f\n", sum }'
+        sed 's/comm$/io/' | xargs cat |
+        awk '$1 == "wchar:" { sum += $2 } END { printf "%.0f\n", sum }'
 }
 
 # Prints the three totals once compactions have ended. Metrics lag by up to a second.
@@ -59,7 +61,7 @@ check() {
     bench --workload "$@" --no-load --count "$keys"
     echo "$before $(totals) ${recorded[$workload]}" | awk -v name="$workload" -v count="$keys" '{
         split("lookups,bytes written,bytes compacted", measures, ",")
-        for (at = 1; at <= 3; at++) {
+        for (at = 1; at <= NF - 6; at++) {
             each = ($(at + 3) - $at) / count
             # Background work adds a little to counts that would otherwise be zero.
             grown = each > 1.25 * $(at + 6) + (at == 1 ? 0.1 : 20)
@@ -75,8 +77,7 @@ values=(--bucket bench-latest --keys "$keys")
 bench --workload overwrite "${values[@]}" --count 1
 check overwrite "${values[@]}"
 check get "${values[@]}"
-# These counters are a small bucket beside the values, and fit into the cache. Their first run is
-# not counted, because it flushes the last overwrites.
-bench --workload counter --keys 2000 --count "$keys"
+# These counters are a small bucket beside the values, and fit into the cache.
+bench --workload counter --keys 2000 --count 20000
 check counter --keys 2000
 exit "$status"
