@@ -102,7 +102,7 @@ pub fn encode(message: &impl Serialize, buffer: &mut BytesMut) -> Result<(), Wir
     outcome
 }
 
-/// Returns the MessagePack of one of Starling's own types, without a version or a limit on its size.
+/// Returns the MessagePack of one of Starling's own types, without a version or a size limit.
 ///
 /// # Panics
 /// If the type's `Serialize` fails, which none of Starling's does. So a user's type must not be
