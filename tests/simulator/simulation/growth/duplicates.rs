@@ -15,11 +15,12 @@ fn a_new_counter_does_not_pay_for_the_duplicates_of_other_counters() {
         let [owner, _, _] = cluster.nodes();
         cluster.take_costs();
         cluster
-            .coordinate(owner, batch(1_000..1_001), 3, 0, false)
+            .coordinate(owner, batch(10_000..10_001), 3, 0, false)
             .unwrap();
         cluster.take_costs().rows_read
     };
-    assert_eq!(rows_read(200), rows_read(20));
+    // At both sizes, the bucket is too large for a bucket index, which would cost a lookup.
+    assert_eq!(rows_read(2_000), rows_read(200));
 }
 
 #[test]
@@ -46,7 +47,7 @@ fn with_duplicates(batches: impl Iterator<Item = Range<u64>>) -> StepCluster {
             .unwrap();
     }
     cluster.heal();
-    cluster.advance(10);
+    cluster.advance(60);
     assert_eq!(cluster.rows(first), cluster.rows(second));
     cluster
 }
