@@ -52,9 +52,9 @@ row() {
 }
 
 value=$(printf '%0100d' 0)
-cost native get >/dev/null
+cost native get --prefix redis >/dev/null
 cost redis 20000 SET key:__rand_int__ "$value" >/dev/null
-get=$(cost native get --no-load)
+get=$(cost native get --prefix redis --no-load)
 put=$(cost native put --no-load)
 printf '\n| CPU-µs | nodes and front | nodes, for a native get or put | times |\n|---|--:|--:|--:|\n'
 row '`SET`' "$put" 20000 SET key:__rand_int__ "$value"
