@@ -82,8 +82,8 @@ impl<'a> BenchReport<'a> {
     fn warn_of_absent_keys(&self, output: Output) {
         if self.tally.not_found > 0 {
             let warning = format!(
-                "{} of {} gets found no value: omit --no-load, or pass the --prefix of a run that \
-                 wrote these keys",
+                "{} of {} gets found no value: omit --no-load, or pass the --prefix, --bucket and \
+                 --keys of a run that wrote all these keys",
                 group_digits(self.tally.not_found),
                 group_digits(self.tally.reads.len())
             );
