@@ -4,6 +4,8 @@
 #
 #   deploy/bench.sh BINARY PLOT.svg      SECONDS_EACH and MANY_KEYS change the length
 set -euo pipefail
+# shellcheck source=deploy/demo_cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/demo_cluster.sh"
 
 starling=${1:?Usage: deploy/bench.sh BINARY PLOT.svg}
 plot=${2:?Usage: deploy/bench.sh BINARY PLOT.svg}
@@ -12,16 +14,7 @@ many=${MANY_KEYS:-1500000}
 
 # Not in /tmp, which may be in memory.
 work=$(mktemp -d "$(dirname "$plot")/bench.XXXXXX")
-"$starling" demo --skip-job --persist "$work/demo" --ready-file "$work/ready" \
-    </dev/null >"$work/log" 2>&1 &
-demo=$!
-trap 'kill "$demo" && wait "$demo"; rm -rf "$work"' EXIT
-until [ -s "$work/ready" ]; do
-    kill -0 "$demo" || { cat "$work/log" >&2 && exit 1; }
-    sleep 0.1
-done
-STARLING_URL=$(cut -d "'" -f 2 "$work/ready")
-export STARLING_URL
+start_demo "$starling" "$work"
 
 # Prints operations per second, p50 and p99 in ms, and the CPU-µs and disk bytes of the nodes. The
 # latencies are those of reads, if there are any.

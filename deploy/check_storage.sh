@@ -5,27 +5,26 @@
 #
 #   deploy/check_storage.sh BINARY
 set -euo pipefail
+# shellcheck source=deploy/demo_cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/demo_cluster.sh"
 
 starling=${1:?Usage: deploy/check_storage.sh BINARY}
 keys=200000
 
 # Lookups, bytes written, bytes compacted. Lower them after a gain; explain a rise in its commit.
 # Counters cause so few compactions that their bytes differ by a factor of two between runs.
-declare -A recorded=([overwrite]='4.9 990 710' [get]='1.6 0 0' [counter]='0 750')
+declare -A recorded=([overwrite]='7.5 990 1250' [get]='1.7 0 0' [counter]='0 750')
 
 mkdir -p target
 work=$(mktemp -d target/storage.XXXXXX)
-STARLING_STORAGE_CACHE=16MiB STARLING_STORAGE_WRITE_BUFFER=4MiB STARLING_STORAGE_RESERVE=32MiB \
-    "$starling" demo --skip-job --persist "$work/demo" --ready-file "$work/ready" \
-    </dev/null >"$work/log" 2>&1 &
-demo=$!
-trap 'kill "$demo" && wait "$demo"; rm -rf "$work"' EXIT
-until [ -s "$work/ready" ]; do
-    kill -0 "$demo" || { cat "$work/log" >&2 && exit 1; }
-    sleep 0.1
-done
-STARLING_URL=$(cut -d "'" -f 2 "$work/ready")
-export STARLING_URL
+# The demo's nodes ignore the environment, so the sizes go into the files of a first start.
+start_demo "$starling" "$work"
+stop_demo
+sed -i 's/^cache = .*/cache = "16MiB"/; s/^write_buffer = .*/write_buffer = "4MiB"/
+    s/^reserve = .*/reserve = "32MiB"/' "$work"/demo/n*.toml
+start_demo "$starling" "$work"
+grep -q 'cache=16MiB write_buffer=4MiB' "$work/demo/n1.log" ||
+    { echo 'Nothing was measured: the nodes have not taken the small sizes.' >&2 && exit 1; }
 
 metric() {
     sed -n 's/^http = "\(.*\)"/\1/p' "$work"/demo/n*.toml | xargs -I NODE curl -sSf NODE/metrics |
