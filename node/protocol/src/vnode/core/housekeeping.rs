@@ -190,9 +190,14 @@ fn trim_log(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobR
         return Ok(Cleaned::default());
     }
     let freed_records = vnode.forget_finished(round.reports);
+    let deferred = vnode.deferred_records();
     let ranges = vnode.trimmer().trim_ranges(round.limits, stage)?;
     let trimmed = vnode.trim(round.hlc, round.limits, stage)?;
+    // After an owner's absence, every operation needs its record stored. If those did not count,
+    // one step would store the records of many vnodes while all writes wait.
+    let stored_records = deferred.saturating_sub(vnode.deferred_records());
     Ok(Cleaned {
+        entries: ranges + trimmed.entries + stored_records,
         has_more: trimmed.has_more,
         freed_records,
         made: trimmed.own_changes,

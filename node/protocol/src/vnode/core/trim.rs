@@ -216,7 +216,8 @@ impl Trimmer<'_> {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<DotSet, SourceError> {
-        let limit = limits.events_per_trim;
+        // Each record takes a lookup and a write, and a pass comes here twice.
+        let limit = limits.events_per_trim.div_ceil(4);
         self.state.records.store_deferred(dots, limit, stage)
     }
 

@@ -6,6 +6,7 @@ use super::{
     exchange_clocks, op_id,
 };
 use crate::base::messages::{Cursor, Sync};
+use crate::vnode::core::{Conditions, Round};
 use crate::vnode::retries::FinishedReports;
 use crdt::{Clock, Hlc};
 use wire::Finished;
@@ -82,6 +83,30 @@ fn entries_stay_until_their_records_are_stored() {
         assert!((1..=7).all(|op| recognises(owner, op)));
     }
     assert_eq!(owner.stored(Table::Records), 7);
+}
+
+#[test]
+fn a_round_of_housekeeping_stores_few_records_and_counts_them_as_work() {
+    let mut owners = owners_with(200);
+    exchange_clocks(&mut owners);
+    let owner = &mut owners[1];
+    owner.limits.events_per_trim = 64;
+    owner.limits.events_per_range = 1;
+    let cleaned = owner.commit(|vnode, stage, limits| {
+        let round = Round {
+            hlc: Hlc::at(2_000),
+            now: Time::default(),
+            passed_ms: 0,
+            reports: &FinishedReports::default(),
+            limits,
+            conditions: &Conditions::default(),
+            grantees: None,
+        };
+        vnode.clean(&round, stage).unwrap()
+    });
+    let stored = owner.stored(Table::Records);
+    assert!((1..=16).contains(&stored), "{stored} records");
+    assert!(cleaned.entries >= stored, "{} entries", cleaned.entries);
 }
 
 #[test]
