@@ -257,6 +257,7 @@ impl Run {
                 sloppy,
                 durability: Durability::Wal,
                 session: None,
+                insists: false,
                 deadline,
                 scope: wire::Scope::Local,
             })

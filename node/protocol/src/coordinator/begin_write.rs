@@ -71,9 +71,16 @@ impl Coordinator {
         };
         let ask_all_at = now.after(patience);
         let catch_up = self.full_disks.catch_up(now, &owners);
+        // Among full disks, the owner that is behind may be the only one that can take the write.
+        let may_step_back = !operation.insists
+            && catch_up.is_none()
+            && self
+                .peers
+                .can_be_spared(&owners, operation.w.max(operation.pw));
         let clock_query =
             ClockQuery::begin(now, ticket, operation, owners, reachable, ask_all_at, out)
-                .with_catch_up(catch_up);
+                .with_catch_up(catch_up)
+                .with_backlog_limit(may_step_back.then_some(self.config.backlog_events));
         InFlight::ClockQuery(Box::new(clock_query))
     }
 

@@ -13,6 +13,10 @@
 //! may also request a query for a retry, for an offer to a full row, and for a write over another
 //! client's recent write (`vnode/plan/late_attempts.rs`).
 //!
+//! A node that returns after some seconds lacks a backlog in every vnode. If each write pulled one,
+//! the node would store them all at once while its clients wait. So the node sends the client to
+//! another owner, and leaves the backlog to anti-entropy, which pulls in small parts.
+//!
 //! The removal of a range searches for all events of its context, but for at most half of the
 //! timeout: the events may exist only in a region that is cut off.
 
@@ -56,6 +60,9 @@ pub(crate) struct ClockQuery {
     replies: BTreeMap<NodeId, RowsRead>,
     /// `None` unless an owner has a full disk.
     catch_up: Option<Box<RequestCatchUp>>,
+    /// The number of missing events from which the write is left to another owner. `None` if this
+    /// node must serve the write.
+    backlog_limit: Option<u64>,
     /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
     /// answered.
     pulls: Option<Vec<NodeId>>,
@@ -124,6 +131,7 @@ impl ClockQuery {
             ask_all_at: Some(ask_all_at),
             replies: BTreeMap::new(),
             catch_up: None,
+            backlog_limit: None,
             pulls: None,
             unrelated: DotSet::default(),
             failed: (possible < required).then_some(OperationError::Unavailable {
@@ -139,6 +147,13 @@ impl ClockQuery {
 
     pub(super) fn with_catch_up(self, catch_up: Option<Box<RequestCatchUp>>) -> Self {
         Self { catch_up, ..self }
+    }
+
+    pub(super) fn with_backlog_limit(self, backlog_limit: Option<u64>) -> Self {
+        Self {
+            backlog_limit,
+            ..self
+        }
     }
 
     fn ask_quorum(&mut self, now: Time, out: &mut Outbox) {
@@ -250,11 +265,26 @@ impl ClockQuery {
         }
         self.ask_all_at = None;
         self.sought_until = None;
+        if self.has_backlog(out) {
+            return self.fail(OperationError::Lagging);
+        }
         // The best owner comes last, and so is pulled from first.
         let owners = self.reachable.iter().rev().copied();
         let pulls = owners.filter(|&owner| !self.lacking_of(owner).is_empty());
         self.pulls = Some(pulls.collect());
         self.pull(out);
+    }
+
+    /// Returns true if an owner in this region is far ahead of this node. Comparing the sizes of
+    /// the clocks ensures that one owner serves, even if all lack each other's events.
+    fn has_backlog(&self, out: &Outbox) -> bool {
+        let (Some(limit), Some(own)) = (self.backlog_limit, self.replies.get(&self.here)) else {
+            return false;
+        };
+        let far_ahead = own.clock.dots().len().saturating_add(limit);
+        self.replies.iter().any(|(owner, reply)| {
+            !out.distant.contains(owner) && reply.clock.dots().len() >= far_ahead
+        })
     }
 
     fn pull(&self, out: &mut Outbox) {

@@ -16,6 +16,10 @@ pub struct CoordinatorConfig {
     /// The longest value, in bytes, that every owner sends. For a longer value, all owners but the
     /// first send only the version. Default 4 KiB.
     pub bodies_up_to: u32,
+    /// A node that has this many events fewer than another owner leaves a write to the others,
+    /// instead of pulling the events first. Storing so many delays all writes by some milliseconds;
+    /// a tenth can be in transit at a healthy node. Default 256.
+    pub backlog_events: u64,
     /// The most operations in flight; more are refused as overload. Usually the limit is lower: see
     /// the coordinator's admission control. Default 16,384.
     pub operations: usize,
@@ -28,6 +32,7 @@ impl Default for CoordinatorConfig {
             stand_in_after: Duration::from_millis(500),
             repair_after: Duration::from_millis(500),
             bodies_up_to: 4 << 10,
+            backlog_events: 256,
             operations: 16_384,
         }
     }

@@ -159,9 +159,12 @@ impl Coordinator {
         &mut self,
         now: Moment,
         ticket: u64,
-        operation: ClientOperation,
+        mut operation: ClientOperation,
         insists: bool,
     ) {
+        if let ClientOperation::Write(write) = &mut operation {
+            write.insists |= insists;
+        }
         match self.admit(now, &operation, insists) {
             Ok(owners) => self.begin(now, ticket, operation, owners),
             Err(error) => {

@@ -220,6 +220,8 @@ pub struct WriteOperation {
     pub durability: Durability,
     /// The vnode's events that the session has seen, which this node must hold before writing.
     pub session: Option<DotSet>,
+    /// The client has found no better owner, so this node serves the write even if it lags.
+    pub insists: bool,
     /// The time until which the client waits.
     pub deadline: Time,
 }

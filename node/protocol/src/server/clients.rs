@@ -243,11 +243,8 @@ impl<C: Client, P> Server<C, P> {
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         self.expired += u64::from(operation.deadline() <= now.time);
         self.refresh_verdicts(now);
-        let insists = self.coordinator.lags()
-            && self
-                .operations
-                .get(&ticket)
-                .is_some_and(|pending| pending.waiter.markers.insists);
+        let pending = self.operations.get(&ticket);
+        let insists = pending.is_some_and(|pending| pending.waiter.markers.insists);
         self.coordinator
             .handle_request(now, ticket, operation, insists);
     }

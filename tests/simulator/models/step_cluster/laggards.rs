@@ -1,10 +1,15 @@
 //! A node that does not keep up sends clients to the other owners, as long as those do.
 
-use protocol::coordinator::OperationError;
+use bytes::Bytes;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
+use protocol::coordinator::{ClientOperation, OperationError, OperationResult, WriteOperation};
 use protocol::disk_space::Room;
+use protocol::time::Time;
+use protocol::vnode::{Action, Command};
 use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
-use simulator::step_cluster::{StepCluster, put};
+use simulator::step_cluster::{StepCluster, command, put};
 
 /// Returns a cluster whose first owners have missed a write for ten seconds.
 fn with_full_disks(full: usize) -> (StepCluster, [NodeId; 3]) {
@@ -53,4 +58,81 @@ fn a_lagging_owner_serves_again_when_another_one_fails() {
     cluster.cut(failed);
     cluster.advance(5);
     assert!(!steps_back(&mut cluster, sick, 2));
+}
+
+/// Returns a write with `events` events.
+fn add(sequence: u64, events: u64) -> Command {
+    let elements = (0..events).map(|number| Bytes::from(format!("{sequence}.{number}")));
+    let add = Action::each(Leaf::Element, elements.collect(), &Update::Add);
+    command(sequence, add)
+}
+
+/// Returns a write that begins with a clock query.
+fn delete() -> Command {
+    command(100, Action::Clear(Some(Leaf::Element)))
+}
+
+/// Returns a cluster whose first owner has just returned, and has missed `events` events.
+fn after_absence(events: u64) -> (StepCluster, [NodeId; 3]) {
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
+    cluster.advance(3);
+    let owners @ [returned, writer, _] = cluster.nodes();
+    cluster.cut(returned);
+    let missed = add(1, events);
+    cluster.coordinate(writer, missed, 2, 0, false).unwrap();
+    cluster.heal();
+    (cluster, owners)
+}
+
+#[test]
+fn a_returned_owner_does_not_pull_a_backlog_for_a_write_that_others_can_serve() {
+    let (mut cluster, [returned, healthy, _]) = after_absence(1_000);
+    let refused = cluster.coordinate(returned, delete(), 2, 0, false);
+    assert_eq!(refused, Err(OperationError::Lagging));
+    assert!(cluster.clock(returned).unwrap().dots().is_empty());
+    cluster.coordinate(healthy, delete(), 2, 0, false).unwrap();
+}
+
+#[test]
+fn a_returned_owner_pulls_a_few_events() {
+    let (mut cluster, [returned, ..]) = after_absence(100);
+    cluster.coordinate(returned, delete(), 2, 0, false).unwrap();
+}
+
+#[test]
+fn a_returned_owner_pulls_a_backlog_if_the_quorum_needs_that_owner() {
+    let (mut cluster, [returned, ..]) = after_absence(1_000);
+    cluster.coordinate(returned, delete(), 3, 0, false).unwrap();
+}
+
+#[test]
+fn a_returned_owner_pulls_a_backlog_for_a_client_that_insists() {
+    let (mut cluster, [returned, ..]) = after_absence(1_000);
+    let write = ClientOperation::Write(WriteOperation {
+        vnode: cluster.vnode(),
+        command: delete(),
+        w: 2,
+        pw: 0,
+        scope: wire::Scope::Local,
+        sloppy: false,
+        durability: wire::Durability::Wal,
+        session: None,
+        insists: true,
+        deadline: Time::NEVER,
+    });
+    let result = cluster.operate(returned, write);
+    assert!(matches!(result, OperationResult::Written(Ok(_))));
+}
+
+#[test]
+fn owners_that_lack_each_others_events_do_not_all_step_back() {
+    for index in 0..3 {
+        let (mut cluster, owners @ [returned, ..]) = after_absence(1_000);
+        cluster.cut(returned);
+        let unshared = add(2, 1_000);
+        cluster.coordinate(returned, unshared, 1, 0, false).unwrap();
+        cluster.heal();
+        let owner = owners[index];
+        cluster.coordinate(owner, delete(), 2, 0, false).unwrap();
+    }
 }

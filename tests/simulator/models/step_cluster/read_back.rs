@@ -27,6 +27,7 @@ fn returning(cluster: &StepCluster, sequence: u64, action: Action) -> ClientOper
         sloppy: false,
         durability: Durability::Wal,
         session: None,
+        insists: false,
         deadline: Time::NEVER,
     })
 }

@@ -67,6 +67,7 @@ fn put(
         sloppy: false,
         durability: Durability::Wal,
         session: None,
+        insists: false,
         deadline: Time::NEVER,
     };
     match cluster.operate(at, ClientOperation::Write(write)) {

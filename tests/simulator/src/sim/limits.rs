@@ -19,6 +19,9 @@ impl Simulation {
         if self.plan.has(Feature::SmallMessages) {
             config.bodies_up_to = 0;
         }
+        if let Some(tiny) = self.tiny("backlog", 1) {
+            config.backlog_events = tiny as u64;
+        }
         config
     }
 

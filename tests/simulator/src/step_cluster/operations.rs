@@ -232,6 +232,7 @@ impl StepCluster {
             sloppy,
             durability: Durability::Wal,
             session: None,
+            insists: false,
             deadline: now.time.after(Duration::from_secs(1)),
             scope: wire::Scope::Local,
         });

@@ -37,6 +37,7 @@ fn a_write_that_loses_its_vnode_before_a_clock_query_frees_its_slot() {
             sloppy: false,
             durability: Durability::Wal,
             session: None,
+            insists: false,
             deadline: now.time.after(PATIENCE),
         };
         coordinator.set_ring(ring());

@@ -196,6 +196,7 @@ fn write_notes(
         sloppy: false,
         durability: Durability::Synced,
         session: None,
+        insists: false,
         deadline,
         command: Command {
             targets: vec![target],

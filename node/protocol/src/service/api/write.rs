@@ -112,6 +112,7 @@ impl ClientApi {
             sloppy,
             durability: write.durability.unwrap_or_else(|| defaults.durability()),
             session: None,
+            insists: false,
             deadline: deadline(now, write.timeout_ms)?,
             command: Command {
                 targets,
