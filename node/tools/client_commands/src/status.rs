@@ -179,7 +179,7 @@ fn row(member: &MemberStatus, cluster: &ClusterReport) -> Vec<TableCell> {
             group_digits(member.reads),
             group_digits(member.writes),
             rtt,
-            group_digits(member.missing_there),
+            group_digits(cluster.writes_lacked_by(member.node)),
             group_digits(hint_count(member)),
         ];
         row.extend(numbers.map(TableCell::from));

@@ -117,6 +117,14 @@ impl ClusterReport {
         owners.any(|owner| owner == node)
     }
 
+    /// Returns how many writes a member lacks, by the report of the other node that is furthest
+    /// ahead. A node that has just returned does not know yet what it has missed.
+    pub fn writes_lacked_by(&self, node: u64) -> u64 {
+        let others = self.reports.iter().filter(|&(&other, _)| other != node);
+        let views = others.filter_map(|(_, report)| report.member(node));
+        views.map(|seen| seen.missing_there).max().unwrap_or(0)
+    }
+
     /// Whether all nodes answer, and no replica lacks a write that another has.
     pub fn is_equal(&self) -> bool {
         let mut members = self

@@ -91,3 +91,17 @@ fn the_screen_shows_the_view_of_the_node_that_reaches_most_others() {
     all.get_mut(&1).unwrap().status.members[2].reachable = true;
     assert_eq!(cluster(all).status.node, 1, "of equals, the first by name");
 }
+
+#[test]
+fn the_node_whose_view_is_shown_can_lack_writes_too() {
+    let mut reports = reports(&[1, 2, 3], 3);
+    for (other, missing) in [(2, 102), (3, 7)] {
+        let members = &mut reports.get_mut(&other).unwrap().status.members;
+        let first = members.iter_mut().find(|member| member.node == 1);
+        first.unwrap().missing_there = missing;
+    }
+    let cluster = cluster(reports);
+    assert_eq!(cluster.status.node, 1);
+    let lacked = [1, 2, 3].map(|node| cluster.writes_lacked_by(node));
+    assert_eq!(lacked, [102, 0, 0]);
+}

@@ -127,11 +127,8 @@ impl Summary {
                 zone: full_zone(status),
                 state,
                 style,
-                phi: views
-                    .clone()
-                    .filter_map(|seen| seen.view.phi_hundredths)
-                    .max(),
-                lag: views.map(|seen| seen.missing_there).max().unwrap_or(0),
+                phi: views.filter_map(|seen| seen.view.phi_hundredths).max(),
+                lag: cluster.writes_lacked_by(status.node),
                 vitals: cluster
                     .reports
                     .get(&status.node)
