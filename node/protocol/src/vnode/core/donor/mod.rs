@@ -44,12 +44,14 @@ impl Donor<'_> {
         if found.is_cut {
             lacked.beyond.join(&pull.want);
         }
-        let mut builder = BundleBuilder::new(self, lacked, &pull.have, stage);
         let (wanted, unrelated): (Vec<_>, Vec<_>) = found.events.into_iter().partition(|event| {
             pull.need
                 .as_ref()
                 .is_none_or(|need| need.contains(&event.row))
         });
+        // An atomic batch can bring the row of an unrelated key along, which needs its events too.
+        lacked.events.extend(unrelated.iter().cloned());
+        let mut builder = BundleBuilder::new(self, lacked, &pull.have, stage);
         let is_full = builder.add_events(wanted, limits)?;
         Ok(Pulled {
             vnode: self.id,

@@ -1,14 +1,14 @@
-//! The cost of answering a pull.
+//! The cost of answering a pull, and the events that travel with its rows.
 
 use bytes::Bytes;
 
-use crate::base::messages::{Pull, codec};
+use crate::base::messages::{Need, Pull, codec};
 use crate::base::storage::Stage;
 use crate::vnode::core::Action;
 use crate::vnode::core::tests::{ID, NODES, Owner, batch, changes, edit, key_of};
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
-use crdt::{Clock, Context};
+use crdt::{Clock, Context, Hlc};
 
 #[test]
 fn answering_a_pull_of_a_wide_operation_reads_each_event_only_a_few_times() {
@@ -77,4 +77,33 @@ fn a_chain_of_overlapping_operations_is_pulled_within_the_message_limit() {
         lagging.pull(&donor);
     }
     assert_eq!(lagging.vnode.clock(), donor.vnode.clock());
+}
+
+#[test]
+fn a_row_that_comes_along_with_a_needed_key_brings_all_of_its_events() {
+    let [mut donor, mut slow, mut full] = NODES.map(Owner::new);
+    let put = |sort: &[u8], value| (key_of(sort), vec![edit(&[], super::put(value))]);
+    let both = vec![put(b"needed", "1"), put(b"other", "1")];
+    donor.run(&batch(1, both)).unwrap();
+    for (op, value) in [(2, "overwritten"), (3, "latest")] {
+        slow.pull(&donor);
+        let mut overwrite = batch(op, vec![put(b"other", value)]);
+        let row = donor.row(&key_of(b"other").row(Leaf::Value, b""));
+        overwrite.targets[0].context = row.seen();
+        donor.run(&overwrite).unwrap();
+    }
+    let pull = Pull {
+        vnode: ID,
+        incarnation: full.vnode.actor().nonce,
+        want: donor.vnode.clock().dots().clone(),
+        have: Clock::default(),
+        need: Some(Need::of_removal(&key_of(b"needed"), &key_of(b"needed"))),
+    };
+    let stage = Stage::new(&donor.disk);
+    let pulled = donor.vnode.answer_pull(&pull, &donor.limits, &stage);
+    let bundle = pulled.unwrap().bundle;
+    full.commit(|vnode, stage, _| vnode.absorb(Hlc::at(2_000), &bundle, stage).unwrap());
+    full.pull(&slow);
+    let row = full.row(&key_of(b"other").row(Leaf::Value, b""));
+    assert_eq!(row.versions().len(), 1, "the overwritten value is back");
 }
