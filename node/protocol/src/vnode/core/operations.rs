@@ -12,6 +12,7 @@ use crate::mutants::mutant;
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::write::share_of;
 use crate::vnode::core::{Conditions, Limits, State, Vnode};
+use crate::vnode::counters::rights::has_orphaned_duplicate;
 use crate::vnode::journal::Journal;
 use crate::vnode::retries::{
     Cancellation, FinishedReports, Increment, Record, RowChange, cancellations, has_aliases,
@@ -178,6 +179,7 @@ impl Vnode {
                 |dot| self.cuts.retries.contains(dot) || (has_room && clocks.is_logged(dot));
             !record.applied.dots().any(is_awaited)
                 && !self.state.counters.needs_record(record, clocks)
+                && (!has_orphaned_duplicate(record, clocks) || self.is_dropped_operation(record))
         });
         for (id, record) in &expired {
             self.state.counters.forget_operation(*id, record);
@@ -379,7 +381,10 @@ impl State {
     ) -> Result<BTreeMap<Vec<u8>, i64>, SourceError> {
         let mut sums: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         mutant!(DuplicateBackedUp => return Ok(sums));
-        for id in self.records.duplicates.open() {
+        // An operation is resolved here once this node has nothing to do, although the maker of a
+        // duplicate spend may not have taken it back yet.
+        let open = self.records.duplicates.open();
+        for id in BTreeSet::from_iter(open.chain(self.counters.all_counting_twice())) {
             let Some(record) = self.records.get(id, stage)? else {
                 continue;
             };

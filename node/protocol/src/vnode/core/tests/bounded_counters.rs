@@ -208,13 +208,17 @@ fn a_duplicate_spend_is_taken_back_once_by_the_node_that_made_it() {
 
 /// Returns owners of a counter at 18, after two owners have applied the same spend of 4.
 fn with_a_duplicate_spend() -> [Owner; 3] {
+    with_a_duplicate(-4)
+}
+
+fn with_a_duplicate(amount: i64) -> [Owner; 3] {
     let mut owners = synced();
     for (op, owner) in owners[..2].iter_mut().enumerate() {
         change(owner, op as u64, 9).unwrap();
     }
     settle(&mut owners);
     for owner in &mut owners[..2] {
-        change(owner, 5, -4).unwrap();
+        change(owner, 5, amount).unwrap();
     }
     pull_all(&mut owners);
     owners
@@ -228,6 +232,37 @@ fn a_duplicate_spend_is_taken_back_also_long_after_it_and_after_a_restart() {
     let long_after = Hlc::at(20 * 60 * 1_000);
     owners[1].commit(|vnode, stage, _| vnode.cancel_duplicates(long_after, stage).unwrap());
     assert_eq!(balance(&owners[1]), 14);
+}
+
+#[test]
+fn every_owner_tells_a_backup_of_a_duplicate_spend_that_is_not_taken_back() {
+    for mut owner in with_a_duplicate_spend() {
+        owner.cancel_duplicates();
+        let stage = Stage::new(&owner.disk);
+        let twice = owner.vnode.state.counted_twice(0, &stage).unwrap();
+        assert_eq!(Vec::from_iter(twice.into_values()), [-4]);
+    }
+}
+
+#[test]
+fn the_duplicate_of_a_node_that_has_left_stays_hidden_after_the_retry_window() {
+    for (amount, value) in [(-4, 14), (4, 22)] {
+        let [mut first, _left, mut third] = with_a_duplicate(amount);
+        first.vnode.set_owners([NODES[2]]);
+        third.vnode.set_owners([NODES[0]]);
+        for _ in 0..2 {
+            first.vnode.handle_synced();
+            third.vnode.handle_synced();
+            compare(&mut first, &mut third, NODES[2]);
+            compare(&mut third, &mut first, NODES[0]);
+        }
+        for owner in [&mut first, &mut third] {
+            owner.cancel_duplicates();
+            owner.trim();
+            assert!(owner.sweep_records_after(600) > 0);
+            assert_eq!(shown(owner), value);
+        }
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::base::event::Application;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::storage::SourceError;
 use crate::vnode::counters::rights::{OwnRights, increments_of};
+use crate::vnode::owners::Clocks;
 use crate::vnode::retries::{Increment, Record, may_cancel};
 use crdt::Dot;
 use crdt::kinds::bounded::Rights;
@@ -122,6 +123,18 @@ impl OwnRights<'_> {
         let is_trimmed = self.clocks.unlogged.contains(counting);
         (is_own && is_trimmed).then(|| (self.row(&increment.row.prefix()), counting))
     }
+}
+
+/// Returns true if a duplicate still counts, and its maker is no longer an owner. Nobody will take
+/// that duplicate back, so readers need the record to subtract it.
+pub(crate) fn has_orphaned_duplicate(record: &Record, clocks: Clocks<'_>) -> bool {
+    let is_owner = |node| node == clocks.actor.node || clocks.owners.peer(NodeId(node)).is_some();
+    increments_of(record).any(|increment| {
+        let applications = record.applied.at_offset(increment.place);
+        let here = applications.filter(|&dot| clocks.seen.contains(dot));
+        let counting = here.filter(|dot| !record.taken_back.contains(dot));
+        counting.skip(1).any(|dot| !is_owner(dot.actor.node))
+    })
 }
 
 fn application(record: &Record, dot: Dot) -> Application {

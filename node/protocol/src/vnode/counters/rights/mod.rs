@@ -28,7 +28,8 @@
 //! operation's record in the same batch as the row. Every owner must first hold both applications
 //! durably, or the winner could be lost with its disks (*cause first*). Nobody else writes the row,
 //! so while an owner is down the duplicate stays and its rights are unavailable. Readers get the
-//! rows with the duplicate already subtracted.
+//! rows with the duplicate already subtracted. If the node has left for good, the record stays for
+//! as long as the counter.
 //!
 //! *Rights are granted through a row* (`grants`). The giver writes the grant into its own row, and
 //! the receiver may spend once that row has arrived. No other message transfers rights. Owners
@@ -67,6 +68,7 @@ use even_out::Uneven;
 use reserved::Reserved;
 use ring::NodeId;
 
+pub(crate) use duplicates::has_orphaned_duplicate;
 pub(crate) use grants::{Holder, Shortage};
 pub(crate) use inherited::Inheritance;
 pub(crate) use own::OwnRights;
@@ -200,6 +202,11 @@ impl BoundedCounters {
     /// Returns true if some counter may have a duplicate that has not been taken back.
     pub(crate) fn may_count_twice(&self) -> bool {
         !self.counting_twice.is_empty()
+    }
+
+    /// Returns the operations that may count twice in any counter.
+    pub(crate) fn all_counting_twice(&self) -> impl Iterator<Item = OpId> {
+        self.counting_twice.iter().map(|(_, id)| *id)
     }
 
     /// Returns the operations that may count twice in a counter.
