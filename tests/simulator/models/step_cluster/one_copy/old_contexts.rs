@@ -2,6 +2,8 @@
 
 use super::{Owners, add_elements, delete, retry, shows_nothing, with_context};
 use crdt::Context;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult, ReadOperation};
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
@@ -86,6 +88,18 @@ fn a_later_delete_removes_both_or_is_refused_until_the_key_is_read_again() {
             (0..3).all(|absent| ends_well(&write, absent))
         });
     }
+}
+
+#[test]
+fn a_later_delete_is_refused_also_if_the_duplicate_is_beyond_the_first_rows() {
+    assert_catches(Mutant::OldContextSparesDuplicate, || {
+        let last = Action::each(Leaf::Element, vec!["z".into()], &Update::Add);
+        let (mut owners, context) = applied_twice(0, &command(1, last), 10 * WINDOW_SECONDS);
+        owners.write(owners.other, &add_elements(2, 9));
+        let old = with_context(delete(3), &context);
+        let refused = owners.cluster.coordinate(owners.other, old, 2, 0, false);
+        refused == Err(OperationError::Rejected(Rejected::OldContext))
+    });
 }
 
 #[test]

@@ -104,7 +104,7 @@ impl Planner<'_> {
             }
             covered = covered.intersection(earlier);
         }
-        if let Err(rejected) = self.check_cleared_rows(target, &step)? {
+        if let Err(rejected) = self.check_cleared_rows(target, &step, to)? {
             return Ok(Err(rejected));
         }
         self.write_clear(target, path, leaf, &covered)?;

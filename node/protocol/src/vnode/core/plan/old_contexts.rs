@@ -13,7 +13,7 @@ use super::Planner;
 use crate::base::command::{Command, PENDING, Rejected, Target};
 use crate::base::keys::RowKey;
 use crate::base::messages::KeyedRow;
-use crate::base::storage::{SourceError, Step, decode_keyed};
+use crate::base::storage::{SourceError, Step, Table, decode_keyed};
 use crate::mutants::mutant;
 use crate::vnode::core::plan::Checked;
 use crate::vnode::retries::has_aliases;
@@ -45,17 +45,45 @@ impl Planner<'_> {
         Ok(Ok(()))
     }
 
-    /// Checks the first rows of a range that a clear removes. A clear does not read the others.
-    pub(super) fn check_cleared_rows(&self, target: &Target, first: &Step) -> Checked<()> {
+    /// Checks the rows that a clear removes, from the `first` step up to `end`.
+    pub(super) fn check_cleared_rows(
+        &self,
+        target: &Target,
+        first: &Step,
+        end: &[u8],
+    ) -> Checked<()> {
         mutant!(OldContextSparesDuplicate => return Ok(Ok(())));
-        for (key, stored) in first.entries.iter().filter(|_| !target.is_blind()) {
+        if target.is_blind() {
+            return Ok(Ok(()));
+        }
+        // A clear should not read its whole range. But the context of a recent read covers all
+        // trimmed events, and a record outlives the events in the log.
+        let is_recent = (target.context.dots()).covers(self.vnode.log.unlogged().dots());
+        let most = self.limits.rows_per_operation;
+        let mut from = first.next.clone().filter(|_| !is_recent);
+        let mut rows = first.entries.len();
+        let mut is_spared = self.spares_alias_in(target, first)?;
+        while let Some(start) = from.filter(|_| !is_spared && rows < most) {
+            let step = self.stage.step(Table::Data, &start, end, most - rows)?;
+            is_spared = self.spares_alias_in(target, &step)?;
+            rows += step.entries.len();
+            from = step.next;
+        }
+        Ok(match is_spared {
+            true => Err(Rejected::OldContext),
+            false => Ok(()),
+        })
+    }
+
+    fn spares_alias_in(&self, target: &Target, step: &Step) -> Result<bool, SourceError> {
+        for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row } = decode_keyed(key, stored)?;
             let row = (self.vnode.rows).without_cleared(&key, row, &self.vnode.clock);
             if self.spares_alias(target, &key, &row, &target.context)? {
-                return Ok(Err(Rejected::OldContext));
+                return Ok(true);
             }
         }
-        Ok(Ok(()))
+        Ok(false)
     }
 
     /// Returns true if an increment in a share was cancelled after the context was taken, and no
