@@ -107,10 +107,14 @@ impl Simulation {
             return;
         }
         if self.backups.run.is_none() && self.is_reading_changes() && self.restores.is_idle() {
-            // Faults can prevent the creation of a bucket, and no node then has vnodes for its n.
+            // Faults can prevent the creation of a bucket or lose it, and no node then has vnodes
+            // for its n.
+            let states = (0..self.nodes.len()).filter_map(|node| self.state_of(node));
+            let known = BTreeSet::from_iter(states.flat_map(|state| state.buckets.counts()));
             let subjects = &self.ledger.subjects;
+            let has_keys = |n| subjects.iter().any(|key| key.vnode.n == n);
             let mut counts = self.plan.counts();
-            counts.retain(|&n| n == self.plan.n || subjects.iter().any(|key| key.vnode.n == n));
+            counts.retain(|&n| n == self.plan.n || (known.contains(&n) && has_keys(n)));
             let partitions = (0..self.plan.bits.partition_count()).map(PartitionId);
             let left = partitions
                 .flat_map(|partition| counts.iter().map(move |&n| VnodeId { n, partition }));
