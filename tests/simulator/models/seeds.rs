@@ -31,6 +31,18 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A full disk pulled one key, and got the row of another key without all of its events.
+    (World::Large, 122_222_691_024_900),
+    // A backup counted the duplicate spend of a node that had left.
+    (World::Large, 122_222_691_025_170),
+    // The simulated backup asked for an n whose only bucket was gone.
+    (World::Large, 232_894_148_182_342),
+    // Both healthy owners copied from the sick owner, which had cut its log.
+    (World::Large, 181_599_993_950),
+    // An expired key waited for an owner whose hanging disk made it count as absent.
+    (World::Large, 976),
+    // A clear with an old context spared a duplicate beyond its first rows.
+    (World::Duplicates, 209_671_953_391_509),
     // A vnode caught up in the same batch as a poll.
     (World::Large, 9_800_832),
     // A vnode restarted in the same batch as an event.

@@ -229,8 +229,10 @@ impl Simulation {
     /// Returns whether the watch soon shows that a key has changed.
     fn is_watched(&mut self, visitor: &mut Visitor, changed: &Key) -> Result<bool, Violation> {
         let until = self.queue.now() + DETECTION;
-        let follower = &mut visitor.follower;
+        let mut is_excused = false;
         while self.queue.now() < until {
+            is_excused |= self.all_copy_from_sick_node(visitor);
+            let follower = &mut visitor.follower;
             let owners = visitor
                 .owners
                 .iter()
@@ -263,7 +265,18 @@ impl Simulation {
                 return Ok(true);
             }
         }
-        Ok(false)
+        Ok(is_excused)
+    }
+
+    /// Returns true if all healthy owners are in a full sync from the sick owner, and so serve no
+    /// watch. That needs events which only the sick owner has, and which it has cut from its log.
+    fn all_copy_from_sick_node(&self, visitor: &Visitor) -> bool {
+        let sick = self.nodes[visitor.owners[0]].id;
+        visitor.owners[1..].iter().all(|&owner| {
+            let process = self.nodes[owner].process.as_ref();
+            let page = process.and_then(|it| it.manager.vnode(visitor.vnode)?.next_page());
+            page.is_some_and(|(source, _)| source == sick)
+        })
     }
 
     /// Writes a map that expires at once.
@@ -319,7 +332,15 @@ impl Simulation {
                         .measure(healthy)
                         .is_some_and(|measured| measured.statistics.sweep_blockers.contains(&sick)))
         };
-        match self.run_until_done(DURATION, is_settled)? {
+        // A disk that hangs for this long can make its node count as absent. The key then waits as
+        // for a node that is down, and `status` names the node for the writes that it lacks.
+        let hangs = matches!(visitor.sickness, Sickness::SlowDisk(stall) if stall > DETECTION);
+        let is_named = |simulation: &Self| {
+            let measured = simulation.measure(healthy);
+            let lag = measured.and_then(|it| it.statistics.lags.get(&sick).copied());
+            lag.is_some_and(|lag| lag.overdue_there > 0)
+        };
+        match self.run_until_done(DURATION, is_settled)? || (hangs && is_named(self)) {
             true => Ok(()),
             false => Err(visitor.violation("an expired key stays without an alert")),
         }
