@@ -76,7 +76,7 @@ impl Coordinator {
             && catch_up.is_none()
             && self
                 .peers
-                .can_be_spared(&owners, operation.w.max(operation.pw));
+                .do_others_suffice(&owners, operation.w.max(operation.pw));
         let clock_query =
             ClockQuery::begin(now, ticket, operation, owners, reachable, ask_all_at, out)
                 .with_catch_up(catch_up)

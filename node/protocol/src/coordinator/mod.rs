@@ -162,9 +162,7 @@ impl Coordinator {
         mut operation: ClientOperation,
         insists: bool,
     ) {
-        if let ClientOperation::Write(write) = &mut operation {
-            write.insists |= insists;
-        }
+        operation.note_insistence(insists);
         match self.admit(now, &operation, insists) {
             Ok(owners) => self.begin(now, ticket, operation, owners),
             Err(error) => {

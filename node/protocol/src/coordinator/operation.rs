@@ -52,6 +52,13 @@ pub struct StrongOperation {
 }
 
 impl ClientOperation {
+    /// Tells a write whether its client insists, since a write may step back after its admission.
+    pub(super) fn note_insistence(&mut self, insists: bool) {
+        if let Self::Write(write) = self {
+            write.insists |= insists;
+        }
+    }
+
     /// Returns the vnode of the keys.
     pub(crate) fn vnode(&self) -> VnodeId {
         match self {

@@ -105,8 +105,8 @@ impl Reachability {
         reachable
     }
 
-    /// Returns true if the client should use another coordinator: this node lags, and can be
-    /// spared.
+    /// Returns true if the client should use another coordinator: this node lags, and the other
+    /// owners suffice.
     pub(super) fn steps_back(&self, owners: &LiveOwners, operation: &ClientOperation) -> bool {
         if !self.lags_here {
             return false;
@@ -118,11 +118,11 @@ impl Reachability {
             ClientOperation::Strong(_) => owners.majority(),
             ClientOperation::Read(_) | ClientOperation::Inspect(_) => return false,
         };
-        self.can_be_spared(owners, required)
+        self.do_others_suffice(owners, required)
     }
 
     /// Returns true if healthy peers can form both the quorum and a majority without this node.
-    pub(super) fn can_be_spared(&self, owners: &LiveOwners, required: u8) -> bool {
+    pub(super) fn do_others_suffice(&self, owners: &LiveOwners, required: u8) -> bool {
         let is_healthy =
             |node| self.connected.contains(&node) && self.health_of(node) == PeerHealth::Good;
         let required = required.max(owners.majority());

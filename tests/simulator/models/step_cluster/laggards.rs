@@ -1,6 +1,7 @@
 //! A node that does not keep up sends clients to the other owners, as long as those do.
 
 use bytes::Bytes;
+
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult, WriteOperation};

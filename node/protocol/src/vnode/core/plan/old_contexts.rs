@@ -62,14 +62,14 @@ impl Planner<'_> {
         let most = self.limits.rows_per_operation;
         let mut from = first.next.clone().filter(|_| !is_recent);
         let mut rows = first.entries.len();
-        let mut is_spared = self.spares_alias_in(target, first)?;
-        while let Some(start) = from.filter(|_| !is_spared && rows < most) {
+        let mut has_alias = self.spares_alias_in(target, first)?;
+        while let Some(start) = from.filter(|_| !has_alias && rows < most) {
             let step = self.stage.step(Table::Data, &start, end, most - rows)?;
-            is_spared = self.spares_alias_in(target, &step)?;
+            has_alias = self.spares_alias_in(target, &step)?;
             rows += step.entries.len();
             from = step.next;
         }
-        Ok(match is_spared {
+        Ok(match has_alias {
             true => Err(Rejected::OldContext),
             false => Ok(()),
         })
