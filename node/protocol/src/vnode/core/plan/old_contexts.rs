@@ -56,8 +56,8 @@ impl Planner<'_> {
         if target.is_blind() {
             return Ok(Ok(()));
         }
-        // A clear should not read its whole range. But the context of a recent read covers all
-        // trimmed events, and a record outlives the events in the log.
+        // Only a duplicate without a record matters, and its event was trimmed before the record
+        // expired. So a context that covers all trimmed events needs no further rows read.
         let is_recent = (target.context.dots()).covers(self.vnode.log.unlogged().dots());
         let most = self.limits.rows_per_operation;
         let mut from = first.next.clone().filter(|_| !is_recent);
