@@ -363,6 +363,12 @@ pub enum Mutant {
     UnsearchedEventsIgnored,
     /// A strong key is pulled without the events that the search of the log has not reached.
     StrongRowTravelsAlone,
+    /// A counter's share is pulled without the events that the search of the log has not reached.
+    ShareTravelsAlone,
+    /// A share whose history is too long for a pull comes without the records of its duplicates.
+    ShareHidesDuplicates,
+    /// A read that leaves out an owner still trusts the versions that this owner had confirmed.
+    LeftOutOwnerConfirms,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
     /// A session counts the events of a reply that a late, older reply has replaced.

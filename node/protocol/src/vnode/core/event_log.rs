@@ -62,11 +62,13 @@ struct HistoryIndex {
 }
 
 /// Returns true if a row must not reach another owner without its earlier events. The row of a
-/// bounded counter is a running total of them. A strong key includes their effects, and without
-/// their records a new proposer would decide a retry a second time.
+/// counter is a running total of them, and only an event reveals a duplicate in that total. A
+/// strong key includes their effects, and without their records a new proposer would decide a retry
+/// a second time.
 pub(super) fn needs_history(row: &RowKey) -> bool {
     mutant!(StrongRowTravelsAlone => return row.leaf() == Leaf::Rights);
-    row.leaf() == Leaf::Rights || row.strong() == Some(StrongRow::Value)
+    mutant!(ShareTravelsAlone => if row.leaf() == Leaf::Share { return false });
+    matches!(row.leaf(), Leaf::Share | Leaf::Rights) || row.strong() == Some(StrongRow::Value)
 }
 
 /// The estimated size of a log. Most entries are deleted unread, so a deletion subtracts the

@@ -1,15 +1,17 @@
 //! Owners that lack more events than one pull can bring.
 
+use std::ops::Range;
+
 use super::{Owners, add_elements, delete, offer, shows_nothing, with_context};
-use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
+use crdt::kinds::{Leaf, counter};
 use crdt::{Context, Row};
 use protocol::messages::{Absorb, Bundle, PeerReply, PeerRequest, Pull};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::storage::decode_row;
-use protocol::vnode::{Action, Limits};
+use protocol::vnode::{Action, Command, Limits};
 use protocol::vnode_manager::VnodeManagerConfig;
-use simulator::step_cluster::{StepCluster, command, dots_of};
+use simulator::step_cluster::{StepCluster, command, dots_of, increment};
 use wire::{Durability, Precondition, StrongAction};
 
 fn with_short_pulls(absent: usize) -> Owners {
@@ -34,6 +36,10 @@ fn lagging() -> Owners {
 /// Writes the key at the other owner, and returns the reply to a pull of only this event.
 fn write_and_pull(owners: &mut Owners, context: &Context) -> Bundle {
     let write = with_context(command(2, Action::Put("new".into())), context);
+    apply_and_pull(owners, write)
+}
+
+fn apply_and_pull(owners: &mut Owners, write: Command) -> Bundle {
     let written = owners.cluster.write_at(owners.other, write, false).unwrap();
     let pull = PeerRequest::Pull(Pull {
         vnode: owners.cluster.vnode(),
@@ -185,5 +191,49 @@ fn a_strong_key_comes_with_the_events_of_all_its_writes() {
         };
         let events = pulled.bundle.events.iter();
         events.filter(|event| event.operation.is_some()).count() == 9
+    });
+}
+
+fn increment_at_other(owners: &mut Owners, sequences: Range<u64>) {
+    for write in sequences.map(increment) {
+        owners.cluster.write_at(owners.other, write, false).unwrap();
+    }
+}
+
+/// Returns true if the absent owner counts `last` increments after it has pulled only the last one.
+fn counts_each_once(owners: &mut Owners, last: u64) -> bool {
+    let bundle = apply_and_pull(owners, increment(last));
+    absorb(owners, bundle);
+    let stored = owners.cluster.user_rows(owners.absent).into_iter();
+    let shares = Vec::from_iter(stored.map(|(key, row)| decode_row(&key, &row).unwrap()));
+    counter::value(&shares).is_ok_and(|value| u64::try_from(value) == Ok(last))
+}
+
+#[test]
+fn a_retried_increment_deep_in_a_backlog_counts_once() {
+    assert_catches(Mutant::ShareTravelsAlone, || {
+        let mut owners = with_short_pulls(0);
+        owners.try_first(&increment(1));
+        increment_at_other(&mut owners, 2..6);
+        increment_at_other(&mut owners, 1..2);
+        counts_each_once(&mut owners, 6)
+    });
+}
+
+#[test]
+fn a_known_duplicate_counts_once_beyond_the_history_that_fits_into_a_pull() {
+    assert_catches(Mutant::ShareHidesDuplicates, || {
+        // Which of the two attempts is cancelled depends on the order of the owners.
+        (0..3).all(|absent| {
+            let mut owners = with_short_pulls(absent);
+            owners.cluster.cut(owners.absent);
+            owners.cluster.cut(owners.third);
+            let first_try = owners.cluster.write(owners.absent, 1, Action::Increment(1));
+            increment_at_other(&mut owners, 2..16_400);
+            increment_at_other(&mut owners, 1..2);
+            let late = PeerRequest::Replicate(first_try);
+            owners.cluster.ask(owners.absent, owners.other, late);
+            counts_each_once(&mut owners, 16_400)
+        })
     });
 }

@@ -11,7 +11,7 @@
 //! - for a row in a cleared range, the row of the clear.
 //!
 //! If the receiver lacks more events than a search of the log may read, each row names them in its
-//! context instead.
+//! context instead. Counters and strong keys also bring their own events from beyond the search.
 //!
 //! The record goes along in a full sync too, although all records follow the rows there. While a
 //! page is under way, the receiver may get a retry of the operation, and its removal.
@@ -169,6 +169,7 @@ impl<'a> BundleBuilder<'a> {
             if self.rows.insert(key.clone()) {
                 queue.extend(self.donor.rows.clears.around(&key).cloned());
                 events.extend(self.history_beyond(&key)?);
+                self.add_records_of_share(&key)?;
                 events.extend(self.put_row(key)?);
             }
             for event in events {
@@ -236,7 +237,8 @@ impl<'a> BundleBuilder<'a> {
     /// Returns the events that the search for lacked events may not have reached, if the row needs
     /// its history.
     fn history_beyond(&mut self, row: &RowKey) -> Result<Vec<Event>, SourceError> {
-        if !needs_history(row) || self.beyond.is_empty() {
+        let is_too_costly = row.leaf() == Leaf::Share && self.beyond.len() > MAX_INDEXED_FOR_SHARES;
+        if !needs_history(row) || self.beyond.is_empty() || is_too_costly {
             return Ok(Vec::new());
         }
         let log = self.donor.log;
@@ -254,6 +256,17 @@ impl<'a> BundleBuilder<'a> {
         }
         self.history_left -= events.len();
         Ok(events)
+    }
+
+    /// Adds the records of the known duplicates in a share, whose events may not all fit into the
+    /// bundle. A record is enough for the receiver to cancel a duplicate.
+    fn add_records_of_share(&mut self, row: &RowKey) -> Result<(), SourceError> {
+        mutant!(ShareHidesDuplicates => return Ok(()));
+        if row.leaf() != Leaf::Share || self.beyond.is_empty() {
+            return Ok(());
+        }
+        let mut duplicated = self.donor.records.duplicates.in_share(row, 1, u64::MAX);
+        duplicated.try_for_each(|id| self.add_record(Some(id)))
     }
 
     /// Adds the record of a bounded-counter increment that was applied more than once: the receiver
@@ -337,3 +350,6 @@ const MOST_BYTES: usize = wire::MAX_MESSAGE / 8 * 7;
 /// The most events of histories that a bundle adds beyond the results of the first search. A
 /// peer that lacks more gets the rest later.
 const MAX_HISTORY: usize = 16_384;
+/// The longest backlog that is indexed for the sake of a counter's share. Indexing reads the whole
+/// backlog while the shard's clients wait, and ten times as much would make them time out.
+const MAX_INDEXED_FOR_SHARES: u64 = 65_536;
