@@ -27,7 +27,7 @@ use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read_repair::{Stale, repairs};
 use crate::coordinator::session::MissingEvents;
-use crate::coordinator::unconfirmed::{VersionCheck, unconfirmed_versions};
+use crate::coordinator::unconfirmed::{VersionCheck, confirmed_replies, unconfirmed_versions};
 use crate::coordinator::{OperationError, ReadDone, ReadOperation, large_values};
 use crate::mutants::mutant;
 use common::quorum::{LiveOwners, Quorum};
@@ -355,12 +355,11 @@ impl Read {
             && large_values::missing_values(&self.replies).is_empty()
     }
 
-    /// Forgets the replies of some owners, if the others are enough for an answer.
-    fn leave_out(&mut self, owners: &BTreeSet<NodeId>) {
-        let counts = |node| self.has_counted(node) && !owners.contains(&node);
+    /// Forgets the replies with unconfirmed versions, if the others are enough for an answer.
+    fn leave_out_unconfirmed(&mut self, now_ms: u64) {
+        let replies = confirmed_replies(&self.operation, self.replies.clone(), now_ms);
+        let counts = |node| self.has_counted(node) && replies.contains_key(&node);
         let counted = self.live.count(Quorum::Read(self.operation.r), counts);
-        let mut replies = self.replies.clone();
-        replies.retain(|node, _| !owners.contains(node));
         if counted >= self.operation.r
             && self.session.is_none()
             && !self.needs_all_owners()
@@ -383,7 +382,7 @@ impl Read {
             .as_deref()
             .is_some_and(VersionCheck::is_hopeless);
         if is_hopeless {
-            self.leave_out(&unconfirmed.keys().copied().collect());
+            self.leave_out_unconfirmed(now.wall_ms);
         }
         if unconfirmed.is_empty() || is_hopeless {
             self.version_check = None;

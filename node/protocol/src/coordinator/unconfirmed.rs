@@ -206,6 +206,23 @@ pub(super) fn unconfirmed_versions(
     unconfirmed
 }
 
+/// Drops replies until none has an unconfirmed version. A dropped reply no longer confirms the
+/// versions of the others, and may be the only one with the cancellation of a duplicate.
+pub(super) fn confirmed_replies(
+    operation: &ReadOperation,
+    mut replies: Replies,
+    now_ms: u64,
+) -> Replies {
+    loop {
+        let unconfirmed = unconfirmed_versions(operation, &replies, now_ms);
+        if unconfirmed.is_empty() {
+            return replies;
+        }
+        replies.retain(|owner, _| !unconfirmed.contains_key(owner));
+        mutant!(LeftOutOwnerConfirms => return replies);
+    }
+}
+
 fn row_in<'a>(reply: &'a RowsRead, key: &RowKey) -> Option<&'a Row> {
     let at = reply
         .rows

@@ -14,7 +14,7 @@ use protocol::coordinator::{
 };
 use protocol::disk_space::Room;
 use protocol::keys::RowKey;
-use protocol::messages::Selection;
+use protocol::messages::{PeerRequest, Selection};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Limits, QuorumClocks, Rejected, TargetExpiry};
@@ -305,6 +305,24 @@ fn a_duplicate_increment_counts_once_while_an_owner_is_down() {
     owners.cluster.cut(owners.third);
     owners.cluster.advance(1);
     assert_eq!(counter::value(owners.read(owners.other).values()), Ok(2));
+}
+
+#[test]
+fn a_duplicate_increment_counts_once_if_no_other_owner_can_store_its_cancellation() {
+    assert_catches(Mutant::LeftOutOwnerConfirms, || {
+        let mut owners = Owners::new(0);
+        let (absent, other, third) = (owners.absent, owners.other, owners.third);
+        owners.cluster.cut(absent);
+        let first_try = owners.cluster.write(absent, 1, Action::Increment(1));
+        owners.write(other, &retry(&increment(1)));
+        owners.cluster.set_room(absent, Room::Spent);
+        owners.cluster.set_room(third, Room::Spent);
+        owners.cluster.heal();
+        let late = PeerRequest::Replicate(first_try);
+        owners.cluster.ask(absent, other, late);
+        owners.cluster.advance(1);
+        counter::value(owners.read(other).values()) == Ok(1)
+    });
 }
 
 #[test]
