@@ -31,6 +31,17 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A share came from a long backlog without the event of its duplicate increment.
+    (World::Duplicates, 45_607_743_785_649),
+    // A read left out the only owner with the cancellation of a duplicate.
+    (World::Duplicates, 62_388_187_841_884),
+    // The checks did not know that full owners with a long backlog stop voting.
+    (World::FullDisks, 233_583_261_469_237),
+    // The checks were too strict: about an expired key beside a disk that outlasts every call,
+    // about damage that is found late, and about a watch that asks a dead node in every round.
+    (World::Large, 149_518_882_177_025),
+    (World::Large, 192_738_440_118_277),
+    (World::Large, 31_287_972_134_924),
     // A full disk pulled one key, and got the row of another key without all of its events.
     (World::Large, 122_222_691_024_900),
     // A backup counted the duplicate spend of a node that had left.

@@ -71,10 +71,16 @@ impl Simulation {
         timeout += 6 * 4 * self.plan.call_timeout;
         let mut to_lose = has(Feature::Scrubs);
         let mut lost = None;
+        let mut is_damaged = self.is_any_row_damaged();
         while self.queue.now() < healed_at + timeout {
             let next = self.queue.now() + SECOND;
             self.run_until(next)?;
             self.finish_batches()?;
+            // Nothing may read a damaged row for a long time, and its repair begins only then.
+            if is_damaged && !self.is_any_row_damaged() {
+                is_damaged = false;
+                timeout = timeout.max(self.queue.now() - healed_at + TIMEOUT);
+            }
             let before = std::mem::replace(&mut state, self.state());
             // While a node is paused, an unchanged state does not mean that the cluster has
             // converged.

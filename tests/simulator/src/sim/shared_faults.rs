@@ -113,7 +113,10 @@ impl Simulation {
                         continue;
                     }
                 }
-                self.expect_success(owners, &delete)?;
+                let deleted = self.expect_success(owners, &delete);
+                if !matches!(delete, Request::Strong(_)) || !self.lacks_causes(vnode, owners) {
+                    deleted?;
+                }
             }
             let was_acknowledged = 2 * round < owners.len() as u64;
             if let Response::Read(shown) = self.expect_success(owners, &read)?
@@ -124,6 +127,16 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if an owner has fetched a key from a backlog that was too long to search. That
+    /// owner votes again only when it has the whole backlog, which waits for space.
+    fn lacks_causes(&self, vnode: VnodeId, owners: &[usize]) -> bool {
+        owners.iter().any(|&owner| {
+            let process = self.nodes[owner].process.as_ref();
+            let replica = process.and_then(|process| process.manager.vnode(vnode));
+            replica.is_some_and(|replica| !replica.missing_causes().is_empty())
+        })
     }
 
     fn serve_at_slow_owners(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {

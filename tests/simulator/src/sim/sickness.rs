@@ -230,14 +230,13 @@ impl Simulation {
     fn is_watched(&mut self, visitor: &mut Visitor, changed: &Key) -> Result<bool, Violation> {
         let until = self.queue.now() + DETECTION;
         let mut is_excused = false;
+        let mut silent = None;
         while self.queue.now() < until {
             is_excused |= self.all_copy_from_sick_node(visitor);
             let follower = &mut visitor.follower;
-            let owners = visitor
-                .owners
-                .iter()
-                .map(|&owner| self.nodes[owner].id)
-                .collect();
+            let mut owners = Vec::from_iter(visitor.owners.iter().map(|&at| self.nodes[at].id));
+            // Like a real client, do not wait for the same silent node in every round.
+            owners.sort_by_key(|&owner| Some(owner) == silent);
             let mut step = follower.begin_round(self.client_time(), owners);
             while let FollowerStep::Poll(owner) = step {
                 let poll = Request::Watch(WatchRequest {
@@ -252,9 +251,11 @@ impl Simulation {
                 let result = match self.ask(self.index_of(owner), &poll, ATTEMPT)? {
                     Some(Response::Watch(answer)) => Ok(answer),
                     Some(Response::Failed(failure)) => Err(classify(&failure)),
-                    _ => Err(PollFailure::Transient),
+                    _ => {
+                        silent = Some(owner);
+                        Err(PollFailure::Transient)
+                    }
                 };
-
                 step = follower.handle_poll(self.client_time(), result);
             }
             let is_shown = |event: &WatchEvent| match event {
@@ -332,9 +333,10 @@ impl Simulation {
                         .measure(healthy)
                         .is_some_and(|measured| measured.statistics.sweep_blockers.contains(&sick)))
         };
-        // A disk that hangs for this long can make its node count as absent. The key then waits as
+        // A node whose disk hangs for longer than a call counts as absent. The key then waits as
         // for a node that is down, and `status` names the node for the writes that it lacks.
-        let hangs = matches!(visitor.sickness, Sickness::SlowDisk(stall) if stall > DETECTION);
+        let timeout = self.plan.call_timeout;
+        let hangs = matches!(visitor.sickness, Sickness::SlowDisk(stall) if stall > timeout);
         let is_named = |simulation: &Self| {
             let measured = simulation.measure(healthy);
             let lag = measured.and_then(|it| it.statistics.lags.get(&sick).copied());
