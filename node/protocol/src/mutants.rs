@@ -369,6 +369,14 @@ pub enum Mutant {
     ShareHidesDuplicates,
     /// A read that leaves out an owner still trusts the versions that this owner had confirmed.
     LeftOutOwnerConfirms,
+    /// A retry is confirmed by an owner that has only some rows of the earlier attempt.
+    PartConfirmsRetry,
+    /// A part of a request with a reused id is taken for an attempt of the recorded request.
+    PartTakenForAttempt,
+    /// A write joins the lifetime of a deleted key if that lifetime ends last.
+    UnusedLifetimeJoined,
+    /// A clear leaves the aliases whose events are trimmed to the purge.
+    ClearMissesTrimmedAliases,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
     /// A session counts the events of a reply that a late, older reply has replaced.

@@ -17,6 +17,7 @@ use crate::base::log_entry::LogEntry;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crdt::Dot;
+use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use ring::VnodeId;
 
@@ -28,8 +29,8 @@ impl Record {
         self.digest != digest && self.decisions.is_empty()
     }
 
-    /// Filters out the events of a different request that reuses this record's id, unless all of
-    /// these events overwrite the same values as the recorded request.
+    /// Filters out the events of a different request that reuses this record's id, unless that
+    /// whole request is here, and overwrites the same values as the recorded request.
     pub(super) fn without_reused_ids<'a>(
         &self,
         vnode: VnodeId,
@@ -41,8 +42,10 @@ impl Record {
                 .operation
                 .is_some_and(|it| self.has_id_reused_by(it.digest))
         };
-        for reusing in events.iter().filter(|event| reuses_id(event)) {
-            if !self.overwrites_same_value(vnode, reusing, stage)? {
+        let reusing = Vec::from_iter(events.iter().copied().filter(|event| reuses_id(event)));
+        let is_whole = are_whole_spans(&reusing);
+        for reusing in reusing {
+            if !is_whole || !self.overwrites_same_value(vnode, reusing, stage)? {
                 return Ok(events
                     .iter()
                     .copied()
@@ -93,4 +96,15 @@ impl Record {
             .transpose()?
             .is_some_and(|entry| entry.event.row == reusing.row && writes(&entry.event)))
     }
+}
+
+/// Returns true if no event of these spans is missing. A truncated log may hold only some.
+fn are_whole_spans(events: &[&Event]) -> bool {
+    mutant!(PartTakenForAttempt => return true);
+    let (mut dots, mut spans) = (DotSet::default(), DotSet::default());
+    for event in events {
+        dots.insert(event.dot);
+        spans.insert_range(event.dot.actor, event.first, event.last);
+    }
+    dots.covers(&spans)
 }

@@ -34,7 +34,7 @@ use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::base::keys::{KeyPrefix, RowKey};
-use crate::base::messages::{Change, Pull, Range, Selection};
+use crate::base::messages::{Bundle, Change, Pull, Range, Selection};
 use crate::base::storage::{KeyRange, Source, SourceError, Stage, Table, Visit};
 use crate::vnode::core::{
     Action, Command, Conditions, FieldEdit, Limits, Rejected, Selected, Sending, Target, Trimmed,
@@ -211,6 +211,10 @@ impl Owner {
     }
 
     fn pull_only(&mut self, from: &Self, want: DotSet) {
+        self.absorb(&self.bundle_from(from, want));
+    }
+
+    fn bundle_from(&self, from: &Self, want: DotSet) -> Bundle {
         let pull = Pull {
             vnode: ID,
             incarnation: self.vnode.actor().nonce,
@@ -220,7 +224,11 @@ impl Owner {
         };
         let stage = Stage::new(&from.disk);
         let pulled = from.vnode.answer_pull(&pull, &from.limits, &stage).unwrap();
-        self.commit(|vnode, stage, _| vnode.absorb(Hlc::at(2_000), &pulled.bundle, stage).unwrap());
+        pulled.bundle
+    }
+
+    fn absorb(&mut self, bundle: &Bundle) {
+        self.commit(|vnode, stage, _| vnode.absorb(Hlc::at(2_000), bundle, stage).unwrap());
     }
 
     fn row(&self, key: &RowKey) -> Row {

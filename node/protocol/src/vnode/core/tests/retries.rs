@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
+use crate::mutants::{Mutant, assert_catches};
 use crate::vnode::core::tests::full_sync::{lose_the_disk, sync};
 use crate::vnode::core::tests::{
-    NODES, Owner, batch, changes, command, edit, exchange_clocks, key_of, pull_all, put,
+    NODES, Owner, batch, changes, command, edit, exchange_clocks, key, key_of, pull_all, put,
     tell_clocks,
 };
 use crate::vnode::core::{Action, Command, Rejected, Sending};
@@ -230,6 +231,26 @@ fn two_changes_under_one_id_both_count_if_a_pull_interleaves_their_events() {
         assert_eq!(c.counter_at(&key_of(counter), &[]), 3);
         assert_eq!(c.vnode.clock(), a.vnode.clock(), "nothing was cancelled");
     }
+}
+
+#[test]
+fn two_changes_under_one_id_both_count_if_one_arrives_in_parts() {
+    assert_catches(Mutant::PartTakenForAttempt, || {
+        let [mut a, mut b, _] = NODES.map(Owner::new);
+        let second = |value| (key_of(b"second"), vec![edit(&[], put(value))]);
+        let first = (key(), vec![edit(&[], put("kept"))]);
+        let written = a.run(&batch(1, vec![first, second("x")])).unwrap();
+        let counter = (key_of(b"counter"), vec![edit(&[], Action::Increment(1))]);
+        b.run(&batch(1, vec![counter, second("y")])).unwrap();
+        // A truncated log no longer tells which rows belong together. The part that comes first
+        // looks like another attempt of the local change.
+        let mut bundle = b.bundle_from(&a, a.vnode.clock().dots().clone());
+        let part = &changes(&written)[1].event.row;
+        bundle.rows.retain(|keyed| keyed.key == *part);
+        b.absorb(&bundle);
+        b.pull(&a);
+        b.values() == ["kept"]
+    });
 }
 
 #[test]
