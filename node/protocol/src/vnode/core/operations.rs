@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::event::Event;
 use crate::base::keys::{Bounds, RowKey};
 use crate::base::lifetimes::is_hidden;
-use crate::base::messages::Change;
-use crate::base::storage::{SourceError, Stage};
+use crate::base::messages::{Change, KeyedRow};
+use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
 use crate::mutants::mutant;
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::write::share_of;
@@ -239,10 +239,11 @@ impl State {
             .search(&uncovered, &self.clock, EVENTS_PER_CLEAR, stage)?;
         let rows = found.events.into_iter().map(|event| event.row);
         let is_within = |row: &RowKey| (&from[..]..&to[..]).contains(&row.as_bytes());
-        let rows = rows.filter(|row| has_aliases(row.leaf()) && is_within(row));
+        let mut rows: BTreeSet<RowKey> = rows.filter(is_within).collect();
+        rows.extend(rows_with(&found.unlogged, (from, to), stage)?);
         let theirs = Row::delete(Context::of(removed));
         let mut removals = Vec::new();
-        for key in &rows.collect::<BTreeSet<_>>() {
+        for key in rows.iter().filter(|row| has_aliases(row.leaf())) {
             let change = RowChange {
                 key,
                 before: &stage.row(key)?,
@@ -417,5 +418,27 @@ impl State {
     }
 }
 
-/// The most log entries that a clear reads to find aliases. The purge finds the rest.
+/// Searches a range for the rows with a version of the `trimmed` events, which the log no longer
+/// names.
+fn rows_with(
+    trimmed: &DotSet,
+    (from, to): (&[u8], &[u8]),
+    stage: &Stage<'_>,
+) -> Result<Vec<RowKey>, SourceError> {
+    let mut rows = Vec::new();
+    mutant!(ClearMissesTrimmedAliases => return Ok(rows));
+    if trimmed.is_empty() {
+        return Ok(rows);
+    }
+    let step = stage.step(Table::Data, from, to, EVENTS_PER_CLEAR)?;
+    for (key, stored) in step.entries.iter() {
+        let KeyedRow { key, row } = decode_keyed(key, stored)?;
+        if row.versions().keys().any(|&dot| trimmed.contains(dot)) {
+            rows.push(key);
+        }
+    }
+    Ok(rows)
+}
+
+/// The most log entries, and rows, that a clear reads to find aliases. The purge finds the rest.
 const EVENTS_PER_CLEAR: usize = 4_096;

@@ -68,6 +68,17 @@ fn a_delete_removes_both_applications_while_the_record_exists() {
 }
 
 #[test]
+fn a_clear_removes_both_applications_at_once_after_their_events_are_trimmed() {
+    assert_catches(Mutant::ClearMissesTrimmedAliases, || {
+        let (mut owners, context) = applied_twice(0, &add_elements(1, 9), WINDOW_SECONDS);
+        let mut clear = with_context(delete(2), &context);
+        clear.read_back = Some(Box::new(Selection::Key(owners.cluster.prefix("k"))));
+        let rows = owners.write(owners.other, &clear).rows;
+        shows_nothing(&rows.expect("the state was asked for"))
+    });
+}
+
+#[test]
 fn a_later_delete_removes_both_or_is_refused_until_the_key_is_read_again() {
     let ends_well = |write: &Command, absent| {
         let (mut owners, context) = applied_twice(absent, write, 10 * WINDOW_SECONDS);
