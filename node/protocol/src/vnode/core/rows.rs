@@ -1,6 +1,7 @@
 //! Access to the rows of a vnode: key ownership, visibility to readers, and the bookkeeping for
 //! each stored row.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::vnode::core::key_sizes::KeySizes;
 use crate::vnode::core::lifetimes::LifetimeQueue;
 use crate::vnode::core::outlasting::Contested;
 use crdt::kinds::Leaf;
-use crdt::window::Window as Lifetime;
+use crdt::window::{Window as Lifetime, WindowId as LifetimeId};
 use crdt::{Clock, Row};
 use ring::{QBits, VnodeId};
 
@@ -146,6 +147,41 @@ impl Rows {
         Ok(shown)
     }
 
+    /// Returns the lifetimes that end after `shown`, but have no visible version. Such a lifetime
+    /// is left from a deleted key until its removal arrives, and readers ignore it.
+    pub(super) fn unused_after(
+        &self,
+        shown: Lifetime,
+        key: &KeyPrefix,
+        lifetimes: &Lifetimes,
+        now_ms: u64,
+        stage: &Stage<'_>,
+    ) -> Result<BTreeSet<LifetimeId>, SourceError> {
+        mutant!(UnusedLifetimeJoined => return Ok(BTreeSet::new()));
+        let is_later = |other: &Lifetime| other.end.hidden_from_ms() > shown.end.hidden_from_ms();
+        let mut unused = BTreeSet::from_iter(lifetimes.iter().filter(is_later).map(|it| it.id));
+        if unused.is_empty() {
+            return Ok(unused);
+        }
+        let mut rows_left = MAX_ROWS_FOR_UNUSED;
+        self.visit_shown(key, lifetimes, now_ms, stage, |key, row| {
+            for (_, lifetime) in row.versions().windows() {
+                if shows_something(key, row) {
+                    unused.remove(&lifetime.id);
+                }
+            }
+            match rows_left.checked_sub(1) {
+                Some(left) => rows_left = left,
+                None => unused.clear(),
+            }
+            match unused.is_empty() {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        })?;
+        Ok(unused)
+    }
+
     /// Stages a row that may have new versions, after dropping any version that a clear covers. If
     /// the row itself holds a clear, that clear takes effect now.
     pub(super) fn put(
@@ -174,3 +210,7 @@ impl Rows {
         stage.put_row(key, row);
     }
 }
+
+/// In a key with more rows, all lifetimes count as used. A key that two clients have created at
+/// once keeps both lifetimes, and each write to it may read this many rows.
+const MAX_ROWS_FOR_UNUSED: usize = 1_024;

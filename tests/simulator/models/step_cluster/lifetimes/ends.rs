@@ -186,6 +186,10 @@ fn a_new_key_does_not_get_the_end_of_an_old_one_whose_row_names_a_missing_event(
         });
         owners.cluster.ask(third, first, replicate);
         owners.add(0, "x", After(SOON));
+        // Only in a small key do writes notice that a lifetime is unused.
+        let many = (0..1_100).map(|number| Bytes::from(number.to_string()));
+        let add_many = Action::each(Leaf::Element, many.collect(), &Update::Add);
+        owners.write(0, add_many, Expiry::Default);
         owners.add(0, "y", Expiry::Default);
         owners.cluster.advance(5);
         owners.elements().is_empty()

@@ -283,13 +283,13 @@ impl Vnode {
             return Ok(None);
         };
         let lifetimes = Lifetimes::read(stage, &target.prefix)?;
-        let shown = self
-            .state
-            .rows
-            .shown_lifetime(&target.prefix, &lifetimes, now_ms, stage)?;
-        Ok(shown.and_then(|shown| {
-            last_end(lifetimes.iter().chain([shown]).map(|lifetime| lifetime.end))
-        }))
+        let rows = &self.state.rows;
+        let Some(shown) = rows.shown_lifetime(&target.prefix, &lifetimes, now_ms, stage)? else {
+            return Ok(None);
+        };
+        let unused = rows.unused_after(shown, &target.prefix, &lifetimes, now_ms, stage)?;
+        let used = lifetimes.iter().filter(|it| !unused.contains(&it.id));
+        Ok(last_end(used.chain([shown]).map(|lifetime| lifetime.end)))
     }
 }
 

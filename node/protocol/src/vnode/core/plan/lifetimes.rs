@@ -3,7 +3,7 @@
 //!
 //! | the key | the write |
 //! |---|---|
-//! | has visible data | joins the open lifetime that ends last |
+//! | has visible data | joins the lifetime with such data that ends last |
 //! | has none | opens its own lifetime, and removes the rows of the open ones, which are unused |
 //!
 //! So all attempts of a write that creates a key choose the same lifetime, whatever their owners
@@ -108,9 +108,12 @@ impl Planner<'_> {
             (lifetimes.before.iter().chain(orphan))
                 .partition(|lifetime| lifetime.end.has_passed(now_ms));
         let began_ms = now_ms.saturating_sub(command.elapsed_ms());
-        if shown.is_some() {
+        if let Some(shown) = shown {
+            let before = &lifetimes.before;
+            let unused = rows.unused_after(shown, &target.prefix, before, now_ms, self.stage)?;
             let last = open
                 .iter()
+                .filter(|lifetime| !unused.contains(&lifetime.id))
                 .filter_map(|lifetime| lifetime.end.time_ms())
                 .max();
             for lifetime in &mut open {
@@ -139,6 +142,7 @@ impl Planner<'_> {
                     lifetimes.changed.push(*lifetime);
                 }
             }
+            open.retain(|lifetime| !unused.contains(&lifetime.id));
         } else if target.grows() {
             let end = first_end(expiry.if_new, began_ms);
             let id = new_id(command.operation, end, &lifetimes.before);
