@@ -26,7 +26,7 @@ pub enum Rejected {
     /// The coordinator must query the other owners' clocks first. Never reported to a client as
     /// such.
     Unheard,
-    /// A full sync has brought a row of an earlier attempt, and may not have brought the others.
+    /// A repair has brought a row of an earlier attempt, and may not have brought the others.
     StillCopying,
     /// The operation id was used for another change.
     OperationReused,

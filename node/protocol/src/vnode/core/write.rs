@@ -288,6 +288,10 @@ impl Writer<'_> {
             let applied = record.applied.dots();
             let here = applied.filter(|&dot| self.state.clock.contains(dot));
             earlier.dots.extend(here);
+            // The rest of a batch may be at a single owner, so a part must not confirm the retry.
+            if !earlier.dots.is_empty() && !record.has_whole_application_in(&self.state.clock) {
+                return Ok(Err(Rejected::StillCopying));
+            }
         }
         // A vnode that lost its records with a disk recognises a retry by the versions that carry
         // the operation's id.

@@ -23,7 +23,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::{Duplicates, RowLayout};
 use crdt::window::WindowId as LifetimeId;
-use crdt::{Applications, Dot, Hlc};
+use crdt::{Applications, Clock, Dot, Hlc};
 
 /// The known applications of an operation, and the details needed to make their effects count once.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +156,14 @@ impl Record {
     /// are not duplicates, because at most one is chosen.
     pub(super) fn has_duplicates(&self) -> bool {
         self.applied.has_duplicates() && self.decisions.is_empty()
+    }
+
+    /// Returns true if `clock` has all events of at least one application.
+    pub(crate) fn has_whole_application_in(&self, clock: &Clock) -> bool {
+        mutant!(PartConfirmsRetry => return true);
+        self.applied.spans().any(|(first, last)| {
+            (first.counter..=last).all(|counter| clock.contains(Dot::new(first.actor, counter)))
+        })
     }
 
     /// Merges another replica's record of the same operation.

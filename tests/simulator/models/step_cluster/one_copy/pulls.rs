@@ -2,17 +2,18 @@
 
 use std::ops::Range;
 
-use super::{Owners, add_elements, delete, offer, shows_nothing, with_context};
+use super::{Owners, add_elements, delete, expiring, offer, retry, shows_nothing, with_context};
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
 use crdt::{Context, Row};
+use protocol::batch::WriteError;
 use protocol::messages::{Absorb, Bundle, PeerReply, PeerRequest, Pull};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::storage::decode_row;
-use protocol::vnode::{Action, Command, Limits};
+use protocol::vnode::{Action, Command, Limits, Rejected};
 use protocol::vnode_manager::VnodeManagerConfig;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment};
-use wire::{Durability, Precondition, StrongAction};
+use wire::{Durability, Expiry, Precondition, StrongAction};
 
 fn with_short_pulls(absent: usize) -> Owners {
     let limits = Limits {
@@ -235,5 +236,39 @@ fn a_known_duplicate_counts_once_beyond_the_history_that_fits_into_a_pull() {
             owners.cluster.ask(owners.absent, owners.other, late);
             counts_each_once(&mut owners, 16_400)
         })
+    });
+}
+
+#[test]
+fn an_owner_with_a_part_of_a_batch_does_not_confirm_its_retry() {
+    assert_catches(Mutant::PartConfirmsRetry, || {
+        let (mut owners, write) = (lagging(), add_elements(1, 2));
+        let mut bundle = apply_and_pull(&mut owners, write.clone());
+        // A sender that has truncated its log no longer knows which rows belong together.
+        bundle.rows.truncate(1);
+        absorb(&mut owners, bundle);
+        let retried = owners.cluster.write_at(owners.absent, retry(&write), false);
+        owners.cluster.heal();
+        owners.cluster.advance(10);
+        assert!(owners.write(owners.absent, &retry(&write)).repeated);
+        matches!(retried, Err(WriteError::Rejected(Rejected::StillCopying)))
+    });
+}
+
+#[test]
+fn a_write_ignores_the_later_end_of_a_deleted_key() {
+    assert_catches(Mutant::UnusedLifetimeJoined, || {
+        let mut owners = Owners::new(0);
+        owners.try_first(&expiring(add_elements(1, 1), Expiry::After(60_000)));
+        owners.write(owners.other, &expiring(add_elements(2, 2), Expiry::Never));
+        let bundle = apply_and_pull(&mut owners, expiring(delete(3), Expiry::Default));
+        absorb(&mut owners, bundle);
+        let mut write = expiring(add_elements(4, 3), Expiry::Default);
+        write.targets[0].expiry.as_mut().unwrap().is_reported = true;
+        let written = owners.cluster.write_at(owners.absent, write, false);
+        let tells_end = written.unwrap().end.unwrap().time_ms().is_some();
+        owners.cluster.heal();
+        owners.cluster.advance(120);
+        tells_end && shows_nothing(&owners.read_at_rest())
     });
 }
