@@ -52,7 +52,7 @@ impl FailureCode {
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
     /// The write requires that its key exists.
     pub const KEY_MISSING: Self = Self::of("key_missing");
-    /// The context is from a write that was retried long ago. That of a new read succeeds.
+    /// The context misses a copy of a write that was retried long ago. A new context succeeds.
     pub const OLD_CONTEXT: Self = Self::of("old_context");
     /// A scan cannot return its next key. Read that key separately, and continue behind it.
     pub const UNSCANNABLE_KEY: Self = Self::of("unscannable_key");

@@ -52,6 +52,8 @@ struct TurnKey {
     current: Option<Current>,
     /// The context of the last turn, if that was a read of the whole key.
     read_context: Option<Vec<u8>>,
+    /// When the last read has ended.
+    read_at: Instant,
     /// The key was deleted, and its next turn begins when a node sweeps a lifetime.
     awaits_sweep: bool,
     next: NextTurn,
@@ -106,6 +108,7 @@ impl Simulation {
             model: OneCopy::new(bucket.kind),
             current: None,
             read_context: None,
+            read_at: 0,
             awaits_sweep: false,
             has_duplicates: false,
             next: NextTurn::Any,
@@ -305,7 +308,9 @@ impl Simulation {
         let now = self.queue.now();
         let longest = self.plan.scaled(900 * MS);
         let mut pause = 2 * MS + self.random.u64(..2) * self.up_to(longest);
+        let retry_window = self.retry_window().milliseconds() * MS;
         let key = &mut self.turns.keys[index];
+        let is_read_recent = now < key.read_at + retry_window;
         let mut current = key.current.take();
         if let Some(current) = &mut current {
             current.may_be_applied |= end.has_unknown_attempt;
@@ -341,16 +346,17 @@ impl Simulation {
             (Some(current), Some(Response::Read(read))) => {
                 let part = key.bucket.part_to_read(current.operation.sequence);
                 key.read_context = (part == Part::Whole).then(|| read.context.into_vec());
+                key.read_at = now;
                 self.end_turn(index, current, Some(read.state), read.ttl_ms);
             }
             (Some(current), Some(Response::Failed(failure)))
-                if failure.code == Some(FailureCode::OLD_CONTEXT) =>
+                if failure.code == Some(FailureCode::OLD_CONTEXT) && is_read_recent =>
             {
-                let what = format!("the context of the last read is refused: {current:?}");
+                let what = format!("the context of a recent read is refused: {current:?}");
                 self.ledger.violate("one_copy", what);
             }
             (Some(current), _) => {
-                let patience = (10 * SECOND).min(self.retry_window().milliseconds() * MS / 2);
+                let patience = (10 * SECOND).min(retry_window / 2);
                 if now < current.began + patience {
                     self.turns.keys[index].current = Some(current);
                     // A node may keep a write that it has reported as failed. The client would

@@ -437,6 +437,6 @@ const LAGGING: &str = "the node does not keep up with the other owners; nothing 
 
 const COUNTER_CHANGED: &str = "a counter has changed since the read that gave the context, and \
     cannot be removed in part; nothing was written: read the key again, and pass the new context";
-const OLD_CONTEXT: &str = "the context is from a write that was retried long ago, and covers only \
-    one of its copies; nothing was written: read the key, and pass the new context";
+const OLD_CONTEXT: &str = "the context covers only one copy of a write that was retried long \
+    ago; nothing was written: read the key, and pass the new context";
 const KEY_MISSING: &str = "the key does not exist; nothing was written: create it first";

@@ -1,7 +1,9 @@
 //! Refuses a removal or an overwrite whose context is older than the record of a retried write.
 //!
-//! The context that a retried write returns may name only one of its applications. While the record
-//! exists, removing that one removes the others (*removed together* in [`crate::retries`]).
+//! The context of a retried write, or of a read soon after, may name only one application. While
+//! the record exists, removing that one removes the others (*removed together* in
+//! [`crate::retries`]).
+//!
 //! Contexts outlive records, though. Without the record, a second version with the same operation
 //! id may also be another write that has reused the id. So the vnode can neither spare nor remove
 //! that version.
