@@ -31,6 +31,23 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A clear did not find an alias whose event was trimmed.
+    (World::Duplicates, 256_844_647_045_884),
+    // A part of a write with a reused id was taken for an attempt of the other write.
+    (World::Lifetimes, 228_069_331_904_870),
+    // A write joined the lifetime of a deleted key, whose removal its owner had missed.
+    (World::FullDisks, 228_069_331_900_097),
+    // The checks did not know that the context of an old read can be refused.
+    (World::Lifetimes, 228_069_331_916_793),
+    (World::Lifetimes, 29_992_756_856_033),
+    // The checks were too strict: about an offer that was removed between two attempts of another,
+    // and about a cancellation that a reset has made void.
+    (World::Duplicates, 29_992_756_842_145),
+    (World::Duplicates, 29_992_756_846_949),
+    // An owner with a part of a batch confirmed its retry.
+    (World::Duplicates, 93_108_510_148_105),
+    // The model took a register's value for hidden by a later value that was deleted.
+    (World::Duplicates, 93_108_510_147_701),
     // A share came from a long backlog without the event of its duplicate increment.
     (World::Duplicates, 45_607_743_785_649),
     // A read left out the only owner with the cancellation of a duplicate.

@@ -139,22 +139,7 @@ impl History {
         let mut writes = Vec::new();
         for call in &self.calls {
             for edit in call.edits.iter().filter(|edit| place_of(edit) == *place) {
-                let others = || {
-                    self.calls
-                        .iter()
-                        .filter(|other| !std::ptr::eq(*other, call))
-                };
-                let most = |judge: Judge| {
-                    let of_call = |other: &Call| {
-                        other
-                            .edits
-                            .iter()
-                            .map(|it| judge((other, it), (call, edit)).min(other.is_applied()))
-                            .max()
-                    };
-                    others().filter_map(of_call).max().unwrap_or(Answer::No)
-                };
-                let mut removed = most(removes);
+                let mut removed = self.is_removed((call, edit));
                 if call.is_retried && self.may_stand_for_another(call, edit) {
                     removed = removed.min(Answer::Perhaps);
                 }
@@ -162,7 +147,7 @@ impl History {
                     writes.push(merge::Write {
                         mutation: &edit.mutation,
                         is_sure: call.has_succeeded && removed == Answer::No,
-                        is_outdone: most(outdoes) == Answer::Yes,
+                        is_outdone: self.is_outdone((call, edit)),
                     });
                 }
             }
@@ -170,29 +155,50 @@ impl History {
         writes
     }
 
+    fn changes_beside<'a>(&'a self, call: &'a Call) -> impl Iterator<Item = Change<'a>> {
+        let others = self.calls.iter().filter(move |it| !std::ptr::eq(*it, call));
+        others.flat_map(|other| other.edits.iter().map(move |edit| (other, edit)))
+    }
+
+    fn is_removed(&self, change: Change<'_>) -> Answer {
+        let others = self.changes_beside(change.0);
+        let answers = others.map(|other| removes(other, change).min(other.0.is_applied()));
+        answers.max().unwrap_or(Answer::No)
+    }
+
+    /// Returns whether a later assignment hides a change. An assignment replaces only the values at
+    /// its own owner, and hides the others by its time, so only for as long as it is not removed.
+    fn is_outdone(&self, change: Change<'_>) -> bool {
+        self.changes_beside(change.0).any(|later| {
+            later.0.has_succeeded
+                && outdoes(later, change) == Answer::Yes
+                && self.is_removed(later) == Answer::No
+        })
+    }
+
     /// Returns whether an attempt of a call may have replaced a concurrent write that no removal
     /// has seen. A removal then leaves that attempt, because the other write would be lost with it.
     fn may_stand_for_another(&self, call: &Call, edit: &Edit) -> bool {
-        let changes = || {
-            self.calls
-                .iter()
-                .flat_map(|call| call.edits.iter().map(move |it| (call, it)))
-        };
         matches!(edit.kind, Kind::Max | Kind::Min | Kind::Register)
-            && changes().any(|(other, write)| {
-                !std::ptr::eq(other, call)
-                    && place_of(write) == place_of(edit)
+            && self.changes_beside(call).any(|(other, write)| {
+                place_of(write) == place_of(edit)
                     && write.mutation != Mutation::Delete
                     && other.began < call.settled
-                    && changes().all(|removal| {
-                        removes(removal, (other, write)).min(removal.0.is_applied()) < Answer::Yes
+                    && !self.changes_beside(other).any(|removal| {
+                        // An owner cannot tell afterwards whether a removal between two attempts
+                        // has seen the write, or only the first attempt has replaced it.
+                        let is_between = removal.0.settled >= call.began
+                            && removal.0.began < call.settled
+                            && removes(removal, (call, edit)) < Answer::Yes;
+                        !is_between
+                            && removal.0.has_succeeded
+                            && removes(removal, (other, write)) == Answer::Yes
                     })
             })
     }
 }
 
 type Change<'a> = (&'a Call, &'a Edit);
-type Judge = fn(Change<'_>, Change<'_>) -> Answer;
 
 /// Does the first change remove the second?
 fn removes((call, edit): Change<'_>, (earlier, target): Change<'_>) -> Answer {

@@ -152,17 +152,20 @@ fn shows_fold(increment: Dot, share: &RowKey, done: &ReadDone, ledger: &Ledger) 
         })
 }
 
-/// Returns the versions in a read, except for totals that are reset. Those count nothing, so one
-/// read may omit them and the next may have them again.
+/// Returns the versions in a read, except for totals and cancellations that are reset. Those count
+/// nothing, so one read may omit them and the next may have them again.
 pub(super) fn effective_versions(done: &ReadDone) -> impl Iterator<Item = &Dot> {
     done.rows.iter().flat_map(|(key, row)| {
         let share = (key.leaf() == Leaf::Share)
             .then(|| Share::of(row).ok())
             .flatten();
+        let has_cancellations = share.as_ref().is_some_and(|share| share.cancelled() > 0);
         let reset = 1..=share.map_or(0, |share| share.reset_part().upto);
         let is_reset = move |body: &[u8]| {
             !reset.is_empty()
-                && Share::decode(body).is_ok_and(|own| reset.contains(&own.added().upto))
+                && Share::decode(body).is_ok_and(|own| {
+                    reset.contains(&own.added().upto) || (own.has_no_total() && !has_cancellations)
+                })
         };
         let versions = row.versions().iter();
         versions
