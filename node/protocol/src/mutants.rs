@@ -377,6 +377,10 @@ pub enum Mutant {
     UnusedLifetimeJoined,
     /// A clear leaves the aliases whose events are trimmed to the purge.
     ClearMissesTrimmedAliases,
+    /// A time to live replaces only the current one, although other owners have the one before.
+    OverwrittenEndReturns,
+    /// Missing causes count as lost by an old report of the owner that has just shown them.
+    CausesLostByOldReport,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
     /// A session counts the events of a reply that a late, older reply has replaced.

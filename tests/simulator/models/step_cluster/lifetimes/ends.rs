@@ -195,3 +195,21 @@ fn a_new_key_does_not_get_the_end_of_an_old_one_whose_row_names_a_missing_event(
         owners.elements().is_empty()
     });
 }
+
+#[test]
+fn a_shortened_end_replaces_one_that_an_abandoned_write_has_overwritten_at_one_owner() {
+    assert_catches(Mutant::OverwrittenEndReturns, || {
+        let mut owners = Owners::new();
+        let [first, second, third] = owners.all;
+        owners.add(0, "x", After(LATE));
+        owners.cut(2);
+        let abandoned = owners.command("k", None, After(2 * LATE));
+        owners.cluster.write_at(first, abandoned, false).unwrap();
+        let shortened = owners.expire(0, After(SOON));
+        owners.cluster.cut(first);
+        owners.cluster.reconnect(third);
+        let unchanged = owners.command("k", None, IfNone(LATE));
+        let done = owners.cluster.coordinate(second, unchanged, 2, 0, false);
+        done.unwrap().end == shortened
+    });
+}

@@ -326,6 +326,26 @@ fn a_duplicate_increment_counts_once_if_no_other_owner_can_store_its_cancellatio
 }
 
 #[test]
+fn an_expired_element_uncovers_none_that_an_abandoned_write_has_overwritten_at_one_owner() {
+    assert_catches(Mutant::OverwrittenEndReturns, || {
+        let mut owners = Owners::new(0);
+        let (absent, third) = (owners.absent, owners.third);
+        owners.write(absent, &add_elements(1, 1));
+        owners.cluster.cut(third);
+        let abandoned = owners.cluster.write_at(absent, add_elements(2, 1), false);
+        abandoned.unwrap();
+        let mut brief = add_elements(3, 1);
+        brief.ttl_ms = Some(1_000);
+        owners.write(absent, &brief);
+        owners.cluster.cut(absent);
+        owners.cluster.reconnect(third);
+        let rows = owners.read(owners.other);
+        let mut versions = rows.values().flat_map(|row| row.versions().values());
+        versions.all(|version| version.expires_ms.is_some())
+    });
+}
+
+#[test]
 fn the_only_owner_of_a_key_leaves_no_older_value_beside_a_retry() {
     let mut cluster = StepCluster::new(1, 1, VnodeManagerConfig::default());
     cluster.advance(3);

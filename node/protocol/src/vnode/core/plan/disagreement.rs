@@ -9,7 +9,9 @@
 //!
 //! Usually the clocks are equal, and a removal names exactly the local versions.
 
+use super::{Body, Planner};
 use crate::base::command::{Command, QuorumClocks};
+use crate::mutants::mutant;
 use crate::vnode::core::event_log::LogSearch;
 use crdt::dots::DotSet;
 use crdt::{Clock, Context, Row};
@@ -67,6 +69,28 @@ impl<'a> Disagreement<'a> {
         context.join(&Context::of(dots));
         context.join(row.context());
         context.fill(clock);
+    }
+}
+
+impl Planner<'_> {
+    /// Makes the writes that set a time to live overwrite everything that is gone from their rows.
+    /// An owner that lacks the current version still has the one before, which could live longer.
+    pub(super) fn overwrite_predecessors(&mut self, command: &Command) {
+        mutant!(OverwrittenEndReturns => return);
+        let Some(disagreement) = &self.disagreement else {
+            return;
+        };
+        for plan in &mut self.plans {
+            let has_ttl = command.ttl_ms.is_some() && matches!(plan.body, Body::Bytes(_));
+            let current = || plan.before.versions().keys().copied();
+            if (has_ttl || plan.row.lifetime().is_some())
+                && current().any(|dot| disagreement.lacking_there.contains(dot))
+                && current().all(|dot| plan.context.contains(dot))
+            {
+                plan.context.join(plan.before.context());
+                plan.context.fill(&self.vnode.clock);
+            }
+        }
     }
 }
 

@@ -281,6 +281,7 @@ impl<'a> Planner<'a> {
         if self.may_overwrite_later_write(command) {
             return Ok(Err(Rejected::Unheard));
         }
+        self.overwrite_predecessors(command);
         self.leave_record(command)?;
         debug_assert_eq!(
             self.places.len(),
