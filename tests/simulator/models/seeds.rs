@@ -31,6 +31,10 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // Owners took a truncated proposal for lost, and voted without its record.
+    (World::FullDisks, 206_146_926_296_917),
+    // An end returned at an owner that had missed the abandoned attempt which overwrote it.
+    (World::Lifetimes, 160_818_596_426_372),
     // A clear did not find an alias whose event was trimmed.
     (World::Duplicates, 256_844_647_045_884),
     // A part of a write with a reused id was taken for an attempt of the other write.

@@ -61,8 +61,7 @@ impl Absorber<'_> {
         let trimmed = self.context_for(&bundle.trimmed, bundle);
         let rows = self.join_rows(bundle, &trimmed, brings_something, stage)?;
         if !rows.is_empty() {
-            self.missing_causes
-                .add(&bundle.missing_causes, &self.state.clock, stage);
+            self.missing_causes.add(bundle, &self.state.clock, stage);
         }
         self.state.join_records(&bundle.records, stage)?;
         let own_changes = self.put_joined(hlc, bundle, rows, stage)?;

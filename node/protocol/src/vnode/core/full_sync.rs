@@ -190,7 +190,7 @@ impl Absorber<'_> {
         let mut own_changes = match &page.from {
             Cursor::Rows | Cursor::RowsAfter(_) => {
                 self.missing_causes
-                    .add(&page.bundle.missing_causes, &self.state.clock, stage);
+                    .add(&page.bundle, &self.state.clock, stage);
                 let trimmed = self.context_for(page.unlogged.dots(), &page.bundle);
                 next = self.join_absent_rows(page, &trimmed, stage)?.or(next);
                 // Join the records before the rows, because the records reveal which shares count

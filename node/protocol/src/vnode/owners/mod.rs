@@ -84,6 +84,11 @@ impl PeerView {
         &self.durable
     }
 
+    /// The incarnation under which the peer has last compared clocks with this vnode.
+    pub(crate) fn latest_incarnation(&self) -> Option<u64> {
+        self.incarnations.latest()
+    }
+
     /// The peer's last reported clock.
     #[must_use]
     pub fn clock(&self) -> &Clock {

@@ -27,9 +27,13 @@
 //!   meta "borrowed"   the missing causes | the no-ops, left out if there are none
 //! ```
 
+use std::collections::BTreeMap;
+
 use crate::base::keys::missing_causes_key;
+use crate::base::messages::Bundle;
 use crate::base::storage::{Source, SourceError, Stage, Table};
-use crate::vnode::owners::Owners;
+use crate::mutants::{Mutant, is_active};
+use crate::vnode::owners::{Owners, PeerView};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot};
@@ -43,6 +47,9 @@ pub(crate) struct MissingCauses {
     causes: DotSet,
     /// No-ops that some owner may not hold durably yet.
     no_ops: DotSet,
+    /// The trimmed events that senders of rows have, by the sender's incarnation. A sender's last
+    /// report of its clock may be older than these events.
+    held: BTreeMap<u64, DotSet>,
 }
 
 impl MissingCauses {
@@ -56,6 +63,7 @@ impl MissingCauses {
             vnode,
             causes,
             no_ops,
+            held: BTreeMap::new(),
         })
     }
 
@@ -74,10 +82,14 @@ impl MissingCauses {
         self.causes.difference(clock.dots())
     }
 
-    /// Adds the events that incoming rows may reflect. The events that came with these rows are not
+    /// Adds the events that a bundle's rows may reflect. The events that came with these rows are not
     /// in `clock` yet, and so may be added too.
-    pub(crate) fn add(&mut self, causes: &DotSet, clock: &Clock, stage: &mut Stage<'_>) {
-        let missing = causes.difference(clock.dots());
+    pub(crate) fn add(&mut self, bundle: &Bundle, clock: &Clock, stage: &mut Stage<'_>) {
+        let missing = bundle.missing_causes.difference(clock.dots());
+        let held = missing.intersection(&bundle.trimmed);
+        if !held.is_empty() && !is_active(Mutant::CausesLostByOldReport) {
+            self.held.insert(bundle.sender, held);
+        }
         if !self.causes.covers(&missing) {
             self.causes.join(&missing);
             self.store(stage);
@@ -100,12 +112,17 @@ impl MissingCauses {
             return false;
         }
         let missing = self.missing(clock);
-        let has_some = |clock: &Clock| missing.difference(clock.dots()) != missing;
-        let may_arrive = !have_all_told || owners.peers().any(|(_, view)| has_some(view.clock()));
+        let has_some = |events: &DotSet| missing.difference(events) != missing;
+        let holds_some = |view: &PeerView| {
+            let held = view.latest_incarnation().and_then(|it| self.held.get(&it));
+            has_some(view.clock().dots()) || held.is_some_and(has_some)
+        };
+        let may_arrive = !have_all_told || owners.peers().any(|(_, view)| holds_some(view));
         if !missing.is_empty() && may_arrive {
             return false;
         }
         self.causes = DotSet::default();
+        self.held.clear();
         if !missing.is_empty() {
             debug_assert!(!clock.contains(next), "a no-op takes an unused dot");
             self.no_ops.insert(next);
@@ -157,7 +174,7 @@ fn decode(stored: &[u8]) -> Result<(DotSet, DotSet), DecodeError> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::MissingCauses;
+    use super::{Bundle, MissingCauses};
     use crate::base::storage::Stage;
     use crate::base::storage::empty::EmptyStore;
     use crate::vnode::owners::{CatchUp, Owners};
@@ -186,11 +203,18 @@ mod tests {
         owners
     }
 
+    fn bundle(cause: Dot) -> Bundle {
+        Bundle {
+            missing_causes: clock(cause).dots().clone(),
+            ..Bundle::default()
+        }
+    }
+
     #[test]
     fn causes_that_arrive_are_not_replaced() {
         let mut stage = Stage::new(&EmptyStore);
         let mut causes = MissingCauses::recover(ID, &EmptyStore).unwrap();
-        causes.add(clock(dot(2)).dots(), &Clock::default(), &mut stage);
+        causes.add(&bundle(dot(2)), &Clock::default(), &mut stage);
         assert!(causes.missing(&Clock::default()).contains(dot(2)));
         let arrived = clock(dot(2));
         assert!(!causes.resolve(dot(1), &arrived, &alone(), true, &mut stage));
@@ -203,7 +227,7 @@ mod tests {
         let mut causes = MissingCauses::recover(ID, &EmptyStore).unwrap();
         let here = Clock::default();
         let owners = alone();
-        causes.add(clock(dot(2)).dots(), &here, &mut stage);
+        causes.add(&bundle(dot(2)), &here, &mut stage);
         assert!(!causes.resolve(dot(1), &here, &owners, false, &mut stage));
         assert!(causes.resolve(dot(1), &here, &owners, true, &mut stage));
         // The store has the no-op until every owner holds it durably.

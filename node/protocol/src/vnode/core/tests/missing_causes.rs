@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use crate::base::storage::{Stage, Table};
+use crate::mutants::{Mutant, assert_catches};
 use crate::vnode::core::Action;
 use crate::vnode::core::tests::full_sync::{absorb, lose_the_disk, sync};
 use crate::vnode::core::tests::{Disk, NODES, Owner, changes, exchange_clocks, pull_all, put};
@@ -184,4 +185,36 @@ fn a_vnode_with_missing_causes_is_not_scrubbed() {
     assert!(!owners[1].vnode.may_be_compared());
     converge(&mut owners);
     assert!(owners[1].vnode.may_be_compared());
+}
+
+/// Lets `owner` learn the incarnation of `peer`.
+fn introduce(peer: &mut Owner, owner: &mut Owner) {
+    let fingerprint = peer.vnode.fingerprint(node_of(owner)).unwrap();
+    owner.vnode.observe(node_of(peer), &fingerprint);
+}
+
+#[test]
+fn causes_are_not_lost_while_their_sender_runs_even_if_its_last_report_lacks_them() {
+    assert_catches(Mutant::CausesLostByOldReport, || {
+        let mut owners = NODES.map(Owner::new);
+        let [source, owner, _] = &mut owners;
+        introduce(source, owner);
+        exchange_clocks(&mut owners);
+        let [source, owner, _] = &mut owners;
+        let first = source.write(1, &Context::default(), put("old")).unwrap();
+        source.write(2, &first.contexts[0], put("new")).unwrap();
+        // The source has truncated the first event.
+        let cause = changes(&first)[0].event.dot;
+        let mut bundle = owner.bundle_from(source, source.vnode.clock().dots().clone());
+        bundle.events.retain(|event| event.dot != cause);
+        bundle.trimmed.insert(cause);
+        bundle.missing_causes.insert(cause);
+        owner.absorb(&bundle);
+        owner.commit(|vnode, stage, _| vnode.resolve_missing_causes(stage));
+        let is_awaited = owner.vnode.missing_causes().contains(cause);
+        lose_the_disk(source);
+        introduce(source, owner);
+        converge(&mut owners);
+        is_awaited && owners[1].vnode.missing_causes().is_empty()
+    });
 }
