@@ -381,6 +381,8 @@ pub enum Mutant {
     OverwrittenEndReturns,
     /// Missing causes count as lost by an old report of the owner that has just shown them.
     CausesLostByOldReport,
+    /// A node that starts from a copy serves by the copy's ring before it has heard of any peer.
+    RestoredRingTrusted,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
     /// A session counts the events of a reply that a late, older reply has replaced.

@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // With n = 1, a restored node answered for a key that had moved since the copy.
+    (World::Large, 142_237_486_284_874),
     // Owners took a truncated proposal for lost, and voted without its record.
     (World::FullDisks, 206_146_926_296_917),
     // An end returned at an owner that had missed the abandoned attempt which overwrote it.

@@ -154,8 +154,8 @@ impl Problem {
                 .to_owned(),
             Self::FullWhileCatchingUp { takes_deletes } => full_while_catching_up(*takes_deletes),
             Self::AwaitingLayout => {
-                "this node started with an empty disk during a ring change; it stores writes, and \
-                 clients use the other owners"
+                "this node started with an empty disk during a ring change, or from a copy whose \
+                 ring no peer has confirmed; clients use the other owners"
                     .to_owned()
             }
             Self::AwaitsOwners(owners) => format!(
@@ -249,7 +249,10 @@ impl Problem {
                  then, keep all other nodes running"
             }
             Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
-            Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
+            Self::AwaitingLayout => {
+                "wait until the current step ends: `starling ring transfers`; if this node was \
+                 restored, start another node"
+            }
             Self::Guest => "give it a share with `starling ring join NODE --apply`",
             Self::Left => "stop it, or give it a new share with `starling ring join NODE --apply`",
             Self::Removed => {

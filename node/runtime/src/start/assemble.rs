@@ -229,6 +229,7 @@ fn control_setup(opened: &Opened, started: &Started) -> ControlSetup {
         },
         http: particular(started.http),
         stored: opened.stored.clone(),
+        is_restored: opened.last == store::LastShutdown::Restored,
         last_stamp: opened.past.stamp,
         seed: opened.seed,
     }

@@ -251,6 +251,7 @@ fn run_node(
         member: member(HERE.0),
         http: None,
         stored,
+        is_restored: false,
         last_stamp: Hlc::at(1),
         seed: 1,
     };

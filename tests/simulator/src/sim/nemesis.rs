@@ -319,6 +319,7 @@ impl Simulation {
             stored.forget_votes().expect("the state was stored before");
         }
         self.nodes[node].engine = engine;
+        self.nodes[node].is_restored = copy.is_some() && has_lost_data;
         self.nodes[node].is_foreign = false;
         self.nodes[node].past = copy.map_or_else(Past::default, |copy| copy.past);
         self.nodes[node].disk_since = self.queue.now();

@@ -33,6 +33,8 @@ pub(crate) struct SimNode {
     pub(crate) is_foreign: bool,
     /// When the disk was last replaced or lost data to damage.
     pub(crate) disk_since: Instant,
+    /// The next process notices that it starts from a copy.
+    pub(crate) is_restored: bool,
     pub(crate) process: Option<SimProcess>,
     /// The number of the current process. Events for earlier processes are dropped.
     pub(crate) incarnation: u32,
@@ -129,6 +131,7 @@ impl SimNode {
             state_file: None,
             is_foreign: false,
             disk_since: 0,
+            is_restored: false,
             process: None,
             incarnation: 0,
             started_at: 0,

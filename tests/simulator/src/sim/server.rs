@@ -57,6 +57,7 @@ impl Stack {
 impl Simulation {
     /// Returns the machines of a new process, which start with what is on the disk.
     pub(crate) fn new_stack(&mut self, node: usize) -> Stack {
+        let is_restored = std::mem::take(&mut self.nodes[node].is_restored);
         let on_disk = &self.nodes[node];
         let now = on_disk.moment(self.queue.now());
         let here = Hello {
@@ -69,6 +70,7 @@ impl Simulation {
             member: member(&self.plan, here.node),
             http: None,
             stored: on_disk.state_file.clone(),
+            is_restored,
             last_stamp: on_disk.past.stamp,
             seed: self.random.u64(..),
         };

@@ -63,6 +63,7 @@ impl Control {
 
     /// Starts to use the connection to a peer, which has turned out to belong to this forming.
     pub(super) fn handle_confirmed(&mut self, now: Time, peer: NodeId) {
+        self.serving.is_ring_unconfirmed = false;
         self.peers.connected.insert(peer);
         self.peers.lost_at.remove(&peer);
         self.update(Update::Confirmed(peer, true));

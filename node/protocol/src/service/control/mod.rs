@@ -120,6 +120,8 @@ pub struct ControlSetup {
     pub http: Option<Address>,
     /// The bytes of the last [`Effect::Persist`], decoded. `None` if it belongs to no cluster yet.
     pub stored: Option<StoredState>,
+    /// The data directory is a copy, whose ring may be out of date.
+    pub is_restored: bool,
     /// The latest stamp of the previous process.
     pub last_stamp: Hlc,
     /// The source of all randomness.
@@ -173,7 +175,7 @@ impl Control {
             changes: BTreeMap::new(),
             ballots: Ballots::new(seed),
             surveys: Surveys::default(),
-            serving: Serving::default(),
+            serving: Serving::new(setup.is_restored),
             published_gate: Gate::CLOSED,
             policies: Policies::default(),
             strong_scope: StrongScope::default(),

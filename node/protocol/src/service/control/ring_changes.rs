@@ -209,7 +209,7 @@ impl Control {
             self.gossip.remove(now.since_start(), node);
         }
         self.serving.own.initialised = true;
-        self.serving.own.awaiting_layout = !coordinates && !is_removed;
+        self.serving.awaits_step = !coordinates && !is_removed;
         self.ring.used = Some(Ring::clone(&ring));
         self.ring.number += 1;
         self.ring.are_operations_current = false;

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use super::surveys::Purpose;
 use super::{Control, Effect, Notice, Reports, Subject, Update};
+use crate::mutants::mutant;
 use crate::service::api::{ServingState, failure};
 use crate::service::cluster::Alarm;
 use common::health::Condition;
 use common::time::{Moment, Time};
-use ring::NodeId;
+use ring::{NodeId, RingState};
 
 /// The state of this node apart from its vnodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +47,10 @@ pub(super) struct Serving {
     pub(super) own: OwnState,
     /// What the rest of the node was told last.
     published: Option<OwnState>,
+    /// The node has started empty during a change of the ring, whose current step is not over.
+    pub(super) awaits_step: bool,
+    /// The node has started from a copy, and has not compared its state with any peer yet.
+    pub(super) is_ring_unconfirmed: bool,
     /// An operator wants clients to use the other nodes.
     is_drained: bool,
     /// When the node stops at the latest. `None` while it is to keep running.
@@ -53,6 +58,13 @@ pub(super) struct Serving {
 }
 
 impl Serving {
+    pub(super) fn new(is_restored: bool) -> Self {
+        Self {
+            is_ring_unconfirmed: is_restored,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.stop_by
     }
@@ -133,9 +145,23 @@ impl Control {
         self.describe(ticket, Subject::Node);
     }
 
+    /// Returns true if this node could answer alone for keys that have moved since its data
+    /// directory was copied. With n above 1, a restored vnode waits for the other owners anyway.
+    fn may_be_former_owner(&self) -> bool {
+        mutant!(RestoredRingTrusted => return false);
+        let Some(state) = self.state().filter(|_| self.serving.is_ring_unconfirmed) else {
+            return false;
+        };
+        let is_peer = |node: NodeId| node != self.here.node && !self.exchange.is_removed(node);
+        let mut nodes = state.ring.iter().flat_map(RingState::participants);
+        state.buckets.counts().iter().any(|&n| u8::from(n) == 1) && nodes.any(is_peer)
+    }
+
     /// Tells the shards and the readiness check the state of this node, if it has changed.
     pub(super) fn publish_own_state(&mut self, now: Moment) {
+        let may_be_former_owner = self.may_be_former_owner();
         let serving = &mut self.serving;
+        serving.own.awaiting_layout = serving.awaits_step || may_be_former_owner;
         serving.own.draining = serving.is_drained || serving.stop_by.is_some();
         serving.own.duplicate = self.exchange.alarm(now).is_some();
         let own = serving.own;

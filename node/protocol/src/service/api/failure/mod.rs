@@ -330,8 +330,8 @@ pub(super) fn alarmed(alarm: Alarm) -> Failure {
 pub(crate) fn awaiting_layout() -> Failure {
     refused(
         FailureKind::Unavailable,
-        "the node started with an empty disk during a ring change, and serves clients again after \
-         the current step; nothing was done: ask another owner",
+        "the node started with an empty disk during a ring change, or from a copy, and does not \
+         know yet who owns the key; nothing was done: ask another owner",
     )
 }
 

@@ -103,6 +103,12 @@ impl TestCluster {
 
     /// Starts a process with what the disk of the node holds, and connects it to all others.
     fn start(&mut self, id: u64) {
+        self.start_unheard(id, false);
+        self.run();
+    }
+
+    /// Like `start`, but delivers no message yet.
+    fn start_unheard(&mut self, id: u64, is_restored: bool) {
         let node = NodeId(id);
         let run_id = self.ticket();
         let stored = self.nodes.remove(&node).and_then(|node| node.stored);
@@ -115,6 +121,7 @@ impl TestCluster {
             member: member(id),
             http: None,
             stored: stored.clone(),
+            is_restored,
             last_stamp: Hlc::at(0),
             seed: run_id,
         };
@@ -140,7 +147,6 @@ impl TestCluster {
             own: OwnState::default(),
         };
         self.nodes.insert(node, started);
-        self.run();
     }
 
     fn node(&mut self, id: u64) -> &mut TestNode {

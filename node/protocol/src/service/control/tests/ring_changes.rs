@@ -1,11 +1,12 @@
 //! Who makes layouts and when, and how nodes retire.
 
-use super::{TestCluster, join};
+use super::{BucketProperties, TestCluster, join};
+use crate::mutants::{Mutant, assert_catches};
 use crate::service::api::{NodeTask, ServingState};
 use crate::service::control::Standing;
 use ring::NodeId;
 use ring::change::Waiting;
-use wire::{RingRequest, RoleChange};
+use wire::{Kind, RingRequest, RoleChange};
 
 /// Returns the nodes that own data, if no change is under way.
 fn owners(cluster: &TestCluster) -> Option<Vec<u64>> {
@@ -123,7 +124,7 @@ fn a_running_node_is_removed_when_it_has_handed_over_its_data_and_its_hints() {
 fn a_silent_node_is_removed_at_once_unless_that_may_lose_writes() {
     for (silent, is_removed) in [(&[4][..], true), (&[3, 4], false)] {
         let mut cluster = TestCluster::new(4, 0);
-        cluster.ask(1, super::create(wire::Kind::Set));
+        cluster.ask(1, super::create(Kind::Set));
         for &id in silent {
             cluster.node(id).is_silent = true;
         }
@@ -134,4 +135,30 @@ fn a_silent_node_is_removed_at_once_unless_that_may_lose_writes() {
         assert_eq!(cluster.has_succeeded(ticket), is_removed);
         assert_eq!(cluster.ring(1).roles().is_removed(NodeId(4)), is_removed);
     }
+}
+
+/// Returns whether node 1 serves clients if it starts from a copy and reaches no peer.
+fn serves_alone_from_a_copy(owners: u64, n: u8) -> bool {
+    let mut cluster = TestCluster::new(owners, 0);
+    let properties = BucketProperties::new(Kind::Counter, n.try_into().unwrap());
+    let name = "stock".to_owned();
+    cluster.ask(1, NodeTask::CreateBucket { name, properties });
+    cluster.pass(5);
+    cluster.start_unheard(1, true);
+    cluster.node(1).is_silent = true;
+    cluster.pass(5);
+    let serves = cluster.node(1).serving == ServingState::Serving;
+    cluster.node(1).is_silent = false;
+    (2..=owners).for_each(|peer| cluster.reconnect(peer));
+    assert_eq!(cluster.node(1).serving, ServingState::Serving);
+    serves
+}
+
+#[test]
+fn a_restored_node_is_the_only_owner_of_a_key_only_when_a_peer_has_confirmed_its_ring() {
+    assert_catches(Mutant::RestoredRingTrusted, || {
+        !serves_alone_from_a_copy(3, 1)
+    });
+    assert!(serves_alone_from_a_copy(3, 3));
+    assert!(serves_alone_from_a_copy(1, 1));
 }
