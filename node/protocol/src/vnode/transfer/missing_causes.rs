@@ -82,8 +82,8 @@ impl MissingCauses {
         self.causes.difference(clock.dots())
     }
 
-    /// Adds the events that a bundle's rows may reflect. The events that came with these rows are not
-    /// in `clock` yet, and so may be added too.
+    /// Adds the events that a bundle's rows may reflect. The events that came with these rows are
+    /// not in `clock` yet, and so may be added too.
     pub(crate) fn add(&mut self, bundle: &Bundle, clock: &Clock, stage: &mut Stage<'_>) {
         let missing = bundle.missing_causes.difference(clock.dots());
         let held = missing.intersection(&bundle.trimmed);
