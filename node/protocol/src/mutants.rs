@@ -383,6 +383,8 @@ pub enum Mutant {
     CausesLostByOldReport,
     /// A node that starts from a copy serves by the copy's ring before it has heard of any peer.
     RestoredRingTrusted,
+    /// An alias stays for the sake of a version that is cleared, but not purged yet.
+    AliasStaysForCleared,
     /// A row that is pulled without an event keeps its context for ever.
     PulledContextStays,
     /// A session counts the events of a reply that a late, older reply has replaced.

@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A late attempt stayed in place of a version that was cleared, but not purged.
+    (World::Duplicates, 120_641_142_916_467),
     // With n = 1, a restored node answered for a key that had moved since the copy.
     (World::Large, 142_237_486_284_874),
     // Owners took a truncated proposal for lost, and voted without its record.

@@ -8,7 +8,7 @@ use crate::base::keys::{Bounds, RowKey};
 use crate::base::lifetimes::is_hidden;
 use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
-use crate::mutants::mutant;
+use crate::mutants::{Mutant, is_active, mutant};
 use crate::vnode::core::state::EventOrigin;
 use crate::vnode::core::write::share_of;
 use crate::vnode::core::{Conditions, Limits, State, Vnode};
@@ -207,7 +207,13 @@ impl State {
             return self.remove_cleared_aliases(hlc, key, &range, stage);
         }
         let after = self.rows.get(key, &self.clock, stage)?;
-        let outdated = (self.records).outdated_aliases(change, &after, &self.clock, stage)?;
+        // A version that waits for the purge is gone, so no alias has to stay in its place.
+        let before = &match is_active(Mutant::AliasStaysForCleared) {
+            true => change.before.clone(),
+            false => (self.rows).without_cleared(key, change.before.clone(), &self.clock),
+        };
+        let change = RowChange { before, ..*change };
+        let outdated = (self.records).outdated_aliases(&change, &after, &self.clock, stage)?;
         if outdated.is_empty() {
             return Ok(Vec::new());
         }

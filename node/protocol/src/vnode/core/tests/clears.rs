@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::base::messages::{Change, Selection};
 use crate::base::storage::Table;
+use crate::mutants::{Mutant, assert_catches};
 use crate::vnode::core::tests::full_sync::sync;
 use crate::vnode::core::tests::missing_causes::sync_first_page;
 use crate::vnode::core::tests::{
@@ -403,4 +404,19 @@ fn a_clear_removes_aliases_of_cleared_versions_before_any_purge() {
     first.receive(&retried);
     assert_eq!(first.receive(&cleared).len(), 3);
     assert_eq!(elements(&first), [""; 0]);
+}
+
+#[test]
+fn a_late_attempt_does_not_stay_for_a_write_that_is_cleared_but_not_purged() {
+    assert_catches(Mutant::AliasStaysForCleared, || {
+        let [mut late, mut retrying, mut clearing] = owners();
+        let all = || add(&["a", "b", "c"]);
+        clearing.receive(&write(&mut late, 1, all()));
+        // Only the first attempt overwrites the earlier write.
+        let first_attempt = write(&mut late, 2, all());
+        clearing.receive(&write(&mut retrying, 2, all()));
+        clear(&mut clearing, 3);
+        clearing.receive(&first_attempt);
+        elements(&clearing).is_empty()
+    });
 }
