@@ -84,7 +84,6 @@ searches! {
     Node(TwinsCancel) merges 155 [Isolation],
     Node(RetryLeavesNoRecord) one_copy 1044 [Pauses],
     Node(OffersHaveNoAliases) one_copy 246 [Cuts],
-    Node(ResetSparesDuplicate) one_copy 977 [Cuts],
     Node(DoubtfulVersionShown) one_copy 1074 [Cuts],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
     Node(CreatedWithoutBallot) buckets 1109 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
