@@ -369,6 +369,10 @@ pub enum Mutant {
     ShareHidesDuplicates,
     /// A read that leaves out an owner still trusts the versions that this owner had confirmed.
     LeftOutOwnerConfirms,
+    /// A read whose pulls keep failing shows unconfirmed versions if it cannot leave them out.
+    UnconfirmedShownInTheEnd,
+    /// A read gets large values only from the owner that it has to leave out.
+    LeftOutOwnerKeepsValues,
     /// A retry is confirmed by an owner that has only some rows of the earlier attempt.
     PartConfirmsRetry,
     /// A part of a request with a reused id is taken for an attempt of the recorded request.

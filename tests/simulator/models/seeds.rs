@@ -31,6 +31,9 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A read gave up on its pulls, and showed a deleted attempt.
+    (World::Duplicates, 38_324_108_201_608),
+    (World::Duplicates, 38_324_108_210_401),
     // A late attempt stayed in place of a version that was cleared, but not purged.
     (World::Duplicates, 120_641_142_916_467),
     // With n = 1, a restored node answered for a key that had moved since the copy.

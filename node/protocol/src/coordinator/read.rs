@@ -355,38 +355,45 @@ impl Read {
             && large_values::missing_values(&self.replies).is_empty()
     }
 
-    /// Forgets the replies with unconfirmed versions, if the others are enough for an answer.
-    fn leave_out_unconfirmed(&mut self, now_ms: u64) {
+    /// Forgets the replies with unconfirmed versions and returns true, if the others are enough for
+    /// an answer.
+    fn leave_out_unconfirmed(&mut self, now_ms: u64) -> bool {
         let replies = confirmed_replies(&self.operation, self.replies.clone(), now_ms);
         let counts = |node| self.has_counted(node) && replies.contains_key(&node);
         let counted = self.live.count(Quorum::Read(self.operation.r), counts);
-        if counted >= self.operation.r
-            && self.session.is_none()
+        let is_enough = counted >= self.operation.r
+            && self
+                .session
+                .iter()
+                .all(|s| s.missing_in(&replies).is_empty())
             && !self.needs_all_owners()
-            && large_values::missing_values(&replies).is_empty()
-        {
+            && large_values::missing_values(&replies).is_empty();
+        if is_enough {
             (self.replies, self.counted) = (replies, counted);
         }
+        mutant!(UnconfirmedShownInTheEnd => return true);
+        is_enough
     }
 
     /// Makes the owners exchange unconfirmed versions, alternating between pulls and reads. Returns
-    /// true if the answer may be sent: no such version is left, or the pulls keep failing.
+    /// true once no such version is left. Fails the read if one can be neither pulled nor left out.
     pub(crate) fn confirm_versions(&mut self, now: Moment, ticket: u64, out: &mut Outbox) -> bool {
         // Regions always lag behind each other, so a difference says nothing about a late attempt.
         if self.live.spans_regions() {
             return true;
         }
         let unconfirmed = unconfirmed_versions(&self.operation, &self.replies, now.wall_ms);
-        let is_hopeless = self
-            .version_check
-            .as_deref()
-            .is_some_and(VersionCheck::is_hopeless);
-        if is_hopeless {
-            self.leave_out_unconfirmed(now.wall_ms);
-        }
-        if unconfirmed.is_empty() || is_hopeless {
+        let do_pulls_fail = self.version_check.iter().any(|check| check.do_pulls_fail());
+        if unconfirmed.is_empty() || do_pulls_fail && self.leave_out_unconfirmed(now.wall_ms) {
             self.version_check = None;
             return true;
+        }
+        if do_pulls_fail {
+            // The owner with the version does not count, and no other owner can take its place.
+            self.counted = self.operation.r - 1;
+            self.outstanding = NodeSet::default();
+            self.to_ask.clear();
+            return false;
         }
         if self.version_check.is_none() {
             // Any further owner may confirm the version, or hold the write that removed it.
@@ -404,6 +411,9 @@ impl Read {
         out.ignore_replies(ticket);
         if version_check.is_pulling() {
             version_check.wait_for_rows(now.time);
+            // The first owner may be left out in the end, so the others must send their values too.
+            self.wants_all_values = true;
+            mutant!(LeftOutOwnerKeepsValues => self.wants_all_values = false);
             self.to_ask = self.owners.iter().copied().collect();
         } else {
             self.to_ask.clear();

@@ -89,8 +89,13 @@ impl MissingEvents {
     /// count, because a late one from an older round may have replaced it.
     pub(crate) fn judge_by(&mut self, replies: &BTreeMap<NodeId, RowsRead>) {
         mutant!(SessionCountsReplacedReply => self.seen = self.dots.clone());
+        self.dots = self.missing_in(replies);
+    }
+
+    /// Returns the events that the session has seen and that `replies` lack.
+    pub(crate) fn missing_in(&self, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet {
         let clocks = replies.values().map(|reply| reply.clock.dots());
-        self.dots = clocks.fold(self.seen.clone(), |dots, holds| dots.difference(holds));
+        clocks.fold(self.seen.clone(), |dots, holds| dots.difference(holds))
     }
 
     /// Ends a round: no owner is left to ask. The next round begins after a pause.

@@ -71,8 +71,8 @@ impl VersionCheck {
     }
 
     /// Returns true if too many pulls have failed, for example because a disk is full. The read
-    /// then drops the replies with unconfirmed versions, provided that a quorum remains.
-    pub(super) fn is_hopeless(&self) -> bool {
+    /// then drops the replies with unconfirmed versions, and fails if no quorum remains.
+    pub(super) fn do_pulls_fail(&self) -> bool {
         self.failed_pulls >= MOST_FAILED_PULLS
     }
 

@@ -65,12 +65,22 @@ fn keys_are_read_and_deleted_although_the_catch_up_does_not_fit() {
 
 #[test]
 fn owners_that_cannot_catch_up_count_only_if_all_owners_answer() {
-    let (mut cluster, [a, _, c]) = restarted(30, Room::Spent);
+    let (mut cluster, owners @ [a, _, c]) = diverged(30);
+    fill(&mut cluster, Room::Spent);
+    owners.iter().for_each(|&owner| cluster.lose_power(owner));
+    cluster.advance(3);
     let whole = read(&cluster);
-    assert_eq!(count(&mut cluster, a, whole), Some(4));
+    assert_eq!(count(&mut cluster, a, whole), Some(1));
     cluster.cut(c);
     let without_one = read(&cluster);
     assert_eq!(count(&mut cluster, a, without_one), None);
+}
+
+#[test]
+fn a_read_fails_if_no_owner_can_confirm_the_increments_of_another() {
+    let (mut cluster, [a, ..]) = restarted(30, Room::Spent);
+    let read = read(&cluster);
+    assert_eq!(count(&mut cluster, a, read), None);
 }
 
 #[test]

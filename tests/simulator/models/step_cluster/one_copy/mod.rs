@@ -2,6 +2,7 @@
 
 mod old_contexts;
 mod pulls;
+mod spent_disks;
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use protocol::coordinator::{
 };
 use protocol::disk_space::Room;
 use protocol::keys::RowKey;
-use protocol::messages::{PeerRequest, Selection};
+use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Limits, QuorumClocks, Rejected, TargetExpiry};
@@ -77,10 +78,14 @@ impl Owners {
     }
 
     fn read(&mut self, at: NodeId) -> Rows {
+        self.try_read(at).unwrap()
+    }
+
+    fn try_read(&mut self, at: NodeId) -> Result<Rows, OperationError> {
         let key = Selection::Key(self.cluster.prefix("k"));
         let read = ReadOperation::new(self.cluster.vnode(), key, 2, Time::NEVER);
         match self.cluster.operate(at, ClientOperation::Read(read)) {
-            OperationResult::Read(Ok(done)) => done.rows,
+            OperationResult::Read(result) => result.map(|done| done.rows),
             other => panic!("{other:?}"),
         }
     }
@@ -305,24 +310,6 @@ fn a_duplicate_increment_counts_once_while_an_owner_is_down() {
     owners.cluster.cut(owners.third);
     owners.cluster.advance(1);
     assert_eq!(counter::value(owners.read(owners.other).values()), Ok(2));
-}
-
-#[test]
-fn a_duplicate_increment_counts_once_if_no_other_owner_can_store_its_cancellation() {
-    assert_catches(Mutant::LeftOutOwnerConfirms, || {
-        let mut owners = Owners::new(0);
-        let (absent, other, third) = (owners.absent, owners.other, owners.third);
-        owners.cluster.cut(absent);
-        let first_try = owners.cluster.write(absent, 1, Action::Increment(1));
-        owners.write(other, &retry(&increment(1)));
-        owners.cluster.set_room(absent, Room::Spent);
-        owners.cluster.set_room(third, Room::Spent);
-        owners.cluster.heal();
-        let late = PeerRequest::Replicate(first_try);
-        owners.cluster.ask(absent, other, late);
-        owners.cluster.advance(1);
-        counter::value(owners.read(other).values()) == Ok(1)
-    });
 }
 
 #[test]

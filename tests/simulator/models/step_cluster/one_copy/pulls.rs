@@ -151,7 +151,8 @@ fn a_deleted_write_of_many_rows_is_not_shown_before_the_owners_have_compared_clo
             owners.cluster.advance(1);
             owners.retry_and_go_on(&write, &delete(2));
             owners.cluster.cut(owners.third);
-            shows_nothing(&owners.read(owners.other))
+            let read = owners.try_read(owners.other);
+            read.is_ok_and(|rows| shows_nothing(&rows))
         })
     });
 }
