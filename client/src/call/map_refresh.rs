@@ -19,7 +19,7 @@ use crate::routing::ClusterMap;
 use ring::NodeId;
 use transport::race::{first_success, first_success_after};
 use wire::call::Cause;
-use wire::{Request, Response};
+use wire::{Bucket, Request, Response};
 
 type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, Miss>> + Send>>;
 
@@ -134,9 +134,18 @@ impl ClientCore {
         Ok(())
     }
 
+    /// Returns the properties of a bucket, and looks for it in the cluster if the map lacks it.
+    pub(crate) async fn find_bucket(self: &Arc<Self>, name: &str) -> Result<Option<Bucket>, Error> {
+        if self.map().bucket(name).is_none() {
+            self.refresh(None).await?;
+            self.discover_bucket(name).await;
+        }
+        Ok(self.map().bucket(name).cloned())
+    }
+
     /// Asks a few healthy nodes for a bucket that the map lacks: one node may not have heard of it
     /// yet.
-    pub(crate) async fn discover_bucket(&self, name: &str) {
+    pub(super) async fn discover_bucket(&self, name: &str) {
         let map = self.map();
         if map.bucket(name).is_some() {
             return;

@@ -110,6 +110,16 @@ impl Client {
         AdminRequest::change(self, Ok(Request::ChangeBucket { name, change }))
     }
 
+    /// Returns the properties of a bucket, or `None` if it does not exist or the client has no
+    /// right on it. Unlike [`Client::topology`], this finds a bucket that is so new that some nodes
+    /// have not heard of it, and adds it to the map.
+    ///
+    /// # Errors
+    /// If the map lacks the bucket, and no node answers.
+    pub async fn find_bucket(&self, name: &str) -> Result<Option<BucketProperties>, Error> {
+        self.core.find_bucket(name).await
+    }
+
     /// Asks a node for the properties and defaults of a bucket. Any right on it is enough.
     pub fn bucket_details(&self, name: &str) -> AdminRequest<BucketDetails> {
         let name = name.to_owned();

@@ -67,7 +67,7 @@ async fn run() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-async fn start(network: &Network) -> anyhow::Result<Cluster> {
+pub(super) async fn start(network: &Network) -> anyhow::Result<Cluster> {
     let directory = tempfile::tempdir()?;
     let certificates = Certificates::make(directory.path())?;
     let node = |at: usize| {

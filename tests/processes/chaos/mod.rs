@@ -20,6 +20,7 @@ mod fault_effects;
 mod full_disk;
 mod large_values;
 mod nemesis;
+mod new_buckets;
 mod plan;
 mod redis;
 mod regions;

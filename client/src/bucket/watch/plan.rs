@@ -135,11 +135,7 @@ impl Options {
         } = &self.target;
         validate_bucket_name(name)?;
         client.check_open()?;
-        if client.map().bucket(name).is_none() {
-            client.refresh(None).await?;
-            client.discover_bucket(name).await;
-        }
-        client.map().bucket(name).cloned().ok_or_else(|| {
+        client.find_bucket(name).await?.ok_or_else(|| {
             let message = format!(
                 "bucket {name} does not exist, or this client has no right on it; nothing was \
                  read: create it, or ask for the right to read it"

@@ -169,13 +169,9 @@ impl DataCommand {
 /// Returns the kind of a bucket. For an unknown bucket this is `Value`, so that the node reports
 /// the error.
 pub(crate) async fn kind_of(client: &Client, bucket: &str) -> Kind {
-    let known = || client.topology().bucket(bucket).map(|bucket| bucket.kind);
-    if let Some(kind) = known() {
-        return kind;
-    }
-    // The bucket may be new. If no node answers, the operation itself will report that.
-    client.refresh().await.unwrap_or_default();
-    known().unwrap_or(Kind::Value)
+    // If no node answers, the operation itself will report that.
+    let found = client.find_bucket(bucket).await.unwrap_or_default();
+    found.map_or(Kind::Value, |bucket| bucket.kind)
 }
 
 /// Parses the name of a kind. `--help` lists all names.

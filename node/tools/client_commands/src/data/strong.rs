@@ -2,23 +2,19 @@
 
 use serde_json::json;
 
+use super::CommandEnv;
 use super::options::{ReadOptions, WriteOptions};
 use super::read::exit_of;
 use super::render::{note_ttl, print_state, state_json};
 use super::target::TargetArgs;
-use super::{CommandEnv, kind_of};
 use crate::exit::{ConditionFailed, Exit, UsageError};
 use starling::{BucketProperties, ErrorKind, FieldState, StrongCall, StrongWritten};
 use views::text::milliseconds;
 
 /// Returns whether a command names a strong bucket.
 pub(super) async fn is_meant(env: &CommandEnv, target: &TargetArgs) -> bool {
-    // This fetches the map if the bucket is new.
-    kind_of(&env.client, &target.key.bucket).await;
-    env.client
-        .topology()
-        .bucket(&target.key.bucket)
-        .is_some_and(BucketProperties::is_strong)
+    let found = env.client.find_bucket(&target.key.bucket).await;
+    found.is_ok_and(|bucket| bucket.as_ref().is_some_and(BucketProperties::is_strong))
 }
 
 pub(super) async fn get(

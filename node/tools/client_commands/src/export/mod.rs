@@ -38,7 +38,7 @@ use scan::{Export, ExportSummary};
 pub(crate) use sink::is_unfinished;
 use sink::{Existing, Sink};
 use source::ExportSource;
-use starling::{BucketProperties, Client, ErrorKind, Kind};
+use starling::{Client, ErrorKind, Kind};
 use table::TableFormat;
 pub(crate) use table::{COLUMNS, ESCAPED, ESCAPED_CELLS, unescape, unescape_cells};
 use views::text::{quantity, seconds};
@@ -124,8 +124,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
             .await;
     }
     client.refresh().await?;
-    let map = client.topology();
-    let Some(kind) = map.bucket(name).map(|bucket| bucket.kind) else {
+    let Some(bucket) = client.find_bucket(name).await? else {
         // The map leaves out the buckets on which the client has no right.
         let denied = client.bucket(name).keys().try_next().await.err();
         if let Some(denied) = denied.filter(|error| error.kind() == ErrorKind::Denied) {
@@ -136,6 +135,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
              buckets"
         );
     };
+    let (kind, map) = (bucket.kind, client.topology());
     let by_name = || Format::from_name(options.output.as_deref()?).ok();
     let format = options.format.or_else(by_name).unwrap_or(Format::Jsonl);
     let table = options.table(format)?;
@@ -176,7 +176,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
              into gzip or zstd",
         );
     }
-    if map.bucket(name).is_some_and(BucketProperties::is_strong) {
+    if bucket.is_strong() {
         output.note("note: versions and leases are left out; import it with --kind strong");
     }
     let export = Export {

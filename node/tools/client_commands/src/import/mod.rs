@@ -211,8 +211,8 @@ async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<BucketK
     for _ in 0..ATTEMPTS {
         // If no node answers, use what the client already knows.
         client.refresh().await.unwrap_or_default();
-        if let Some(bucket) = client.topology().bucket(&options.bucket) {
-            return Some(BucketKind::of(bucket));
+        if let Ok(Some(bucket)) = client.find_bucket(&options.bucket).await {
+            return Some(BucketKind::of(&bucket));
         }
         if options.kind.is_some() || options.is_exported() {
             return None;

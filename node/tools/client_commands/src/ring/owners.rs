@@ -16,18 +16,14 @@ pub(super) async fn show(
     target: &KeyArgs,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    if client.topology().bucket(&target.bucket).is_none() {
-        client.refresh().await?;
-    }
-    let map = client.topology();
-    if map.bucket(&target.bucket).is_none() {
+    if client.find_bucket(&target.bucket).await?.is_none() {
         output.note(format_args!(
             "there is no bucket {} that this client may use; showing the owners for the cluster's \
              default n",
             target.bucket
         ));
     }
-    let key = target.key();
+    let (key, map) = (target.key(), client.topology());
     let token = map
         .ring()
         .token(BucketId::of_name(&target.bucket), &key.partition);
