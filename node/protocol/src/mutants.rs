@@ -373,6 +373,8 @@ pub enum Mutant {
     UnconfirmedShownInTheEnd,
     /// A read gets large values only from the owner that it has to leave out.
     LeftOutOwnerKeepsValues,
+    /// A write waits for the pull from a stalled owner, although another owner would do.
+    StalledPullAwaited,
     /// A retry is confirmed by an owner that has only some rows of the earlier attempt.
     PartConfirmsRetry,
     /// A part of a request with a reused id is taken for an attempt of the recorded request.

@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // Deletes waited for a pull from an owner whose disk was stalled.
+    (World::Large, 169_304_767_267_754),
     // A read gave up on its pulls, and showed a deleted attempt.
     (World::Duplicates, 38_324_108_201_608),
     (World::Duplicates, 38_324_108_210_401),

@@ -13,6 +13,9 @@
 //! may also request a query for a retry, for an offer to a full row, and for a write over another
 //! client's recent write (`vnode/plan/late_attempts.rs`).
 //!
+//! An owner with a stalled disk reports its clock from memory, but answers no pull. Any quorum will
+//! do, so the clock of another owner then takes its place.
+//!
 //! A node that returns after some seconds lacks a backlog in every vnode. If each write pulled one,
 //! the node would store them all at once while its clients wait. So the node sends the client to
 //! another owner, and leaves the backlog to anti-entropy, which pulls in small parts.
@@ -21,6 +24,7 @@
 //! timeout: the events may exist only in a region that is cut off.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::base::command::{QuorumClocks, Rejected};
 use crate::base::keys::bucket_of;
@@ -30,7 +34,7 @@ use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, WriteOperation};
 use crate::mutants::mutant;
-use crate::node::batch::Input;
+use crate::node::batch::{Held, Input};
 use common::quorum::{LiveOwners, Quorum};
 use common::time::Time;
 use crdt::dots::DotSet;
@@ -55,7 +59,7 @@ pub(crate) struct ClockQuery {
     asked: NodeSet,
     /// The owners that were asked and have not answered.
     outstanding: NodeSet,
-    /// When to ask all remaining owners. `None` afterwards.
+    /// When to ask all remaining owners, because a clock or a pull is overdue. `None` afterwards.
     ask_all_at: Option<Time>,
     replies: BTreeMap<NodeId, RowsRead>,
     /// `None` unless an owner has a full disk.
@@ -66,6 +70,8 @@ pub(crate) struct ClockQuery {
     /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
     /// answered.
     pulls: Option<Vec<NodeId>>,
+    /// Another owner may take the place of one whose pull is overdue.
+    may_replace_source: bool,
     /// Events of other keys, which the local replica skipped because the disk is full.
     unrelated: DotSet,
     failed: Option<OperationError>,
@@ -117,6 +123,9 @@ impl ClockQuery {
         let possible = owners.count(Quorum::Write(required), |node| reachable.contains(&node));
         let halfway = now.after(operation.deadline.since(now) / 2);
         let mut clock_query = Self {
+            // Only the source may have the sought events. And a write in a session would mistake
+            // the late end of the abandoned pull for the arrival of the session's events.
+            may_replace_source: sought.is_empty() && operation.session.is_none(),
             ticket,
             here: out.node(),
             begun: now,
@@ -217,8 +226,14 @@ impl ClockQuery {
         }
         debug_assert!(
             !self.replies.contains_key(&from),
-            "each owner is queried once"
+            "no owner is queried after its reply"
         );
+        if self.pulls.is_some() {
+            if let Ok(reply) = reply {
+                self.replace_source(now, from, reply, out);
+            }
+            return;
+        }
         match reply {
             Ok(reply) => {
                 self.sought = self.sought.difference(reply.clock.dots());
@@ -232,7 +247,7 @@ impl ClockQuery {
             Err(_) => {}
         }
         if self.has_enough_replies() {
-            return self.end_round(out);
+            return self.end_round(now, out);
         }
         if self.outstanding.is_empty() {
             self.ask_all(now, out);
@@ -243,7 +258,7 @@ impl ClockQuery {
             let command = &self.operation.command;
             let is_read = command.removes_blindly() || command.needs_recent_state();
             match self.count(|reply| !is_read || !reply.catching_up) >= self.required {
-                true => self.end_round(out),
+                true => self.end_round(now, out),
                 false => self.fail(self.too_few_answers(false)),
             }
         }
@@ -254,9 +269,24 @@ impl ClockQuery {
         has_quorum && self.sought.is_empty() && self.replies.contains_key(&self.here)
     }
 
-    /// Stops asking, and begins to pull.
-    fn end_round(&mut self, out: &mut Outbox) {
-        debug_assert!(self.pulls.is_none(), "the pulls are planned once");
+    /// Replaces the clock of the overdue source with that of `from`, if a quorum remains.
+    fn replace_source(&mut self, now: Time, from: NodeId, reply: RowsRead, out: &mut Outbox) {
+        let Some(source) = self.source() else {
+            return;
+        };
+        let counts = |node| match self.replies.get(&node) {
+            Some(earlier) => node != source && !earlier.catching_up,
+            None => node == from && !reply.catching_up,
+        };
+        if self.owners.count(Quorum::Read(self.required), counts) >= self.required {
+            self.replies.remove(&source);
+            self.replies.insert(from, reply);
+            self.may_replace_source = false;
+            self.end_round(now, out);
+        }
+    }
+
+    fn stop_asking(&mut self, out: &mut Outbox) {
         if !self.outstanding.is_empty() {
             // The write reuses the ticket, and would mistake a late failure for a failed
             // replication.
@@ -264,6 +294,11 @@ impl ClockQuery {
             self.outstanding = NodeSet::default();
         }
         self.ask_all_at = None;
+    }
+
+    /// Stops asking, and begins to pull.
+    fn end_round(&mut self, now: Time, out: &mut Outbox) {
+        self.stop_asking(out);
         self.sought_until = None;
         if self.has_backlog(out) {
             return self.fail(OperationError::Lagging);
@@ -272,7 +307,7 @@ impl ClockQuery {
         let owners = self.reachable.iter().rev().copied();
         let pulls = owners.filter(|&owner| !self.lacking_of(owner).is_empty());
         self.pulls = Some(pulls.collect());
-        self.pull(out);
+        self.pull(now, out);
     }
 
     /// Returns true if an owner in this region is far ahead of this node. Comparing the sizes of
@@ -287,15 +322,26 @@ impl ClockQuery {
         })
     }
 
-    fn pull(&self, out: &mut Outbox) {
-        if let Some(&from) = self.pulls.as_ref().and_then(|pulls| pulls.last()) {
-            out.submit(Input::Hold {
-                ticket: self.ticket,
-                vnode: self.operation.vnode,
-                dots: self.lacking_of(from).difference(&self.unrelated),
-                need: self.operation.command.need(),
-                from: Some(from),
-            });
+    /// Returns the owner of the running pull.
+    fn source(&self) -> Option<NodeId> {
+        self.pulls.as_ref()?.last().copied()
+    }
+
+    fn pull(&mut self, now: Time, out: &mut Outbox) {
+        let Some(from) = self.source() else {
+            return;
+        };
+        out.submit(Input::Hold {
+            ticket: self.ticket,
+            vnode: self.operation.vnode,
+            dots: self.lacking_of(from).difference(&self.unrelated),
+            need: self.operation.command.need(),
+            from: Some(from),
+        });
+        mutant!(StalledPullAwaited => return);
+        if self.may_replace_source && self.catch_up.is_none() {
+            self.asked = self.replies.keys().copied().collect();
+            self.ask_all_at = Some(now.after(PULL_IS_OVERDUE));
         }
     }
 
@@ -304,9 +350,16 @@ impl ClockQuery {
     }
 
     /// Handles the end of a pull, complete or not.
-    pub(super) fn handle_pulled(&mut self, out: &mut Outbox) {
-        self.pulls.as_mut().and_then(Vec::pop);
-        self.pull(out);
+    pub(super) fn handle_pulled(&mut self, now: Time, held: Held, out: &mut Outbox) {
+        // The pull from a replaced owner ends late.
+        if self
+            .source()
+            .is_some_and(|source| held.from == Some(source))
+        {
+            self.stop_asking(out);
+            self.pulls.as_mut().and_then(Vec::pop);
+            self.pull(now, out);
+        }
     }
 
     /// Handles the expiry of the timer from [`ClockQuery::poll_timeout`].
@@ -321,7 +374,7 @@ impl ClockQuery {
         } else if self.sought_until.take_if(|until| *until <= now).is_some() {
             self.sought = DotSet::default();
             if self.has_enough_replies() {
-                self.end_round(out);
+                self.end_round(now, out);
             }
         } else if self.ask_all_at.is_some_and(|at| at <= now) {
             self.ask_all(now, out);
@@ -452,3 +505,7 @@ fn required(operation: &WriteOperation) -> u8 {
         false => operation.w.max(operation.pw),
     }
 }
+
+/// When a pull counts as stalled. At a tenth, busy owners would pull many events twice; at ten
+/// times, a stalled owner would take most of a write's deadline.
+const PULL_IS_OVERDUE: Duration = Duration::from_millis(250);

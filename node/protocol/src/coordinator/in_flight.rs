@@ -119,7 +119,7 @@ impl InFlight {
     pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
         match self {
             Self::Write(write) => write.handle_held(now, held, out),
-            Self::ClockQuery(clock_query) => clock_query.handle_pulled(out),
+            Self::ClockQuery(clock_query) => clock_query.handle_pulled(now, held, out),
             Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
             Self::Read(read) => read.handle_pulled(held.is_held),
             Self::ClocksFirst(_) | Self::Inspect(_) => {}

@@ -1,6 +1,7 @@
 //! Tests the coordinator with three owners that answer when the test says so.
 
 mod admission;
+mod clock_queries;
 mod clocks_first;
 mod large_values;
 mod monotonic;
@@ -9,6 +10,7 @@ mod sessions;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use crate::base::command::Command;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead, Selection};
 use crate::coordinator::{
@@ -17,8 +19,8 @@ use crate::coordinator::{
 };
 use crate::node::batch::{Input, Output};
 use common::time::{Moment, Time};
-use crdt::Clock;
 use crdt::dots::DotSet;
+use crdt::{Actor, Clock};
 use ring::{
     BucketId, ClusterId, Layout, NodeId, NodeRole, PartitionId, QBits, ReplicaCount, Ring, Roles,
     Token, VnodeId, Zone,
@@ -44,6 +46,17 @@ fn vnode() -> VnodeId {
         n: ReplicaCount::DEFAULT,
         partition: PartitionId(0),
     }
+}
+
+/// Returns the events 1 to `upto` of a node.
+fn events(node: NodeId, upto: u64) -> DotSet {
+    let mut dots = DotSet::default();
+    let actor = Actor {
+        node: node.0,
+        nonce: 1,
+    };
+    dots.insert_range(actor, 1, upto);
+    dots
 }
 
 /// How this node's own replica answers reads.
@@ -76,6 +89,8 @@ struct Harness {
     monotonic: Option<Durability>,
     /// The pulls that were asked for and have not ended.
     pulls: VecDeque<Pull>,
+    /// The writes that were passed to this node's replica.
+    writes: Vec<Command>,
 }
 
 /// A pull that a read waits for.
@@ -106,6 +121,7 @@ impl Harness {
             is_costly: false,
             monotonic: None,
             pulls: VecDeque::new(),
+            writes: Vec::new(),
         }
     }
 
@@ -200,6 +216,7 @@ impl Harness {
                         panic!("a read cannot end with {other:?}")
                     }
                 },
+                Effect::Submit(Input::Write { command, .. }) => self.writes.push(command),
                 Effect::Submit(input) => panic!("a read cannot submit {input:?}"),
             }
         }

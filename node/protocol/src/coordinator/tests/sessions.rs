@@ -1,22 +1,11 @@
 //! Reads in a session: the answer includes what the session has seen.
 
 use crate::coordinator::OperationError;
-use crate::coordinator::tests::{HERE, Harness, OTHERS};
+use crate::coordinator::tests::{HERE, Harness, OTHERS, events};
 use crate::mutants::{Mutant, assert_catches};
+use crdt::Clock;
 use crdt::dots::DotSet;
-use crdt::{Actor, Clock};
 use ring::NodeId;
-
-/// Returns the events 1 to `upto` of a node.
-fn events(node: NodeId, upto: u64) -> DotSet {
-    let mut dots = DotSet::default();
-    let actor = Actor {
-        node: node.0,
-        nonce: 1,
-    };
-    dots.insert_range(actor, 1, upto);
-    dots
-}
 
 impl Harness {
     fn holds(&mut self, node: NodeId, dots: DotSet) {
