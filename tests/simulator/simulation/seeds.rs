@@ -76,6 +76,6 @@ fn a_seed_always_gives_the_same_trace() {
 /// How many seeds always run, from 0.
 const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 100;
-/// Large seeds that lose a session, refuse a removed node, and have a key too large for a watcher.
-/// If a path is no longer taken, `make sim WORLD=large` prints other seeds that take it.
-const SEEDS_OF_RARE_PATHS: [u64; 3] = [294, 304, 253_664_734_937_190];
+/// Large seeds that fail a backup, lose a session, refuse a removed node, and have a key too large
+/// for a watcher. If a path is no longer taken, `make sim WORLD=large` prints seeds that take it.
+const SEEDS_OF_RARE_PATHS: [u64; 4] = [131, 294, 304, 253_664_734_937_190];
