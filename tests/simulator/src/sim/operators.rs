@@ -15,6 +15,7 @@ use crate::client::operator;
 use crate::invariants::Observation;
 use protocol::cluster::{BucketProperties, ClusterState, Gate};
 use protocol::server::Handled;
+use protocol::vnode::Vnode;
 use ring::{BucketId, NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
     AcceptedHarm, BucketChange, BucketSetting, Durability, Kind, Request, Response, RingRequest,
@@ -206,10 +207,16 @@ impl Simulation {
         }
         self.removing = Some(node);
         // In runs with strong buckets the operator accepts no loss. So the node must stay up to
-        // hand over if it has the only copy of some keys, or if owners would wait for it for ever.
+        // hand over if it has the only copy of some keys, or if owners would wait for it for ever,
+        // for example to end their catch-up.
         let has_only_copies = self.plan.buckets.iter().any(|&(_, n)| u8::from(n) == 1);
-        let is_needed =
-            self.plan.has_votes() && (has_only_copies || self.plan.has(Feature::LongPatience));
+        let mut others = (self.nodes.iter().enumerate()).filter(|&(other, _)| other != node);
+        let is_awaited = others.any(|(_, other)| {
+            let mut vnodes = other.process.iter().flat_map(|it| it.manager.vnodes());
+            vnodes.any(Vnode::is_catching_up)
+        });
+        let is_needed = self.plan.has_votes()
+            && (has_only_copies || is_awaited || self.plan.has(Feature::LongPatience));
         match self.random.u32(..5) {
             0 | 1 if !is_needed => {
                 self.note_removed(node);
