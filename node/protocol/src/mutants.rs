@@ -375,6 +375,8 @@ pub enum Mutant {
     LeftOutOwnerKeepsValues,
     /// A write waits for the pull from a stalled owner, although another owner would do.
     StalledPullAwaited,
+    /// A clear leaves the writes that its coordinator has applied during the clock query.
+    ClearLeavesRecentWrite,
     /// A retry is confirmed by an owner that has only some rows of the earlier attempt.
     PartConfirmsRetry,
     /// A part of a request with a reused id is taken for an attempt of the recorded request.

@@ -223,8 +223,17 @@ impl StepCluster {
         pw: u8,
         sloppy: bool,
     ) -> Result<WriteDone, OperationError> {
-        let now = self.now();
-        let operation = ClientOperation::Write(WriteOperation {
+        let operation = self.operation(command, w, pw, sloppy);
+        match self.operate(at, operation) {
+            OperationResult::Written(done) => done,
+            result => panic!("{result:?} answers a write"),
+        }
+    }
+
+    /// Returns the operation of a write that begins now.
+    #[must_use]
+    pub fn operation(&self, command: Command, w: u8, pw: u8, sloppy: bool) -> ClientOperation {
+        ClientOperation::Write(WriteOperation {
             vnode: self.vnode(),
             command,
             w,
@@ -233,13 +242,9 @@ impl StepCluster {
             durability: Durability::Wal,
             session: None,
             insists: false,
-            deadline: now.time.after(Duration::from_secs(1)),
+            deadline: self.now().time.after(Duration::from_secs(1)),
             scope: wire::Scope::Local,
-        });
-        match self.operate(at, operation) {
-            OperationResult::Written(done) => done,
-            result => panic!("{result:?} answers a write"),
-        }
+        })
     }
 
     /// Carries out a client's operation through a coordinator.

@@ -99,7 +99,7 @@ impl Planner<'_> {
         {
             // A clear does not inspect the versions that it covers. In case this attempt is late,
             // cover only events that are known to be earlier (*no lost writes*).
-            if !earlier.covers(&heard.by_any) {
+            if !earlier.covers(&heard.by_any) || self.has_write_since(earlier, target) {
                 return Ok(Err(Rejected::Unheard));
             }
             covered = covered.intersection(earlier);
@@ -119,6 +119,14 @@ impl Planner<'_> {
             }
         }
         self.reset_shares(target, path, &range, unshared.resets)
+    }
+
+    /// Returns true if the key may have been written here since the clock query. A clear must not
+    /// leave such a write: its condition or its answer may rest on the versions that are removed.
+    fn has_write_since(&self, earlier: &DotSet, target: &Target) -> bool {
+        mutant!(ClearLeavesRecentWrite => return false);
+        let later = self.vnode.clock.dots().difference(earlier);
+        !(self.vnode.log.possibly_of(&later, &target.prefix)).is_empty()
     }
 
     /// Returns the events whose versions the removal of a range covers.
