@@ -377,6 +377,10 @@ pub enum Mutant {
     StalledPullAwaited,
     /// A clear leaves the writes that its coordinator has applied during the clock query.
     ClearLeavesRecentWrite,
+    /// A node that owns nothing keeps a sloppy write, although nobody notices its absence.
+    GuestStandsIn,
+    /// Records expire while a stand-in is away that shares no vnode with this node.
+    OnlyPeersAreMissed,
     /// A retry is confirmed by an owner that has only some rows of the earlier attempt.
     PartConfirmsRetry,
     /// A part of a request with a reused id is taken for an attempt of the recorded request.

@@ -193,13 +193,13 @@ impl Coordinator {
         if operation.deadline() <= now.time || !is_admitted {
             return Err(OperationError::Overloaded);
         }
-        let ring = self.ring.as_ref();
-        let owners = ring.and_then(|ring| self.owners_for(ring, operation));
+        let ring = self.ring.as_ref().ok_or(OperationError::NotOwner)?;
         let may_coordinate = |owners: &LiveOwners| {
             let owners = owners.read();
-            owners.contains(self.node) || (operation.is_sloppy() && !self.peers.reaches_any(owners))
+            owners.contains(self.node)
+                || (operation.is_sloppy() && self.peers.may_stand_in(ring, self.node, owners))
         };
-        let owners = owners
+        let owners = (self.owners_for(ring, operation))
             .filter(may_coordinate)
             .ok_or(OperationError::NotOwner)?;
         self.check_quorum(&owners, operation)?;

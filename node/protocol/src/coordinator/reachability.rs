@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ClientOperation;
+use crate::mutants::{Mutant, is_active};
 use common::quorum::{LiveOwners, MOST_STAND_INS, Quorum};
 use ring::latency::PeerRank;
 use ring::{NodeId, PreferenceList, Ring, VnodeId};
@@ -129,10 +130,12 @@ impl Reachability {
         owners.count(Quorum::Write(required), is_healthy) >= required
     }
 
-    /// Returns whether any of these owners can be reached.
-    pub(crate) fn reaches_any(&self, owners: &PreferenceList) -> bool {
-        let mut owners = owners.iter();
-        owners.any(|owner| self.is_reachable(owner))
+    /// Returns whether this node may coordinate a sloppy write in place of these owners. A node
+    /// that owns nothing may not: nobody keeps the records of operations while it is away.
+    pub(super) fn may_stand_in(&self, ring: &Ring, here: NodeId, owners: &PreferenceList) -> bool {
+        let owns_data = || ring.newest().owning_nodes().any(|node| node == here);
+        !owners.iter().any(|owner| self.is_reachable(owner))
+            && (owns_data() || is_active(Mutant::GuestStandsIn))
     }
 
     /// Returns the reachable nodes that may stand in for the owners of a vnode, best first.

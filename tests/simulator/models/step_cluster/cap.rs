@@ -228,6 +228,31 @@ fn a_retry_that_a_stand_in_delivers_late_counts_once() {
 }
 
 #[test]
+fn so_does_one_from_a_stand_in_that_shares_no_vnode_with_the_owner() {
+    assert_catches(Mutant::OnlyPeersAreMissed, || {
+        let mut cluster = StepCluster::new(2, 1, config());
+        let [owner, stand_in] = cluster.nodes();
+        let mut write = increment(1);
+        write.targets[0].prefix = cluster.prefix("k");
+        cluster.advance(5);
+        cluster.cut(stand_in);
+        cluster.notice_absence(owner, true);
+        cluster.write_at(owner, write.clone(), false).unwrap();
+        let written = cluster.write_at(stand_in, retry(write), true);
+        let dot = dots_of(&written.unwrap())[0];
+        cluster.advance(60);
+        cluster.heal();
+        cluster.advance(5);
+        cluster.notice_absence(owner, false);
+        cluster.advance(40);
+        assert!(cluster.has_seen(owner, dot));
+        let stored = cluster.engine(owner).statistics();
+        assert_eq!(stored.rows_of(Table::Records), 0);
+        counts_once(&mut cluster, owner)
+    });
+}
+
+#[test]
 fn a_retry_at_an_isolated_owner_counts_once_after_the_log_was_cut() {
     assert_catches(Mutant::RecordsExpireDuringAbsence, || {
         let mut cluster = capped(3);

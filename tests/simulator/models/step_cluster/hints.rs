@@ -8,9 +8,11 @@ use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::coordinator::OperationError;
 use protocol::messages::{Again, Kept, PeerReply, PeerRequest, Refusal, Replicate};
+use protocol::mutants::{Mutant, assert_catches};
 use protocol::repair::hints::HintConfig;
 use protocol::vnode::Action;
-use protocol::vnode_manager::WriteError;
+use protocol::vnode_manager::{VnodeManagerConfig, WriteError};
+use ring::ReplicaCount;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment, put};
 
 #[test]
@@ -21,6 +23,20 @@ fn a_write_for_a_vnode_without_owners_is_refused_so_that_it_is_retried() {
     changes.vnode.partition = ring::PartitionId(9_999);
     let reply = cluster.ask(first, stand_in, PeerRequest::Keep(Kept::Changes(changes)));
     assert_eq!(reply, Some(PeerReply::Refused(Refusal::NotOwner)));
+}
+
+#[test]
+fn a_node_that_owns_nothing_does_not_stand_in() {
+    assert_catches(Mutant::GuestStandsIn, || {
+        let n = ReplicaCount::DEFAULT;
+        let owners = StepCluster::new(3, 3, VnodeManagerConfig::default());
+        let mut cluster = StepCluster::on_ring(4, owners.ring().clone(), vec![n]);
+        let [.., guest] = cluster.nodes::<4>();
+        cluster.advance(3);
+        cluster.cut(guest);
+        let written = cluster.coordinate(guest, put(1), 1, 0, true);
+        written.err() == Some(OperationError::NotOwner)
+    });
 }
 
 #[test]

@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::Observation;
-use crate::sim::Feature;
 use crate::sim::ledger::{Ledger, LedgerEntry};
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
@@ -154,12 +153,6 @@ impl Counter<'_> {
             has_later && !is_reset(dot)
         });
         let carried = i128::try_from(carried.count()).unwrap_or(i128::MAX);
-        // The manual lets each attempt count if a stand-in keeps one for more than two retry
-        // windows.
-        let are_apart = ledger.plan.has(Feature::SloppyWrites);
-        if are_apart && ledger.plan.has(Feature::ShortRetryWindow) && dots.len() > 1 {
-            return 0..=dots.len() as i128 + carried;
-        }
         match (dots.len(), dots.iter().filter(is_reset).count()) {
             (0, _) => 0..=carried.max(1),
             (_, 0) if dots.iter().any(|dot| is_reset_by(&lost, dot)) => 0..=1 + carried,

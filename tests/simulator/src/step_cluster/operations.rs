@@ -180,6 +180,11 @@ impl StepCluster {
         self.handle(node, Input::DiskWasLost);
     }
 
+    /// Tells a node whether a member is away, as its control machine would.
+    pub fn notice_absence(&mut self, node: NodeId, is_absent: bool) {
+        self.handle(node, Input::MemberAbsence(is_absent));
+    }
+
     /// Gives all nodes other policies, also after a restart.
     pub fn set_policies(&mut self, policies: Policies) {
         self.config.initial_conditions.policies = policies.into();

@@ -43,6 +43,7 @@ impl Input {
             | Self::Dropped(_)
             | Self::GateOpened(_)
             | Self::DiskWasLost
+            | Self::MemberAbsence(_)
             | Self::Policies(_)
             | Self::StrongScope(_)
             | Self::Topology { .. } => false,
@@ -99,6 +100,7 @@ impl Input {
             | Self::Dropped(_)
             | Self::GateOpened(_)
             | Self::DiskWasLost
+            | Self::MemberAbsence(_)
             | Self::Policies(_)
             | Self::InterruptPolls
             | Self::EvictPoll(_)

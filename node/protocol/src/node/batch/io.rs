@@ -118,6 +118,8 @@ pub enum Input {
     GateOpened(Gate),
     /// The node started as a new founder, but has learnt that it previously had another disk.
     DiskWasLost,
+    /// Whether any node that owns data is away. It may be a stand-in for this node's vnodes.
+    MemberAbsence(bool),
     /// The remaining settings that vnodes need from the agreed state.
     Policies(Arc<Policies>),
     /// A new ring, or buckets with another number of replicas.
@@ -178,6 +180,7 @@ impl Input {
                 | Self::Dropped(_)
                 | Self::GateOpened(_)
                 | Self::DiskWasLost
+                | Self::MemberAbsence(_)
                 | Self::Policies(_)
                 | Self::StrongScope(_)
                 | Self::Topology { .. }

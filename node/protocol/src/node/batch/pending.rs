@@ -49,6 +49,7 @@ impl Pending {
             | Input::Dropped(_)
             | Input::GateOpened(_)
             | Input::DiskWasLost
+            | Input::MemberAbsence(_)
             | Input::Policies(_)
             | Input::Topology { .. } => None,
         }

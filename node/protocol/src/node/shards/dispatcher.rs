@@ -88,6 +88,7 @@ impl Dispatcher {
             | Input::Dropped(_)
             | Input::GateOpened(_)
             | Input::DiskWasLost
+            | Input::MemberAbsence(_)
             | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::InterruptPolls

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use crate::mutants::mutant;
+use crate::mutants::{Mutant, is_active, mutant};
 use crate::node::batch::Batch;
 use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
@@ -64,7 +64,9 @@ impl VnodeManager {
     /// Returns true if another node may hold attempts that this node has not seen.
     fn may_lack_attempts(&self) -> bool {
         let is_silent = |(peer, _)| self.peers.is_silent(peer);
-        self.peers.iter().any(is_silent) || self.vnodes.awake().any(Vnode::was_cut)
+        (self.is_member_absent && !is_active(Mutant::OnlyPeersAreMissed))
+            || self.peers.iter().any(is_silent)
+            || self.vnodes.awake().any(Vnode::was_cut)
     }
 
     /// Returns how much of its space for operation ids the fullest vnode has used, while a node is

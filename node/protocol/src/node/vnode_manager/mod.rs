@@ -87,6 +87,8 @@ pub struct VnodeManager {
     last_full: (Room, Time),
     /// How often a journal was cut at the cap.
     journal_cuts: u64,
+    /// Whether a node that owns data is away, also one that shares no vnode with this node.
+    is_member_absent: bool,
     /// Until when records are kept for a node that was away.
     keeps_records_until: Time,
     /// Which operations their clients will not send again.
@@ -141,6 +143,7 @@ impl VnodeManager {
             free_bytes: u64::MAX,
             last_full: (Room::Ample, Time::default()),
             journal_cuts: 0,
+            is_member_absent: false,
             keeps_records_until: Time::default(),
             reports: FinishedReports::default(),
             freed_records: 0,
@@ -367,6 +370,7 @@ impl VnodeManager {
             | Input::Dropped(_)
             | Input::GateOpened(_)
             | Input::DiskWasLost
+            | Input::MemberAbsence(_)
             | Input::Policies(_)
             | Input::StrongScope(_)
             | Input::Topology { .. } => self.handle_setting(input, batch),
@@ -388,6 +392,7 @@ impl VnodeManager {
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::DiskWasLost => self.vnodes.catch_up_after_loss(batch),
+            Input::MemberAbsence(is_absent) => self.is_member_absent = is_absent,
             Input::GateOpened(gate) => {
                 self.vnodes.conditions.gate = gate;
                 self.vnodes.wake_all();

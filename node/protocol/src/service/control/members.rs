@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   records   ──> connections, clients, the stored state, changes of the ring
-//!   verdicts  ──> the coordinator's choice of owners, the log
+//!   verdicts  ──> the coordinator's choice of owners, the life of records, the log
 //!   phi       ──> status, metrics
 //! ```
 //!
@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use super::{Control, ControlSetup, Effect, MemberGauge, Notice, Update};
 use crate::coordinator::PeerHealth;
+use crate::node::vnode_manager::Input;
 use common::health::PeerAtStart;
 use common::time::{Moment, Time};
 use crdt::Hlc;
 use ring::change::Stage;
 use ring::gossip::{GossipError, GossipEvent, MemberStatus};
-use ring::{Address, Incarnation, Member, MemberState, NodeId, NodeRole, Region};
+use ring::{Address, Incarnation, Member, MemberState, NodeId, NodeRole, Region, RingState};
 
 /// What this node knows of its peers beyond gossip.
 #[derive(Debug, Default)]
@@ -33,6 +34,8 @@ pub(super) struct Peers {
     lost_at: BTreeMap<NodeId, Time>,
     /// The health of the peers as it was last published.
     health: BTreeMap<NodeId, PeerHealth>,
+    /// Whether the vnode managers were last told that a member is away.
+    is_member_absent: bool,
     /// When to review all members next.
     review_at: Time,
     /// When a node that hears no peer may announce itself again.
@@ -305,11 +308,24 @@ impl Control {
             // No event reports that the quarantine of a flapping member has ended.
             self.publish_health(now.time, peer);
         }
+        self.publish_absence(now.time);
         self.show_members(now.time);
         let is_alone = !peers.is_empty() && !peers.iter().any(|&peer| self.is_up(now.time, peer));
         if is_alone && self.peers.introduce_at <= now.time {
             self.peers.introduce_at = now.time.after(INTRODUCE_EVERY);
             self.introduce_again(now, &peers);
+        }
+    }
+
+    /// Tells the vnode managers whether a node that owns data is away, if that has changed. Any
+    /// such node may keep hints, but the managers only compare with the owners of their vnodes.
+    fn publish_absence(&mut self, now: Time) {
+        let is_away = |node| !(self.is_up(now, node) && self.peers.is_connected(node));
+        let owners = self.agreed_ring().map(RingState::participants);
+        let mut owners = owners.into_iter().flatten();
+        let is_absent = owners.any(|node| node != self.here.node && is_away(node));
+        if std::mem::replace(&mut self.peers.is_member_absent, is_absent) != is_absent {
+            self.emit(Effect::Submit(Input::MemberAbsence(is_absent)));
         }
     }
 

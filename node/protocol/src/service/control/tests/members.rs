@@ -18,6 +18,16 @@ fn a_peer_is_unreachable_without_a_connection_or_while_it_is_down() {
 }
 
 #[test]
+fn the_vnode_manager_hears_of_an_absent_owner_and_its_return_but_not_of_an_absent_guest() {
+    let mut cluster = TestCluster::new(4, 1);
+    for (node, is_silent, is_missed) in [(5, true, false), (4, true, true), (4, false, false)] {
+        cluster.node(node).is_silent = is_silent;
+        cluster.pass(20);
+        assert_eq!(cluster.node(1).misses_member, is_missed, "node {node}");
+    }
+}
+
+#[test]
 fn the_hello_is_the_first_message_on_a_connection() {
     let mut cluster = TestCluster::new(2, 0);
     let now = cluster.now;

@@ -62,6 +62,8 @@ struct TestNode {
     /// The n for which its vnode manager was told that its vnodes need not catch up.
     new_counts: Vec<ReplicaCount>,
     noticed_losses: usize,
+    /// Its vnode manager was told that a member is away.
+    misses_member: bool,
     /// The newest format that it reports.
     supports: u8,
     serving: ServingState,
@@ -142,6 +144,7 @@ impl TestCluster {
             purges: false,
             new_counts: Vec::new(),
             noticed_losses: 0,
+            misses_member: false,
             supports: Gate::SUPPORTED,
             serving: ServingState::Starting,
             own: OwnState::default(),
@@ -357,6 +360,7 @@ impl TestNode {
             Effect::Persist { number, bytes } => self.unwritten = Some((number, bytes)),
             Effect::Submit(Input::Phase(phase)) => self.control.handle_phase_done(now, phase),
             Effect::Submit(Input::DiskWasLost) => self.noticed_losses += 1,
+            Effect::Submit(Input::MemberAbsence(is_absent)) => self.misses_member = is_absent,
             Effect::Submit(Input::Dropped(_)) => self.purges = true,
             Effect::Submit(Input::Topology { new_counts, .. }) => {
                 self.new_counts.extend(new_counts);
