@@ -377,6 +377,8 @@ pub enum Mutant {
     StalledPullAwaited,
     /// A clear leaves the writes that its coordinator has applied during the clock query.
     ClearLeavesRecentWrite,
+    /// An alias outlives a removal for the sake of a version that was gone before the alias came.
+    EvidenceForgotten,
     /// A node that owns nothing keeps a sloppy write, although nobody notices its absence.
     GuestStandsIn,
     /// Records expire while a stand-in is away that shares no vnode with this node.

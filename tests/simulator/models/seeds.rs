@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A delete with the context of a retried add left the attempt that had overwritten another.
+    (World::Duplicates, 89_014_843_998_761),
     // A node outside the ring delivered a sloppy attempt after its record had expired.
     (World::Large, 117_081_757_581_502),
     // The operator gave up a node that another owner needed to catch up, and accepted no loss.

@@ -18,7 +18,9 @@
 //!
 //! Nobody has removed the add of client 2, so A·7 must stay. In general, a survivor is removed only
 //! if every version that it overwrote would be gone anyway. `Alias::is_not_needed_for` lists the
-//! evidence for that. Without such evidence, the worst outcome is that the operation counts again.
+//! evidence for that. Some evidence exists only while an alias arrives, so the record keeps the
+//! finding for a later removal. Without evidence, the worst outcome is that the operation counts
+//! again.
 //!
 //! For the same invariant, only versions in the same row are aliases. A retry that has reread a
 //! list may insert its items between other neighbours, and so into other rows. The first attempt is
@@ -143,17 +145,19 @@ impl Records {
     }
 
     /// Returns the versions in `after` that must be removed because an alias is gone (*removed
-    /// together*). `after` is the row after `change`, and `seen` is the vnode's clock.
+    /// together*), and records the evidence about the aliases that stay. `after` is the row after
+    /// `change`, and `seen` is the vnode's clock.
     pub(crate) fn outdated_aliases(
-        &self,
+        &mut self,
         change: &RowChange<'_>,
         after: &Row,
         seen: &Clock,
-        stage: &Stage<'_>,
+        stage: &mut Stage<'_>,
     ) -> Result<Context, SourceError> {
         let mut outdated = Context::default();
-        let operations = change.operations(after).into_iter();
-        for id in operations.filter(|id| self.duplicates.contains(*id)) {
+        let mut operations = change.operations(after);
+        operations.retain(|id| self.duplicates.contains(*id));
+        for id in operations {
             let Some(record) = self.get(id, stage)? else {
                 continue;
             };
@@ -165,10 +169,6 @@ impl Records {
                 let (visible, gone): (Vec<Dot>, Vec<Dot>) =
                     others.partition(|alias| after.versions().contains_key(alias));
                 let overwritten = covered_by(&record, &[dot]);
-                if gone.is_empty() && !is_optional_end(&record, dot, &overwritten, change.key, seen)
-                {
-                    continue;
-                }
                 let alias = Alias {
                     dot,
                     id,
@@ -177,12 +177,46 @@ impl Records {
                     change,
                     seen,
                 };
-                if !self.has_overwritten_alone(&alias, &overwritten, stage)? {
+                let is_removed = !gone.is_empty()
+                    || is_optional_end(&record, dot, &overwritten, change.key, seen);
+                if is_removed && !self.has_overwritten_alone(&alias, &overwritten, stage)? {
                     outdated.insert(dot);
+                } else {
+                    self.keep_evidence(&alias, &overwritten, after, stage)?;
                 }
             }
         }
         Ok(outdated)
+    }
+
+    /// Drops from the record those `overwritten` versions that would be gone without `alias`. The
+    /// context of a write does not name them, so a removal with that context could not tell.
+    fn keep_evidence(
+        &mut self,
+        alias: &Alias<'_>,
+        overwritten: &DotSet,
+        row: &Row,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        mutant!(EvidenceForgotten => return Ok(()));
+        let others = overwritten.iter().filter(|&dot| dot != alias.dot);
+        let mut gone_anyway: DotSet = others.filter(|&dot| alias.is_not_needed_for(dot)).collect();
+        // Another version that overwrote the same one may prove to be an alias too. If each relied
+        // on the other, both could be removed (*no lost writes*).
+        for (&dot, version) in row.versions().iter().filter(|(dot, _)| **dot != alias.dot) {
+            if let Some(id) = version.op.filter(|_| !gone_anyway.is_empty())
+                && let Some(record) = self.get(id, stage)?
+            {
+                gone_anyway = gone_anyway.difference(&covered_by(&record, &[dot]));
+            }
+        }
+        if !gone_anyway.is_empty()
+            && let Some(mut record) = self.get(alias.id, stage)?
+        {
+            record.narrow_covers(alias.dot, &overwritten.difference(&gone_anyway));
+            self.write(alias.id, record, stage);
+        }
+        Ok(())
     }
 
     /// Returns true if `alias` may be the only reason why some `overwritten` version is gone. The

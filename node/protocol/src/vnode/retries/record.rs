@@ -48,7 +48,7 @@ pub(crate) struct Record {
     /// - For an increment of an expiring key, the id of the lifetime.
     items: BTreeMap<Dot, u64>,
     /// The versions of other operations that each application overwrote unseen
-    /// ([`Event::covers`]).
+    /// ([`Event::covers`]), except those that are known to be gone anyway.
     covers: BTreeMap<Dot, DotSet>,
     /// What each proposal of a strong write has decided, in the order of their ballots.
     pub(crate) decisions: Vec<Decision>,
@@ -100,7 +100,7 @@ impl Record {
                 let item = hash_of_item(&event.row).filter(|_| is_known);
                 self.items.extend(item.map(|row| (event.dot, row)));
                 if !event.covers.is_empty() {
-                    self.covers.insert(event.dot, event.covers.clone());
+                    self.narrow_covers(event.dot, &event.covers);
                 }
             }
             Effect::Removal => {}
@@ -176,16 +176,29 @@ impl Record {
         }
         self.taken_back.extend(other.taken_back);
         self.items.extend(other.items);
-        self.covers.extend(other.covers);
+        for (dot, covers) in &other.covers {
+            self.narrow_covers(*dot, covers);
+        }
         for decision in other.decisions {
             self.insert_decision(decision);
         }
     }
 
     /// Returns the versions of other operations that the event `dot` overwrote without its client
-    /// having seen them ([`Event::covers`]).
+    /// having seen them ([`Event::covers`]). May include `dot` itself.
     pub(super) fn covered_by(&self, dot: Dot) -> Option<&DotSet> {
         self.covers.get(&dot)
+    }
+
+    /// Notes that the event `dot` may be the only reason why the versions in `covers` are gone, and
+    /// is not needed for any others.
+    pub(super) fn narrow_covers(&mut self, dot: Dot, covers: &DotSet) {
+        let known = self.covers.entry(dot).or_insert_with(|| covers.clone());
+        if !covers.covers(known) {
+            *known = known.intersection(covers);
+            // An empty set has no encoding, and a missing entry would be filled again by a join.
+            known.insert(dot);
+        }
     }
 
     /// Returns the dots of all increments of plain counters, in all applications.

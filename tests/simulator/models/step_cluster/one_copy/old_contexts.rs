@@ -68,6 +68,35 @@ fn a_delete_removes_both_applications_while_the_record_exists() {
 }
 
 #[test]
+fn so_it_does_if_the_first_attempt_overwrote_a_version_that_was_deleted_meanwhile() {
+    let ends_empty = |write: &dyn Fn(u64) -> Command, coordinator: usize| {
+        let mut owners = Owners::new(0);
+        owners.write(owners.other, &write(1));
+        owners.cluster.cut(owners.absent);
+        owners.write(owners.other, &delete(2));
+        owners.try_first(&write(3));
+        let mut retried = owners.write(owners.other, &retry(&write(3)));
+        owners.cluster.heal();
+        owners.cluster.advance(5);
+        let all = [owners.absent, owners.other, owners.third];
+        let removal = with_context(delete(4), &retried.contexts.remove(0));
+        owners.write(all[coordinator], &removal);
+        all.into_iter().all(|at| shows_nothing(&owners.read(at)))
+    };
+    let assign = Action::one(Leaf::Register, Update::Assign("a".into()));
+    let writes: [&dyn Fn(u64) -> Command; 3] = [
+        &|sequence| add_elements(sequence, 1),
+        &|sequence| add_elements(sequence, 200),
+        &|sequence| command(sequence, assign.clone()),
+    ];
+    for write in writes {
+        for coordinator in 0..3 {
+            assert_catches(Mutant::EvidenceForgotten, || ends_empty(write, coordinator));
+        }
+    }
+}
+
+#[test]
 fn a_clear_removes_both_applications_at_once_after_their_events_are_trimmed() {
     assert_catches(Mutant::ClearMissesTrimmedAliases, || {
         let (mut owners, context) = applied_twice(0, &add_elements(1, 9), WINDOW_SECONDS);
