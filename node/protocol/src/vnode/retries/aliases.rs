@@ -161,6 +161,14 @@ impl Records {
             let Some(record) = self.get(id, stage)? else {
                 continue;
             };
+            let survivors =
+                |row| self.covered_by_survivors(row, id, (change.key, after), seen, stage);
+            let covered_here = survivors(change.before)?;
+            let covered_there = change
+                .theirs
+                .map(survivors)
+                .transpose()?
+                .unwrap_or_default();
             let versions = after.versions().iter();
             for (&dot, _) in versions.filter(|(_, version)| version.op == Some(id)) {
                 // An alias that is in the clock but not in the row has been removed.
@@ -174,6 +182,8 @@ impl Records {
                     id,
                     covered_by_visible: covered_by(&record, &visible),
                     covered_by_gone: covered_by(&record, &gone),
+                    covered_here: &covered_here,
+                    covered_there: &covered_there,
                     change,
                     seen,
                 };
@@ -187,6 +197,40 @@ impl Records {
             }
         }
         Ok(outdated)
+    }
+
+    /// Returns the versions that may be missing from `row` only because a surviving alias of
+    /// another operation than `id` has overwritten them. That alias may be removed too, so their
+    /// absence is no evidence. `after` is the local row after the change.
+    fn covered_by_survivors(
+        &self,
+        row: &Row,
+        id: OpId,
+        (key, after): (&RowKey, &Row),
+        seen: &Clock,
+        stage: &Stage<'_>,
+    ) -> Result<DotSet, SourceError> {
+        let mut covered = DotSet::default();
+        mutant!(SurvivorIsEvidence => return Ok(covered));
+        let mut left: Vec<Dot> = row.versions().keys().copied().collect();
+        while let Some(dot) = left.pop() {
+            let other = self.duplicates.of_dot(dot).filter(|&other| other != id);
+            let Some(record) = other.map_or(Ok(None), |other| self.get(other, stage))? else {
+                continue;
+            };
+            let mut gone = record.aliases_of(dot, key);
+            gone.retain(|&it| {
+                it != dot && seen.contains(it) && !after.versions().contains_key(&it)
+            });
+            if !gone.is_empty() {
+                let mut anyway = covered_by(&record, &gone);
+                anyway.insert(dot);
+                let alone = covered_by(&record, &[dot]).difference(&anyway);
+                left.extend(alone.difference(&covered).iter());
+                covered.join(&alone);
+            }
+        }
+        Ok(covered)
     }
 
     /// Drops from the record those `overwritten` versions that would be gone without `alias`. The
@@ -292,6 +336,10 @@ struct Alias<'a> {
     covered_by_visible: DotSet,
     /// The versions overwritten by the aliases that are gone.
     covered_by_gone: DotSet,
+    /// The versions overwritten by the survivors of other operations, in the local row before the
+    /// change and in the sender's row.
+    covered_here: &'a DotSet,
+    covered_there: &'a DotSet,
     change: &'a RowChange<'a>,
     seen: &'a Clock,
 }
@@ -312,7 +360,9 @@ impl Alias<'_> {
         });
         // Being gone here or there proves nothing if another surviving alias overwrote `other`. But
         // if a removed alias overwrote `other`, that removal applies to `other` as well.
-        ((was_gone_here || is_gone_there) && !self.covered_by_visible.contains(other))
+        let is_gone = (was_gone_here && !self.covered_here.contains(other))
+            || (is_gone_there && !self.covered_there.contains(other));
+        (is_gone && !self.covered_by_visible.contains(other))
             || self.covered_by_gone.contains(other)
             || self.change.write.is_some_and(is_removed)
     }

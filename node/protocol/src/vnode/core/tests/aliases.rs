@@ -6,6 +6,7 @@ use bytes::Bytes;
 use crate::base::keys::RowKey;
 use crate::base::messages::Change;
 use crate::base::storage::Stage;
+use crate::mutants::{Mutant, assert_catches};
 use crate::vnode::core::Action;
 use crate::vnode::core::tests::cap::cut_for;
 use crate::vnode::core::tests::full_sync::{absorb, sync};
@@ -258,6 +259,42 @@ fn an_owner_removes_its_chained_first_tries_when_it_pulls_their_deleted_retries(
     first.pull(&second);
     let row = first.row(&key().row(Leaf::Element, b"e"));
     assert!(row.versions().is_empty(), "{row:?}");
+}
+
+/// The second owner adds an element three times. The other owners get only the last add, and then
+/// these two of them apply late attempts of the first two. Returns whether the element survives.
+fn survives_late_attempts(coordinators: [usize; 2]) -> bool {
+    let mut owners = NODES.map(Owner::new);
+    let write = |owner: &mut Owner, op| {
+        changes(&owner.write(op, &Context::default(), add()).unwrap()).to_vec()
+    };
+    let [first, second, last] = [1, 2, 3].map(|op| write(&mut owners[1], op));
+    for other in [0, 2] {
+        owners[other].receive(&last);
+    }
+    let late = [0, 1].map(|at| write(&mut owners[coordinators[at]], at as u64 + 1));
+    for owner in &mut owners {
+        for changes in [&first, &second, &late[0], &late[1]] {
+            owner.receive(changes);
+        }
+    }
+    (0..2).for_each(|_| pull_all(&mut owners));
+    let row = key().row(Leaf::Element, b"e");
+    owners.iter().all(|it| !it.row(&row).versions().is_empty())
+}
+
+#[test]
+fn a_write_survives_a_late_attempt_that_overwrites_the_late_attempt_over_it() {
+    assert_catches(Mutant::SurvivorIsEvidence, || {
+        survives_late_attempts([0, 0])
+    });
+}
+
+#[test]
+fn a_write_survives_two_late_attempts_that_overwrite_it_at_different_owners() {
+    assert_catches(Mutant::SurvivorIsEvidence, || {
+        survives_late_attempts([0, 2])
+    });
 }
 
 #[test]
