@@ -379,6 +379,8 @@ pub enum Mutant {
     ClearLeavesRecentWrite,
     /// An alias outlives a removal for the sake of a version that was gone before the alias came.
     EvidenceForgotten,
+    /// A share travels without the records of the increments that were cut from the log.
+    ShareHidesCutIncrements,
     /// An alias is removed because another surviving alias has overwritten the same write.
     SurvivorIsEvidence,
     /// A node that owns nothing keeps a sloppy write, although nobody notices its absence.

@@ -8,6 +8,7 @@ use crdt::OpId;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
 use protocol::disk_space::Room;
+use protocol::messages::{Absorb, PeerReply, PeerRequest, PullKey};
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::retries::RetryWindow;
 use protocol::storage::Table;
@@ -16,7 +17,7 @@ use protocol::vnode_manager::VnodeManagerConfig;
 use ring::NodeId;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment};
 use store::Engine;
-use wire::Finished;
+use wire::{Durability, Finished};
 
 /// The cap: about 100 entries.
 const CAP: u64 = 20_000;
@@ -275,6 +276,38 @@ fn a_retry_at_an_isolated_owner_counts_once_after_the_log_was_cut() {
 }
 
 #[test]
+fn a_truncated_first_attempt_counts_once_although_only_a_later_total_survives_its_disk() {
+    for (isolated, restarts) in (0..3).flat_map(|owner| [(owner, false), (owner, true)]) {
+        assert_catches(Mutant::ShareHidesCutIncrements, || {
+            let mut cluster = capped(3);
+            let mut owners: [NodeId; 3] = cluster.nodes();
+            owners.rotate_left(isolated);
+            let [a, b, _] = owners;
+            cluster.cut(a);
+            cluster.advance(10);
+            cluster.write_at(a, increment(1), false).unwrap();
+            cluster.write_at(b, retry(increment(1)), false).unwrap();
+            for sequence in 10..20 {
+                add_elements(&mut cluster, a, sequence);
+                cluster.advance(2);
+            }
+            assert_eq!(cluster.manager(a).log_usage().cut_vnodes, 1);
+            cluster.write_at(a, increment(2), false).unwrap();
+            if restarts {
+                cluster.restart(a);
+                cluster.advance(2);
+            }
+            cluster.heal();
+            copy_key(&mut cluster, a, b);
+            cluster.replace_disk(a);
+            cluster.advance(40);
+            let rows = cluster.read(b, "k").unwrap().rows;
+            counter::value(rows.iter().map(|keyed| &keyed.row)) == Ok(2)
+        });
+    }
+}
+
+#[test]
 fn later_writes_do_not_displace_the_record_of_a_first_attempt() {
     let mut cluster = capped(3);
     let [a, b, c] = cluster.nodes();
@@ -434,6 +467,26 @@ fn add_elements(cluster: &mut StepCluster, owner: NodeId, sequence: u8) {
     let mut add = command(sequence.into(), add);
     add.targets[0].prefix = cluster.prefix("set");
     cluster.write_at(owner, add, false).unwrap();
+}
+
+/// Pulls a single key, without the time in which a full sync could begin.
+fn copy_key(cluster: &mut StepCluster, from: NodeId, to: NodeId) {
+    let vnode = cluster.vnode();
+    let pull = PeerRequest::PullKey(PullKey {
+        vnode,
+        incarnation: 0,
+        prefix: cluster.prefix("k"),
+        have: cluster.clock(to).unwrap(),
+    });
+    let Some(PeerReply::Pulled(pulled)) = cluster.ask(to, from, pull) else {
+        panic!("the pull was refused");
+    };
+    let absorb = PeerRequest::Absorb(Box::new(Absorb {
+        vnode,
+        durability: Durability::Wal,
+        bundle: pulled.bundle,
+    }));
+    assert_eq!(cluster.ask(from, to, absorb), Some(PeerReply::Acked));
 }
 
 fn counts_once(cluster: &mut StepCluster, owner: NodeId) -> bool {

@@ -24,6 +24,7 @@ use crate::mutants::mutant;
 use crate::vnode::core::summary::Summarised;
 use crate::vnode::core::trim::settle;
 use crate::vnode::core::{Limits, State, Vnode};
+use crate::vnode::retries::CutIncrements;
 use crate::vnode::transfer::FullSync;
 use common::time::Time;
 use crdt::Dot;
@@ -45,6 +46,8 @@ pub(super) struct Cuts {
     /// The events of retries that were cut or repeated. Their records stay until every owner has
     /// the events.
     pub(super) retries: DotSet,
+    /// The increments among `retries`.
+    pub(super) increments: CutIncrements,
 }
 
 impl Cuts {
@@ -212,7 +215,10 @@ impl LogCutter<'_> {
                 && self.cuts.retries.len() < MOST_RETRIES / 2
         };
         if entry.flags.is_retry || may_have_failed() {
-            self.cuts.retries.insert(entry.event.dot);
+            self.cuts.retries.insert(dot);
+            if let Some(operation) = operation {
+                (self.cuts.increments).insert(entry.event.row.clone(), dot, operation.id);
+            }
         }
     }
 
@@ -223,7 +229,11 @@ impl LogCutter<'_> {
         // An owner may have applied another attempt of a retry. That attempt is known to be here
         // only when the clock covers all clocks that the owners have reported.
         if self.state.owners.are_covered_by(&self.state.clock) {
-            self.cuts.retries = self.cuts.retries.difference(&everywhere);
+            let awaited = self.cuts.retries.difference(&everywhere);
+            if awaited != self.cuts.retries {
+                self.cuts.increments.retain(&awaited);
+                self.cuts.retries = awaited;
+            }
         }
     }
 }

@@ -66,8 +66,8 @@ impl Vnode {
             clock: &self.state.clock,
             rows: &self.state.rows,
             log: &self.state.log,
-
             records: &self.state.records,
+            cut_increments: &self.cuts.increments,
             full_sync: &self.full_sync,
             missing_causes: &self.missing_causes,
         }

@@ -152,10 +152,11 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let window = limits.retry_window;
-        let mut expired =
-            self.state
-                .records
-                .next_expired(self.state.clock.dots(), now, window, stage)?;
+        let index = |id, record: &Record| {
+            (self.cuts.increments).insert_record(id, record, &self.cuts.retries);
+        };
+        let seen = self.state.clock.dots();
+        let mut expired = (self.state.records).next_expired(seen, now, window, stage, index)?;
         let State {
             records,
             owners,

@@ -51,6 +51,7 @@
 //! | `record`, `records` | the record of an operation; all records of a vnode | 1 |
 //! | `window`, `ages`, `spare_records` | how long records are kept | 1 |
 //! | `deferred`, `reports`, `newest` | avoid storing and reading most records | 1 |
+//! | `cut_increments` | the records that go with a share after the log was truncated | 1 |
 //! | `duplicates` | indexes the operations that were applied more than once | 2, 3 |
 //! | `increments` | cancels duplicate increments | 2 to 5 |
 //! | `aliases` | removes the remaining copies of a removed version | 3 to 5 |
@@ -60,6 +61,7 @@
 
 mod ages;
 mod aliases;
+mod cut_increments;
 mod deferred;
 mod duplicates;
 mod increments;
@@ -75,6 +77,7 @@ mod spare_records;
 mod window;
 
 pub(crate) use aliases::{RowChange, has_aliases};
+pub(crate) use cut_increments::CutIncrements;
 pub(crate) use deferred::Deferred;
 pub(crate) use increments::{Cancellation, cancellations, may_cancel};
 #[cfg(feature = "fixtures")]

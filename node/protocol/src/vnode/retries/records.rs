@@ -471,13 +471,15 @@ impl Records {
     }
 
     /// Advances the sweep by up to [`RECORDS_PER_SWEEP`] records. Returns the expired records that
-    /// have no duplicate left to cancel. The caller decides which to remove.
+    /// have no duplicate left to cancel. The caller decides which to remove. `visit` sees every
+    /// record of the step.
     pub(crate) fn next_expired(
         &mut self,
         seen: &DotSet,
         now: Time,
         window: RetryWindow,
         stage: &Stage<'_>,
+        mut visit: impl FnMut(OpId, &Record),
     ) -> Result<Vec<Recorded>, SourceError> {
         if self.sweep_from.is_empty() {
             self.next_newest = Newest::default();
@@ -496,6 +498,7 @@ impl Records {
         for (key, value) in step.entries.iter() {
             let (id, record) = decode(key, value)?;
             self.next_newest.note(id);
+            visit(id, &record);
             // A record is as old as the application that this vnode has known longest.
             let firsts = || record.applied.spans().map(|(first, _)| first);
             if !firsts().any(|dot| seen.contains(dot)) {

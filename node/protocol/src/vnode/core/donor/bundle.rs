@@ -7,6 +7,7 @@
 //! - for each row, all of the row's logged events that the receiver lacks,
 //! - for each event, the whole span: the other rows of the same atomic batch,
 //! - for each version, its event, or the operation's record if the event is trimmed,
+//! - for a counter's share, the records of the truncated increments that may have another attempt,
 //! - for a duplicate in a bounded counter, the record and the rows that revert the duplicate,
 //! - for a row in a cleared range, the row of the clear.
 //!
@@ -170,6 +171,7 @@ impl<'a> BundleBuilder<'a> {
                 queue.extend(self.donor.rows.clears.around(&key).cloned());
                 events.extend(self.history_beyond(&key)?);
                 self.add_records_of_share(&key)?;
+                self.add_records_of_cut_increments(&key)?;
                 events.extend(self.put_row(key)?);
             }
             for event in events {
@@ -269,6 +271,19 @@ impl<'a> BundleBuilder<'a> {
         duplicated.try_for_each(|id| self.add_record(Some(id)))
     }
 
+    /// Adds the records of the increments in a share whose events the receiver can no longer get.
+    fn add_records_of_cut_increments(&mut self, row: &RowKey) -> Result<(), SourceError> {
+        mutant!(ShareHidesCutIncrements => return Ok(()));
+        let (donor, have) = (self.donor, self.have);
+        let increments = donor.cut_increments.in_share(row).take(MAX_CUT_INCREMENTS);
+        let lacked = increments.filter(|&(dot, _)| !have.contains(dot));
+        for (_, id) in lacked.take(self.history_left) {
+            self.add_record(Some(id))?;
+            self.history_left -= 1;
+        }
+        Ok(())
+    }
+
     /// Adds the record of a bounded-counter increment that was applied more than once: the receiver
     /// may have to revert a duplicate whose event is no longer logged. Returns the rows in which a
     /// duplicate was already reverted. Without these rows, readers would count the duplicate.
@@ -350,6 +365,10 @@ const MOST_BYTES: usize = wire::MAX_MESSAGE / 8 * 7;
 /// The most events of histories that a bundle adds beyond the results of the first search. A
 /// peer that lacks more gets the rest later.
 const MAX_HISTORY: usize = 16_384;
+/// The most records of truncated increments that go with a share. They are sent again with each
+/// pull until the full sync ends, so ten times as many would slow down a busy counter. Most retries
+/// happen at the start of a network partition, and so are among the first.
+const MAX_CUT_INCREMENTS: usize = 1_024;
 /// The longest backlog that is indexed for the sake of a counter's share. Indexing reads the whole
 /// backlog while the shard's clients wait, and ten times as much would make them time out.
 const MAX_INDEXED_FOR_SHARES: u64 = 65_536;

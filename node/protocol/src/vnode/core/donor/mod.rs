@@ -8,7 +8,7 @@ use crate::base::storage::{SourceError, Stage};
 use crate::vnode::core::Limits;
 use crate::vnode::core::event_log::EventLog;
 use crate::vnode::core::rows::Rows;
-use crate::vnode::retries::Records;
+use crate::vnode::retries::{CutIncrements, Records};
 use crate::vnode::transfer::{FullSync, MissingCauses};
 use bundle::{BundleBuilder, Lacked};
 use crdt::Clock;
@@ -22,8 +22,8 @@ pub(super) struct Donor<'a> {
     pub(super) clock: &'a Clock,
     pub(super) rows: &'a Rows,
     pub(super) log: &'a EventLog,
-
     pub(super) records: &'a Records,
+    pub(super) cut_increments: &'a CutIncrements,
     pub(super) full_sync: &'a FullSync,
     pub(super) missing_causes: &'a MissingCauses,
 }
