@@ -383,6 +383,8 @@ pub enum Mutant {
     ShareHidesCutIncrements,
     /// An alias is removed because another surviving alias has overwritten the same write.
     SurvivorIsEvidence,
+    /// An owner leaves out the rights that it has corrected, and the answer uses another's copy.
+    CorrectedRightsLeftOut,
     /// A node that owns nothing keeps a sloppy write, although nobody notices its absence.
     GuestStandsIn,
     /// Records expire while a stand-in is away that shares no vnode with this node.

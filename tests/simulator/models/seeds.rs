@@ -33,6 +33,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 const FAILED: &[(World, u64)] = &[
     // Two late attempts in a row removed the later add that the first of them had overwritten.
     (World::Duplicates, 209_940_377_636_889),
+    // A read used the uncorrected copy of a bounded counter's row, and counted an add twice.
+    (World::Duplicates, 209_940_377_645_605),
     // A share carried a truncated attempt without its record, and its owner then lost the disk.
     (World::Duplicates, 279_603_317_135_795),
     // A delete with the context of a retried add left the attempt that had overwritten another.

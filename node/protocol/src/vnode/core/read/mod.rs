@@ -18,7 +18,7 @@ use crate::base::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Select
 use crate::base::storage::{
     Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
 };
-use crate::mutants::mutant;
+use crate::mutants::{Mutant, is_active, mutant};
 use crate::vnode::core::clears::Clears;
 use crate::vnode::core::{Limits, Vnode};
 use crdt::dots::DotSet;
@@ -78,7 +78,11 @@ impl Selected {
     #[must_use]
     pub fn answer(mut self, read: &ReadRows, clock: Clock, catching_up: bool) -> RowsRead {
         if let Some(most) = read.bodies_up_to {
-            for keyed in &mut self.rows {
+            // Owners may send different rights for one version, if only some know of a duplicate.
+            let is_alike = |keyed: &&mut KeyedRow| {
+                keyed.key.leaf() != Leaf::Rights || is_active(Mutant::CorrectedRightsLeftOut)
+            };
+            for keyed in self.rows.iter_mut().filter(is_alike) {
                 leave_bodies_out(keyed, most, &mut self.left_out);
             }
         }

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 
-use super::{Disk, ID, NODES, Owner};
+use super::bounded_counters::{change, synced};
+use super::{Disk, ID, NODES, Owner, key};
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{KeyedRow, ReadRows, Selection};
 use crate::base::storage::{KeyRange, Outline, Source, SourceError, Stage, Table, Visit};
+use crate::mutants::{Mutant, assert_catches};
 use crate::vnode::core::{Action, Selected};
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};
@@ -52,6 +54,26 @@ fn bodies_over_the_requested_size_are_left_out_and_their_dots_are_named() {
         answer(Some(0)),
         (bodies(["", "", ""]), vec![dot(1), dot(2)])
     );
+}
+
+#[test]
+fn rights_are_always_sent_because_an_owner_may_have_corrected_them() {
+    assert_catches(Mutant::CorrectedRightsLeftOut, || {
+        let [mut owner, ..] = synced();
+        change(&mut owner, 1, 9).unwrap();
+        let read = ReadRows {
+            vnode: ID,
+            selection: Selection::Key(key()),
+            whole_clock: false,
+            durable: None,
+            bodies_up_to: Some(0),
+            archive: None,
+            with_windows: false,
+            shown_at_ms: None,
+        };
+        let answer = (owner.vnode).read(&read, &owner.limits, &Stage::new(&owner.disk));
+        answer.unwrap().unwrap().left_out.is_empty()
+    });
 }
 
 /// A disk whose rows have outlines in memory.
