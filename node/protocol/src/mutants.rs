@@ -381,6 +381,8 @@ pub enum Mutant {
     EvidenceForgotten,
     /// A share travels without the records of the increments that were cut from the log.
     ShareHidesCutIncrements,
+    /// An owner confirms a write to a dropped bucket if two coordinators have applied it.
+    DroppedDuplicateConfirmed,
     /// An alias is removed because another surviving alias has overwritten the same write.
     SurvivorIsEvidence,
     /// An owner leaves out the rights that it has corrected, and the answer uses another's copy.

@@ -37,6 +37,8 @@ const FAILED: &[(World, u64)] = &[
     (World::Duplicates, 209_940_377_645_605),
     // A share carried a truncated attempt without its record, and its owner then lost the disk.
     (World::Duplicates, 279_603_317_135_795),
+    // An owner confirmed a retry in an emptied bucket, because the write had two applications.
+    (World::Large, 200_944_682_860_939),
     // A delete with the context of a retried add left the attempt that had overwritten another.
     (World::Duplicates, 89_014_843_998_761),
     // A node outside the ring delivered a sloppy attempt after its record had expired.

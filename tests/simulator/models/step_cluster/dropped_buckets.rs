@@ -7,8 +7,8 @@ use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult, ReadOperation};
 use protocol::keys::{KeyPrefix, RowKey};
-use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal, Selection};
-use protocol::mutants::{self, Mutant};
+use protocol::messages::{Again, Kept, PeerReply, PeerRequest, Refusal, Selection};
+use protocol::mutants::{self, Mutant, assert_catches};
 use protocol::repair::hints::HintConfig;
 use protocol::storage::{Source, Table};
 use protocol::time::Time;
@@ -17,6 +17,7 @@ use protocol::vnode_manager::{VnodeManagerConfig, WriteError};
 use ring::{BucketId, NodeId};
 use simulator::environment::number;
 use simulator::step_cluster::{StepCluster, TOKEN, command, put};
+use wire::Durability;
 
 fn three() -> StepCluster {
     StepCluster::new(3, 3, VnodeManagerConfig::default())
@@ -113,6 +114,29 @@ fn a_coordinator_that_has_not_heard_acknowledges_neither_a_write_nor_its_retry()
         with_mutant(Mutant::DroppedWriteAcknowledged, write_twice)[0],
         None
     );
+}
+
+#[test]
+fn an_owner_confirms_no_retry_of_a_write_that_two_uninformed_coordinators_have_applied() {
+    assert_catches(Mutant::DroppedDuplicateConfirmed, || {
+        let mut cluster = three();
+        let [first, second, informed] = cluster.nodes();
+        cluster.advance(5);
+        cluster.drop_bucket(informed);
+        let vnode = cluster.vnode();
+        let attempts = [first, second].map(|at| cluster.write(at, 1, Action::Put("v".into())));
+        let changes = attempts.iter().flat_map(|attempt| attempt.changes.iter());
+        let again = PeerRequest::Again(Again {
+            vnode,
+            durability: Durability::Wal,
+            dots: changes.map(|change| change.event.dot).collect(),
+            need: None,
+        });
+        for attempt in attempts {
+            cluster.ask(first, informed, PeerRequest::Replicate(attempt));
+        }
+        cluster.ask(first, informed, again) == Some(PeerReply::Refused(Refusal::Dropped))
+    });
 }
 
 #[test]

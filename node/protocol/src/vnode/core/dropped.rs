@@ -13,6 +13,7 @@
 
 use std::sync::Arc;
 
+use crate::base::event::Event;
 use crate::base::keys::DroppedBuckets;
 use crate::base::storage::Stage;
 use crate::mutants::mutant;
@@ -37,14 +38,24 @@ impl Vnode {
         &self.state.rows.clears.dropped
     }
 
-    /// Returns whether these dots are the events of one write to a dropped bucket.
+    /// Returns whether these dots are the events of one write to a dropped bucket, in one or
+    /// several applications.
     pub(crate) fn is_dropped_write(&self, dots: &DotSet, stage: &Stage<'_>) -> bool {
         let first = dots.iter().next().filter(|_| !self.dropped().is_empty());
         let event = first.and_then(|dot| self.state.log.event(dot, stage).ok().flatten());
         event.is_some_and(|event| {
             let is_whole = dots.len() == event.last.saturating_sub(event.first) + 1;
-            is_whole && self.dropped().has_key(event.row.as_bytes())
+            self.dropped().has_key(event.row.as_bytes())
+                && (is_whole || self.are_applications(dots, &event, stage))
         })
+    }
+
+    /// Returns whether all these dots belong to the operation of `event`.
+    fn are_applications(&self, dots: &DotSet, event: &Event, stage: &Stage<'_>) -> bool {
+        mutant!(DroppedDuplicateConfirmed => return false);
+        let records = &self.state.records;
+        let record = (event.operation).and_then(|it| records.get(it.id, stage).ok().flatten());
+        record.is_some_and(|it| dots.iter().all(|dot| it.applied.offset_of(dot).is_some()))
     }
 
     /// Returns whether an operation has increments, and their bucket is dropped.
