@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // The check wanted the dot of a reset from a read that rightly omitted the reset share.
+    (World::Duplicates, 239_448_120_230_705),
     // Two late attempts in a row removed the later add that the first of them had overwritten.
     (World::Duplicates, 209_940_377_636_889),
     // A read used the uncorrected copy of a bounded counter's row, and counted an add twice.

@@ -216,7 +216,11 @@ pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), 
         // rows need not contain a version that was covered in one of them.
         let is_alone = key.leaf() == Leaf::Value && key.path().names().is_empty();
         let is_covered = !is_alone && !entry.covered_by.is_empty();
-        return if done.context.contains(dot) || is_covered {
+        // Reads of large keys omit reset shares.
+        let is_omitted = key.leaf() == Leaf::Share
+            && (entry.event.operation).is_some_and(|it| it.effect == Effect::Removal)
+            && !done.rows.contains_key(key);
+        return if done.context.contains(dot) || is_covered || is_omitted {
             Ok(())
         } else {
             Err(format!("{key} neither shows nor covers {dot}"))
