@@ -41,6 +41,10 @@ const FAILED: &[(World, u64)] = &[
     (World::Duplicates, 279_603_317_135_795),
     // An owner confirmed a retry in an emptied bucket, because the write had two applications.
     (World::Large, 200_944_682_860_939),
+    // A node whose disk no decision had named was expected to count for a new n at once.
+    (World::Large, 200_944_682_860_935),
+    // Calls timed out sooner than a starved proposer in a cluster with regions could answer.
+    (World::Large, 184_487_909_392_756),
     // A delete with the context of a retried add left the attempt that had overwritten another.
     (World::Duplicates, 89_014_843_998_761),
     // A node outside the ring delivered a sloppy attempt after its record had expired.

@@ -177,10 +177,14 @@ impl Simulation {
     fn visit(&mut self, visitor: &mut Visitor) -> Result<Option<String>, Violation> {
         let round = self.next_number();
         let mut wishes = vec![(probes::BUCKET, Wish::Write), (probes::BUCKET, Wish::Read)];
-        wishes.extend(
-            self.has_bucket(leases::BUCKET)
-                .then_some((leases::BUCKET, Wish::Strong)),
-        );
+        // With regions, a proposer that runs once a second keeps its term, and needs two seconds
+        // for a command. Real calls may take five.
+        let is_impatient = matches!(visitor.sickness, Sickness::StarvedCpu)
+            && self.plan.regions > 1
+            && self.plan.call_timeout <= 2 * SECOND;
+        if self.has_bucket(leases::BUCKET) && !is_impatient {
+            wishes.push((leases::BUCKET, Wish::Strong));
+        }
         for (bucket, wish) in wishes {
             let probe = Probe::new(
                 0,

@@ -158,7 +158,11 @@ impl Simulation {
             return false;
         };
         // The vnodes of a new n have nothing to catch up on, unless their node has lost its disk.
-        let is_new = probe.bucket == NEW_BUCKET && !self.ledger.new_disks.contains(&owner);
+        // A node cannot rule that out until a decision has named its disk.
+        let decisions = self.state_of(owner).map(|state| &state.decisions);
+        let is_named = decisions.is_some_and(|it| it.disk_of(self.nodes[owner].id).is_some());
+        let is_new =
+            probe.bucket == NEW_BUCKET && is_named && !self.ledger.new_disks.contains(&owner);
         let vnode = manager.vnode(probe.vnode);
         let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
         self.reaches(probe.node, owner)
