@@ -219,7 +219,7 @@ impl Absorber<'_> {
 
     /// Schedules a settle pass for rows that keep `context`. The events of the context may arrive
     /// with a full sync, or with a later pull from an owner that still logs them.
-    fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
+    pub(super) fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
         if !context.is_empty() {
             self.full_sync.note_context();
             mutant!(PulledContextStays => return);

@@ -387,6 +387,10 @@ impl Absorber<'_> {
                 joined.strip(&self.state.clock);
                 if !joined.context().is_empty() {
                     self.full_sync.note_context();
+                    // The pass at the end of the sync waits only for the events of the source. A
+                    // version that a clear has removed may lie above another gap.
+                    let beyond = joined.context().dots().difference(page.bundle.bases.dots());
+                    self.settle_later(&beyond, stage);
                 }
                 if joined != here {
                     stage.put_row(&key, &joined);

@@ -68,6 +68,23 @@ fn settle(owners: &mut [Owner; 3]) {
 }
 
 #[test]
+fn a_cleared_row_above_a_gap_leaves_nothing_although_a_full_sync_came_before_the_purge() {
+    assert_catches(Mutant::PulledContextStays, || {
+        let mut owners = owners();
+        let [writer, receiver, source] = &mut owners;
+        let late = write(writer, 1, Action::Put("v".into()));
+        receiver.receive(&write(writer, 2, add(&["a", "b", "c"])));
+        receiver.receive(&clear(writer, 3));
+        sync(receiver, source);
+        receiver.purge();
+        receiver.commit(|vnode, stage, limits| vnode.settle_rows(limits, stage).unwrap());
+        receiver.receive(&late);
+        settle(&mut owners);
+        owners[1].stored(Table::Data) == 1
+    });
+}
+
+#[test]
 fn many_rows_are_removed_by_one_event_and_leave_nothing() {
     let mut owners = owners();
     write(&mut owners[0], 1, add(&["a", "b", "c", "d"]));
