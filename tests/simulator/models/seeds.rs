@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // All nodes but an isolated new owner lost their disks, and forgot the change of the ring.
+    (World::Large, 152_394_611_491_011),
     // A full sync left a context in a cleared row above a gap, and no pass came back for it.
     (World::Duplicates, 90_265_687_241_764),
     // The check wanted the dot of a reset from a read that rightly omitted the reset share.

@@ -56,7 +56,10 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
     let may_lose_tail = durability == Durability::Wal && ledger.has_power_failure;
     let is_refilled =
         ledger.plan.has(Feature::LongPatience) || (2 * acked.w > read.n.into() && !may_lose_tail);
-    let is_strict = durability >= Durability::Wal && is_refilled && !ledger.has_unknown_loss;
+    // All previous owners of a moving key may have lost it, and with it the names of the next.
+    let is_move_forgotten = ledger.forgot_layout.len() >= read.n.into();
+    let is_loss_known = !ledger.has_unknown_loss && !is_move_forgotten;
+    let is_strict = durability >= Durability::Wal && is_refilled && is_loss_known;
     // While the ring changes, one of the holders that remain may be outside of the read's layout.
     let has_lost = acked.revoked.unwrap_or(0) != ledger.revoked();
     let spare = usize::from(has_lost && ledger.plan.has(Feature::RingChanges));

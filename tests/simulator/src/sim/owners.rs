@@ -40,6 +40,9 @@ impl Simulation {
         let oldest = ring.oldest();
         let what = format_args!("n{node} has {oldest} to {newest}, reads by {reads}");
         self.trace.note(now, what);
+        if newest < before.newest().id() {
+            self.ledger.forgot_layout.insert(node);
+        }
         if oldest > before.oldest() {
             self.coverage.count("a change of owners ended");
         }

@@ -81,6 +81,8 @@ pub(crate) struct Ledger {
     pub(crate) has_freed_records: bool,
     /// The nodes whose disk was replaced by an empty one or an older copy.
     pub(crate) new_disks: BTreeSet<usize>,
+    /// The nodes that have returned to an older ring, because they lost their state.
+    pub(crate) forgot_layout: BTreeSet<usize>,
     /// The nodes that were removed from the cluster.
     removed: BTreeSet<usize>,
     /// The vnodes that nodes have left. A node's later acknowledgements for such a vnode are not
@@ -305,6 +307,7 @@ impl Ledger {
             lifetimes: BTreeMap::new(),
             has_freed_records: false,
             new_disks: BTreeSet::new(),
+            forgot_layout: BTreeSet::new(),
             removed: BTreeSet::new(),
             left: BTreeSet::new(),
             last_left: BTreeMap::new(),
