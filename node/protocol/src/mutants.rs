@@ -387,6 +387,8 @@ pub enum Mutant {
     SurvivorIsEvidence,
     /// An owner leaves out the rights that it has corrected, and the answer uses another's copy.
     CorrectedRightsLeftOut,
+    /// A comparison of rows continues after the other owners have left, and waits for ever.
+    ScrubAsksNobody,
     /// A node that owns nothing keeps a sloppy write, although nobody notices its absence.
     GuestStandsIn,
     /// Records expire while a stand-in is away that shares no vnode with this node.

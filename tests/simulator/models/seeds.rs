@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A node compared no rows any more after it had become the only owner of a vnode.
+    (World::Large, 253_152_612_254_190),
     // All nodes but an isolated new owner lost their disks, and forgot the change of the ring.
     (World::Large, 152_394_611_491_011),
     // A full sync left a context in a cleared row above a gap, and no pass came back for it.

@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use crate::base::messages::{Examine, MAX_BOUNDS, PeerReply, PeerRequest, Refusal};
 use crate::base::storage::{ReadAhead, SourceError};
+use crate::mutants::{Mutant, is_active};
 use crate::node::batch::Batch;
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{ComparisonId, Pace, Peers, Purpose, VnodeManagerConfig};
@@ -151,7 +152,12 @@ impl Scrub {
     ) -> Option<(ComparisonId, PeerRequest)> {
         debug_assert!(self.current.is_none(), "one vnode is compared at a time");
         let id = comparison.id;
-        let request = comparison.ask(&vnodes.other_owners(id.vnode));
+        let others = vnodes.other_owners(id.vnode);
+        // A change of the ring can leave a single owner. No reply would ever end its question.
+        if others.is_empty() && !is_active(Mutant::ScrubAsksNobody) {
+            return None;
+        }
+        let request = comparison.ask(&others);
         self.current = Some(comparison);
         request.map(|request| (id, request))
     }
@@ -383,5 +389,30 @@ impl Scrubber<'_> {
         let examined = Digests::of(vnode).examine(&examine.bounds, &batch.stage);
         let examined = self.vnodes.checked(examine.vnode, examined)?;
         Ok(examined.map_or_else(PeerReply::Refused, PeerReply::Examined))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Comparison, ComparisonId, NodeId, Scrub, Task, Time, VnodeId, Vnodes};
+    use crate::mutants::{Mutant, assert_catches};
+    use crate::node::shards::Shard;
+    use crate::vnode::core::Conditions;
+    use ring::{PartitionId, ReplicaCount};
+
+    #[test]
+    fn a_comparison_ends_when_no_other_owner_is_left() {
+        assert_catches(Mutant::ScrubAsksNobody, || {
+            let (conditions, random) = (Conditions::default(), fastrand::Rng::with_seed(1));
+            let vnodes = Vnodes::new(NodeId(1), Shard::ONLY, conditions, false, random);
+            let vnode = VnodeId {
+                n: ReplicaCount::DEFAULT,
+                partition: PartitionId(0),
+            };
+            let mut comparison = Comparison::new(ComparisonId { vnode, nonce: 1 }, Time::default());
+            comparison.tasks.push(Task::Digests(Vec::new()));
+            let mut scrub = Scrub::default();
+            scrub.ask(comparison, &vnodes).is_none() && scrub.current.is_none()
+        });
     }
 }
