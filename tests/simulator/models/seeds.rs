@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A delete left an attempt that had overwritten the first attempt of a deleted add.
+    (World::Duplicates, 148_466_238_642_644),
     // A node compared no rows any more after it had become the only owner of a vnode.
     (World::Large, 253_152_612_254_190),
     // All nodes but an isolated new owner lost their disks, and forgot the change of the ring.

@@ -192,7 +192,7 @@ impl Records {
                 if is_removed && !self.has_overwritten_alone(&alias, &overwritten, stage)? {
                     outdated.insert(dot);
                 } else {
-                    self.keep_evidence(&alias, &overwritten, after, stage)?;
+                    self.keep_evidence(alias, &overwritten, after, stage)?;
                 }
             }
         }
@@ -237,21 +237,26 @@ impl Records {
     /// context of a write does not name them, so a removal with that context could not tell.
     fn keep_evidence(
         &mut self,
-        alias: &Alias<'_>,
+        mut alias: Alias<'_>,
         overwritten: &DotSet,
         row: &Row,
         stage: &mut Stage<'_>,
     ) -> Result<(), SourceError> {
         mutant!(EvidenceForgotten => return Ok(()));
-        let others = overwritten.iter().filter(|&dot| dot != alias.dot);
-        let mut gone_anyway: DotSet = others.filter(|&dot| alias.is_not_needed_for(dot)).collect();
+        if overwritten.iter().all(|dot| dot == alias.dot) {
+            return Ok(());
+        }
         // Another version that overwrote the same one may prove to be an alias too. If each relied
         // on the other, both could be removed (*no lost writes*).
         for (&dot, version) in row.versions().iter().filter(|(dot, _)| **dot != alias.dot) {
-            if let Some(id) = version.op.filter(|_| !gone_anyway.is_empty())
-                && let Some(record) = self.get(id, stage)?
-            {
-                gone_anyway = gone_anyway.difference(&covered_by(&record, &[dot]));
+            if let Some(record) = version.op.map_or(Ok(None), |id| self.get(id, stage))? {
+                alias.covered_by_visible.join(&covered_by(&record, &[dot]));
+            }
+        }
+        let mut gone_anyway = DotSet::default();
+        for dot in overwritten.iter().filter(|&dot| dot != alias.dot) {
+            if !self.has_overwritten_alone(&alias, &DotSet::from_iter([dot]), stage)? {
+                gone_anyway.insert(dot);
             }
         }
         if !gone_anyway.is_empty()

@@ -261,6 +261,24 @@ fn an_owner_removes_its_chained_first_tries_when_it_pulls_their_deleted_retries(
     assert!(row.versions().is_empty(), "{row:?}");
 }
 
+#[test]
+fn a_first_try_over_another_whose_retry_was_deleted_is_later_removed_with_its_own_retry() {
+    assert_catches(Mutant::EvidenceForgotten, || {
+        let [mut first, mut second, _] = NODES.map(Owner::new);
+        let none = Context::default();
+        for op in [1, 3] {
+            first.write(op, &none, add()).unwrap();
+        }
+        second.write(1, &none, add()).unwrap();
+        second.write(2, &none, Action::Clear(None)).unwrap();
+        let retried = second.write(3, &none, add()).unwrap();
+        second.pull(&first);
+        (second.write(4, &retried.contexts[0], Action::Clear(None))).unwrap();
+        let row = second.row(&key().row(Leaf::Element, b"e"));
+        row.versions().is_empty()
+    });
+}
+
 /// The second owner adds an element three times. The other owners get only the last add, and then
 /// these two of them apply late attempts of the first two. Returns whether the element survives.
 fn survives_late_attempts(coordinators: [usize; 2]) -> bool {
