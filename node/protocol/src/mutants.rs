@@ -351,6 +351,8 @@ pub enum Mutant {
     FullOwnerCannotVote,
     /// The event log is truncated although full owners need it for a majority.
     LogCutForFullOwners,
+    /// A few events are truncated although a majority of the owners answers and still lacks them.
+    MajorityCopiesForFewEvents,
     /// An owner whose claim has lost claims again at once.
     ClaimsInStep,
     /// An owner drops the answer of a proposer that it no longer waits for.

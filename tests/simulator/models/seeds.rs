@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A node with a slow disk truncated a few events, and both healthy owners had to copy from it.
+    (World::Large, 2_243_710_615_782),
     // A delete left an attempt that had overwritten the first attempt of a deleted add.
     (World::Duplicates, 148_466_238_642_644),
     // A node compared no rows any more after it had become the only owner of a vnode.

@@ -110,6 +110,20 @@ fn full_owners_cannot_make_a_log_grow_beyond_the_configured_limit() {
 }
 
 #[test]
+fn a_majority_that_answers_need_not_copy_the_vnode_for_a_few_events() {
+    assert_catches(Mutant::MajorityCopiesForFewEvents, || {
+        let mut cluster = capped(3);
+        let [a, b, c] = cluster.nodes();
+        cluster.set_room(b, Room::Scarce);
+        cluster.set_room(c, Room::Scarce);
+        (0..200).for_each(|key| cluster.put(a, &key.to_string()).unwrap());
+        cluster.advance(30);
+        let usage = cluster.manager(a).log_usage();
+        usage.bytes > CAP && usage.cut_vnodes == 0
+    });
+}
+
+#[test]
 fn both_sides_of_a_partition_cut_their_logs_and_copy_from_each_other() {
     let mut cluster = capped(3);
     let [a, b, c] = cluster.nodes();

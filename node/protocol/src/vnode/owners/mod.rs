@@ -409,8 +409,8 @@ impl Owners {
 
     /// Returns the `logged` events that all owners except laggards hold durably; `None` if no owner
     /// is a laggard or new. A laggard lacks most of the logged events, and either `is_silent` or
-    /// has overdue events. A laggard that `may_be_awaited` still counts if the region would
-    /// otherwise be left without a majority.
+    /// has overdue events. If the region would be left without a majority, a laggard still counts
+    /// if it `may_be_awaited`, or if it answers and lacks only a few events.
     pub(crate) fn durable_without_laggards(
         &self,
         now: Time,
@@ -427,9 +427,15 @@ impl Owners {
             .map(|peers| peers.iter().filter(|(_, view)| !view.is_distant).count());
         // In a tie, this vnode completes the majority.
         if near_left > near_awaited {
-            awaited.extend(
-                left.extract_if(.., |(node, view)| !view.is_distant && may_be_awaited(*node)),
-            );
+            // This node is probably the slow one. After a cut, the healthy owners would all have to
+            // copy the vnode from here, and would serve no strong key or watch meanwhile.
+            let lacks_few = |node, view: &PeerView| {
+                mutant!(MajorityCopiesForFewEvents => return false);
+                !is_silent(node) && logged.difference(view.clock.dots()).len() <= FEW_EVENTS
+            };
+            awaited.extend(left.extract_if(.., |(node, view)| {
+                !view.is_distant && (may_be_awaited(*node) || lacks_few(*node, view))
+            }));
         }
         let held = awaited
             .iter()
@@ -566,6 +572,10 @@ impl Owners {
             .all(|&owner| self.peer(owner).is_some_and(holds))
     }
 }
+
+/// How many events a vnode keeps beyond the cap of the logs, to spare a majority a full sync. They
+/// take about 64 KiB.
+const FEW_EVENTS: u64 = 256;
 
 #[cfg(test)]
 mod tests;
