@@ -415,6 +415,8 @@ pub enum Mutant {
     PulledContextStays,
     /// A session counts the events of a reply that a late, older reply has replaced.
     SessionCountsReplacedReply,
+    /// Sessions and monotonic reads overlook a version that is ahead of its owner's clock.
+    ShownButUnseen,
     /// A node has owners leave out expired rows by a clock that is not confirmed.
     AbridgedByUnconfirmedClock,
     /// A request gives up if one pull cannot bring all events that it needs.

@@ -31,6 +31,8 @@ fn run_all(runs: impl Iterator<Item = (World, u64)>) {
 }
 
 const FAILED: &[(World, u64)] = &[
+    // A session read a version at an owner in a full sync, and then missed it at another owner.
+    (World::Duplicates, 190_762_579_409_760),
     // A node with a slow disk truncated a few events, and both healthy owners had to copy from it.
     (World::Large, 2_243_710_615_782),
     // A delete left an attempt that had overwritten the first attempt of a deleted add.

@@ -10,6 +10,7 @@ use crate::coordinator::join::{Joined, JoinedRows, join_listings};
 use crate::coordinator::map_fields::share_names;
 use crate::coordinator::read_repair::{dots, dots_of};
 use crate::coordinator::{ReadDone, ReadOperation};
+use crate::mutants::mutant;
 use crdt::dots::DotSet;
 use crdt::{Context, Dot};
 use ring::NodeId;
@@ -119,35 +120,64 @@ fn seen_after(mut seen: DotSet, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet 
         Some(least) => seen.join(least.clock.dots()),
         None => replies.values().for_each(|r| seen.join(r.clock.dots())),
     }
+    add_shown(&mut seen, shown.into_iter().map(|(_, dot)| dot));
     seen
+}
+
+/// Adds the versions that a client is shown to the events that its later reads must reflect. The
+/// clocks in the replies are not enough: a full sync stores rows before it extends the clock.
+pub(super) fn add_shown(seen: &mut DotSet, shown: impl Iterator<Item = Dot>) {
+    mutant!(ShownButUnseen => return);
+    shown.for_each(|dot| seen.insert(dot));
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BTreeMap, Dot, DotSet, NodeId, RowsRead, seen_after};
-    use crdt::{Actor, Clock};
+    use bytes::Bytes;
+
+    use super::{BTreeMap, Context, Dot, DotSet, NodeId, RowsRead, seen_after};
+    use crate::base::keys::KeyPrefix;
+    use crate::base::messages::KeyedRow;
+    use crate::mutants::{Mutant, assert_catches};
+    use crdt::kinds::Leaf;
+    use crdt::{Actor, Clock, Hlc, Row, Version};
+    use ring::{BucketId, Token};
+
+    const ACTOR: Actor = Actor { node: 1, nonce: 1 };
 
     fn events(last: u64) -> DotSet {
-        let actor = Actor { node: 1, nonce: 1 };
-        (1..=last).map(|counter| Dot::new(actor, counter)).collect()
+        (1..=last).map(|counter| Dot::new(ACTOR, counter)).collect()
+    }
+
+    fn reply(last: u64, rows: Vec<KeyedRow>) -> (NodeId, RowsRead) {
+        let reply = RowsRead {
+            rows,
+            clock: Clock::of(events(last)),
+            catching_up: false,
+            until: None,
+            sampled: None,
+            left_out: DotSet::default(),
+            archive: None,
+        };
+        (NodeId(last), reply)
     }
 
     #[test]
     fn a_session_learns_the_removal_of_a_version_that_it_has_seen() {
         // Event 1 writes the key, event 2 deletes it, and event 3 is of another key.
-        let replies = BTreeMap::from([0, 2, 3].map(|last| {
-            let reply = RowsRead {
-                rows: Vec::new(),
-                clock: Clock::of(events(last)),
-                catching_up: false,
-                until: None,
-                sampled: None,
-                left_out: DotSet::default(),
-                archive: None,
-            };
-            (NodeId(last), reply)
-        }));
+        let replies = BTreeMap::from([0, 2, 3].map(|last| reply(last, Vec::new())));
         assert_eq!(seen_after(events(1), &replies), events(2));
         assert_eq!(seen_after(events(0), &replies), events(0));
+    }
+
+    #[test]
+    fn a_session_learns_a_version_that_is_ahead_of_the_clock_of_its_owner() {
+        assert_catches(Mutant::ShownButUnseen, || {
+            let key = KeyPrefix::new(3, Token(1), BucketId(1), b"k", b"").row(Leaf::Value, b"");
+            let version = Version::new(Hlc::at(1), None, Bytes::new());
+            let row = Row::write(Dot::new(ACTOR, 2), version, Context::default());
+            let replies = BTreeMap::from([reply(1, vec![KeyedRow { key, row }])]);
+            seen_after(events(0), &replies) == events(2)
+        });
     }
 }

@@ -8,6 +8,7 @@
 //! collections are refused.
 
 use crate::base::messages::{Again, Kept, Need, PeerRequest, Refusal, Replicate, RowsRead};
+use crate::coordinator::answer::add_shown;
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
@@ -17,7 +18,7 @@ use crate::coordinator::routes::{
 };
 use crate::coordinator::session::{CatchUp, MissingEvents};
 use crate::coordinator::stand_ins::StandIns;
-use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation};
+use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation, read_repair};
 use crate::node::batch::{Held, Input, WriteError};
 use crate::vnode::core::{Command, Sending, Written};
 use common::time::Time;
@@ -259,6 +260,8 @@ impl Write {
         if let Some(seen) = &mut self.operation.session {
             seen.join(&dots);
             rows.iter().for_each(|read| seen.join(read.clock.dots()));
+            let shown = rows.iter().flat_map(|read| read_repair::dots(read));
+            add_shown(seen, shown.map(|(_, dot)| dot));
         }
         self.entered = Some(Entered {
             contexts,

@@ -8,6 +8,7 @@ use crate::base::keys::KeyPrefix;
 use crate::base::messages::{KeyedRow, PeerReply};
 use crate::coordinator::OperationError;
 use crate::coordinator::tests::{HERE, Harness, OTHERS, Pull, Serving, moment};
+use crate::mutants::{Mutant, assert_catches};
 use crate::node::batch::{Held, Output};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -114,6 +115,17 @@ fn an_answer_waits_until_another_owner_has_pulled_what_it_shows() {
     assert_eq!(harness.answered, 0, "the owner is read again first");
     harness.answer(3, &[pulling]);
     assert_eq!((harness.answered, harness.pulls.len()), (1, 0));
+}
+
+#[test]
+fn a_version_that_a_full_sync_has_brought_counts_although_no_clock_has_it() {
+    assert_catches(Mutant::ShownButUnseen, || {
+        let mut harness = Harness::monotonic();
+        harness.rows.insert(HERE, row(None));
+        harness.begin(0, 2, None);
+        harness.answer(1, &OTHERS);
+        harness.answered == 0 && harness.pulling() == [HERE].into()
+    });
 }
 
 #[test]
