@@ -417,6 +417,8 @@ pub enum Mutant {
     SessionCountsReplacedReply,
     /// Sessions and monotonic reads overlook a version that is ahead of its owner's clock.
     ShownButUnseen,
+    /// Sessions and monotonic reads overlook a removal that is ahead of its owner's clock.
+    SessionIgnoresMissingCauses,
     /// A node has owners leave out expired rows by a clock that is not confirmed.
     AbridgedByUnconfirmedClock,
     /// A request gives up if one pull cannot bring all events that it needs.

@@ -120,15 +120,26 @@ fn seen_after(mut seen: DotSet, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet 
         Some(least) => seen.join(least.clock.dots()),
         None => replies.values().for_each(|r| seen.join(r.clock.dots())),
     }
-    add_shown(&mut seen, shown.into_iter().map(|(_, dot)| dot));
+    let shown = shown.into_iter().map(|(_, dot)| dot);
+    add_unclocked(&mut seen, shown, replies.values());
     seen
 }
 
-/// Adds the versions that a client is shown to the events that its later reads must reflect. The
-/// clocks in the replies are not enough: a full sync stores rows before it extends the clock.
-pub(super) fn add_shown(seen: &mut DotSet, shown: impl Iterator<Item = Dot>) {
+/// Adds the events that an answer may reflect although no clock in the `replies` has them, because
+/// an owner stores copied rows before their events. The `shown` versions always count. Removals
+/// leave no version, and are among the missing causes.
+#[expect(
+    single_use_lifetimes,
+    reason = "an anonymous lifetime is not allowed here"
+)]
+pub(super) fn add_unclocked<'a>(
+    seen: &mut DotSet,
+    shown: impl Iterator<Item = Dot>,
+    replies: impl Iterator<Item = &'a RowsRead>,
+) {
     mutant!(ShownButUnseen => return);
     shown.for_each(|dot| seen.insert(dot));
+    replies.for_each(|reply| seen.join(&reply.missing_causes));
 }
 
 #[cfg(test)]
@@ -158,6 +169,7 @@ mod tests {
             sampled: None,
             left_out: DotSet::default(),
             archive: None,
+            missing_causes: DotSet::default(),
         };
         (NodeId(last), reply)
     }

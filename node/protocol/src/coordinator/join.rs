@@ -176,6 +176,7 @@ mod tests {
             sampled: None,
             left_out: DotSet::default(),
             archive: None,
+            missing_causes: DotSet::default(),
         }
     }
 

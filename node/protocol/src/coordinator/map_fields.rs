@@ -96,6 +96,7 @@ mod tests {
             sampled: None,
             left_out: DotSet::default(),
             archive: None,
+            missing_causes: DotSet::default(),
         }
     }
 

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::base::messages::{Again, PeerRequest, RowsRead};
-use crate::coordinator::answer::add_shown;
+use crate::coordinator::answer::add_unclocked;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
 use crate::mutants::mutant;
@@ -42,7 +42,7 @@ pub(crate) struct Confirmation {
     here: NodeId,
     operation: ReadOperation,
     done: Option<ReadDone>,
-    /// The join of the clocks in the original replies, and of `shown`.
+    /// The events that the original replies may reflect.
     seen: DotSet,
     /// The versions that the answer shows.
     shown: BTreeSet<Dot>,
@@ -91,7 +91,7 @@ impl Confirmation {
         let mut seen = DotSet::default();
         replies.values().for_each(|r| seen.join(r.clock.dots()));
         let shown = done.rows.values().flat_map(|row| row.versions().keys());
-        add_shown(&mut seen, shown.clone().copied());
+        add_unclocked(&mut seen, shown.clone().copied(), replies.values());
         let mut confirmation = Self {
             ticket,
             here,

@@ -8,7 +8,7 @@
 //! collections are refused.
 
 use crate::base::messages::{Again, Kept, Need, PeerRequest, Refusal, Replicate, RowsRead};
-use crate::coordinator::answer::add_shown;
+use crate::coordinator::answer::add_unclocked;
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
@@ -260,8 +260,9 @@ impl Write {
         if let Some(seen) = &mut self.operation.session {
             seen.join(&dots);
             rows.iter().for_each(|read| seen.join(read.clock.dots()));
-            let shown = rows.iter().flat_map(|read| read_repair::dots(read));
-            add_shown(seen, shown.map(|(_, dot)| dot));
+            let read = rows.as_deref().into_iter();
+            let shown = read.clone().flat_map(read_repair::dots);
+            add_unclocked(seen, shown.map(|(_, dot)| dot), read);
         }
         self.entered = Some(Entered {
             contexts,

@@ -64,6 +64,7 @@ struct Shown {
     clears: Arc<Clears>,
     catching_up: bool,
     has_duplicate_rights: bool,
+    has_missing_causes: bool,
 }
 
 impl VnodeView {
@@ -87,8 +88,11 @@ impl VnodeView {
 }
 
 impl Shown {
-    /// Returns `None` for rows that only the vnode can correct.
+    /// Returns `None` for a reply that only the committer can correct or complete.
     fn read(self, read: &ReadRows, limits: &Limits, source: &dyn Source) -> Option<RowsWithClock> {
+        if self.has_missing_causes && read.needs_missing_causes() {
+            return None;
+        }
         let rows = select(source, read, &self.clears, limits);
         if let (true, Ok(Ok(selected))) = (self.has_duplicate_rights, &rows)
             && selected
@@ -148,6 +152,7 @@ impl Views {
                 clears: Arc::clone(vnode.clears()),
                 catching_up: vnode.is_catching_up(),
                 has_duplicate_rights: vnode.has_duplicate_rights(),
+                has_missing_causes: !vnode.missing_causes().is_empty(),
             },
         );
     }

@@ -516,7 +516,7 @@ fn config() -> VnodeManagerConfig {
     config
 }
 
-fn capped(owners: u8) -> StepCluster {
+pub(super) fn capped(owners: u8) -> StepCluster {
     let mut cluster = StepCluster::new(owners.into(), owners, config());
     cluster.advance(3);
     cluster
@@ -530,7 +530,7 @@ fn retry(command: Command) -> Command {
 }
 
 /// Lets each of these owners write 50 new keys a second, and then lets the records expire.
-fn fill(cluster: &mut StepCluster, owners: &[NodeId], seconds: u64) {
+pub(super) fn fill(cluster: &mut StepCluster, owners: &[NodeId], seconds: u64) {
     for second in 0..seconds {
         for (&owner, key) in owners
             .iter()

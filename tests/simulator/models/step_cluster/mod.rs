@@ -27,6 +27,7 @@ mod regions;
 mod removals;
 mod restocks;
 mod ring_changes;
+mod sessions;
 mod small_buckets;
 mod wall_clocks;
 mod watches;

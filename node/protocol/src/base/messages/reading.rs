@@ -169,6 +169,15 @@ impl Serialize for ReadRows {
     }
 }
 
+impl ReadRows {
+    /// Returns true if the reply must name [`RowsRead::missing_causes`]: a session or a monotonic
+    /// read may have to remember all events that the rows reflect.
+    #[must_use]
+    pub fn needs_missing_causes(&self) -> bool {
+        self.whole_clock && !self.selection.is_empty()
+    }
+}
+
 /// Rows and the vnode's clock, read atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowsRead {
@@ -188,6 +197,10 @@ pub struct RowsRead {
     #[serde(default, with = "encoded")]
     pub left_out: DotSet,
     /// The name of the archive that was left out of the clock.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub archive: Option<u64>,
+    /// With the whole clock: the events that the clock lacks, although the rows may show their
+    /// effects. A copy from another owner brings rows before their events.
+    #[serde(default, with = "encoded", skip_serializing_if = "DotSet::is_empty")]
+    pub missing_causes: DotSet,
 }

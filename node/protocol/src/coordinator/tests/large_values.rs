@@ -76,6 +76,7 @@ fn whole(body: &'static str) -> RowsRead {
         sampled: None,
         left_out: DotSet::default(),
         archive: None,
+        missing_causes: DotSet::default(),
     }
 }
 

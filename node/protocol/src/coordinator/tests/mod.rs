@@ -232,6 +232,7 @@ impl Harness {
             sampled: None,
             left_out: DotSet::default(),
             archive: None,
+            missing_causes: DotSet::default(),
         }
     }
 

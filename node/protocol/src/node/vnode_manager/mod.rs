@@ -430,7 +430,10 @@ impl VnodeManager {
             self.reports
                 .handle_report(command.operation, report, batch.now.time);
         }
-        let result = self.replication().write(id, &command, durability, batch)?;
+        let mut result = self.replication().write(id, &command, durability, batch)?;
+        if let Some(rows) = result.as_mut().ok().and_then(|it| it.rows.as_mut()) {
+            rows.missing_causes = self.obtainable_causes(id);
+        }
         if let Err(WriteError::Rejected(refusal @ Rejected::Insufficient { .. })) = result {
             let spend = Spend {
                 ticket,

@@ -5,12 +5,14 @@ use crate::base::messages::{
     Refusal, Replicate, RowsRead, Selection,
 };
 use crate::base::storage::SourceError;
+use crate::mutants::mutant;
 use crate::node::batch::{Batch, Output};
 use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use common::time::Time;
-use ring::NodeId;
+use crdt::dots::DotSet;
+use ring::{NodeId, VnodeId};
 
 impl VnodeManager {
     /// Handles a peer's request. The answer is deferred if something must be fetched first.
@@ -148,7 +150,30 @@ impl VnodeManager {
         };
         let rows = vnode.read(read, &self.config.limits, &batch.stage);
         let rows = self.vnodes.checked(read.vnode, rows)?;
-        Ok(rows.and_then(|rows| rows))
+        let mut rows = rows.and_then(|rows| rows);
+        if let (Ok(rows), true) = (&mut rows, read.needs_missing_causes()) {
+            rows.missing_causes = self.obtainable_causes(read.vnode);
+        }
+        Ok(rows)
+    }
+
+    /// Returns the missing causes of a vnode, except those that only silent owners may have. These
+    /// would stop the sessions of all keys for as long as such an owner is down.
+    pub(super) fn obtainable_causes(&self, id: VnodeId) -> DotSet {
+        mutant!(SessionIgnoresMissingCauses => return DotSet::default());
+        let Some(vnode) = self.vnodes.get(&id) else {
+            return DotSet::default();
+        };
+        let causes = vnode.missing_causes();
+        let is_silent = |(peer, _): &(NodeId, _)| self.peers.is_silent(*peer);
+        if causes.is_empty() || !vnode.peers().any(|peer| is_silent(&peer)) {
+            return causes;
+        }
+        let mut held = DotSet::default();
+        for (_, view) in vnode.peers().filter(|peer| !is_silent(peer)) {
+            held.join(view.clock().dots());
+        }
+        causes.intersection(&held)
     }
 
     /// Returns the rows for the dots that a peer lacks. A stand-in answers from its hints, because

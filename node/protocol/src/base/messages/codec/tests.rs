@@ -246,6 +246,7 @@ fn replies() -> Vec<PeerReply> {
         sampled: Some(9),
         left_out: dots(),
         archive: None,
+        missing_causes: dots(),
     };
     let trimmed = dots();
     let pulled = Pulled {

@@ -192,6 +192,7 @@ fn shown(read: RowsRead) -> Option<OwnerRows> {
         sampled: _,
         left_out: _,
         archive: _,
+        missing_causes: _,
     } = read;
     (!catching_up).then_some(OwnerRows { clock, rows, until })
 }

@@ -53,6 +53,7 @@ fn holding(rows: impl IntoIterator<Item = Row>, clock: &[(u64, u64)]) -> Reply {
         sampled: None,
         left_out: DotSet::default(),
         archive: None,
+        missing_causes: DotSet::default(),
     })
 }
 
@@ -162,6 +163,7 @@ fn a_counters_rows_are_shown_as_text() {
         sampled: None,
         left_out: DotSet::default(),
         archive: None,
+        missing_causes: DotSet::default(),
     };
     let answers = vec![(NodeId(1), Ok(read))];
     let Response::Inspection(inspection) =

@@ -94,6 +94,7 @@ impl Selected {
             sampled: self.sampled,
             left_out: self.left_out,
             archive: None,
+            missing_causes: DotSet::default(),
         };
         answer.shorten(read.archive);
         answer
