@@ -82,7 +82,7 @@ searches! {
     Node(DefaultHasRealTimestamp) merges 215 [],
     Node(DefaultReplacesWinner) one_copy 201 [],
     Node(TwinsCancel) merges 247 [Isolation],
-    Node(RetryLeavesNoRecord) one_copy 1488 [Pauses],
+    Node(RetryLeavesNoRecord) one_copy 1964 [Pauses],
     Node(OffersHaveNoAliases) one_copy 259 [Cuts],
     Node(DoubtfulVersionShown) one_copy 1225 [Cuts],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
@@ -117,7 +117,7 @@ searches! {
     Node(SizesUnpublished) size_limits 0 [SizeLimits],
     Node(ReadyWhileBehind) readiness 9 [RollingRestarts],
     Ring(NewestOwnersOnly) convergence 286 [RingChanges],
-    Ring(ForgottenWhileRead) durability 2036 [RingChanges],
+    Ring(ForgottenWhileRead) durability 2512 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],
 }
 
