@@ -46,7 +46,7 @@ pub(crate) struct Confirmation {
     seen: DotSet,
     /// The versions that the answer shows.
     shown: BTreeSet<Dot>,
-    /// The peers that replied to the read, from which this node can pull missing events.
+    /// The peers from which this node can pull missing events.
     sources: BTreeSet<NodeId>,
     /// The other reachable owners, in round-robin order.
     peers: VecDeque<NodeId>,
@@ -88,10 +88,18 @@ impl Confirmation {
             done,
         } = answer;
         let here = out.node();
-        let mut seen = DotSet::default();
-        replies.values().for_each(|r| seen.join(r.clock.dots()));
+        let mut clocks = DotSet::default();
+        replies.values().for_each(|r| clocks.join(r.clock.dots()));
+        let mut seen = clocks.clone();
         let shown = done.rows.values().flat_map(|row| row.versions().keys());
         add_unclocked(&mut seen, shown.clone().copied(), replies.values());
+        let peers: VecDeque<NodeId> = reachable.into_iter().filter(|&n| n != here).collect();
+        let mut sources: BTreeSet<NodeId> =
+            replies.keys().copied().filter(|n| *n != here).collect();
+        if !clocks.covers(&seen) {
+            // Only an owner that has not replied can have the other events.
+            sources.extend(&peers);
+        }
         let mut confirmation = Self {
             ticket,
             here,
@@ -99,8 +107,8 @@ impl Confirmation {
             seen,
             shown: shown.copied().collect(),
             done: Some(done),
-            sources: replies.keys().copied().filter(|n| *n != here).collect(),
-            peers: reachable.into_iter().filter(|&n| n != here).collect(),
+            sources,
+            peers,
             holding: BTreeSet::new(),
             owners,
             pulling: BTreeMap::new(),
