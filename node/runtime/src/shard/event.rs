@@ -18,6 +18,10 @@ use protocol::vnode_manager::Output;
 
 /// An event for the loop of a shard.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would cost each read and each message an allocation"
+)]
 pub(crate) enum LoopEvent {
     /// Something has happened on a connection.
     Net(NetEvent),
