@@ -37,6 +37,8 @@ struct Extras {
     is_client_closed: bool,
     /// The outcome of the attempt that the message describes.
     attempt_outcome: Option<Outcome>,
+    /// The nodes that may have applied the write. `None` if the error has not ended a call.
+    doubtful_nodes: Option<Vec<NodeId>>,
 }
 
 #[derive(Debug, Clone)]
@@ -102,6 +104,17 @@ impl Error {
     pub(crate) fn with_attempt_outcome(mut self, outcome: Outcome) -> Self {
         self.extras.attempt_outcome = Some(outcome);
         self
+    }
+
+    pub(crate) fn with_doubtful_nodes(mut self, nodes: &[NodeId]) -> Self {
+        self.extras.doubtful_nodes = Some(nodes.to_vec());
+        self
+    }
+
+    /// Returns the nodes at which the failed call may take effect, if they are known.
+    pub(crate) fn doubtful_nodes(&self) -> Option<&[NodeId]> {
+        let nodes = self.extras.doubtful_nodes.as_deref();
+        nodes.or((self.outcome() == Outcome::NotApplied).then_some(&[]))
     }
 
     /// Returns the same error as one that concerns only the content of this key.

@@ -79,6 +79,8 @@ pub struct Call<R> {
     may_change_nothing: bool,
     /// The nodes that have sent the call to other owners, because they lag.
     lagging: Vec<NodeId>,
+    /// The nodes that have an attempt whose outcome is not `NotApplied`.
+    doubtful: Vec<NodeId>,
     round: Option<Round<R>>,
 }
 
@@ -149,6 +151,7 @@ impl<R> Call<R> {
             grace: grace_if(is_exact || is_administrative(request)),
             may_change_nothing: write.is_some_and(may_change_nothing),
             lagging: Vec::new(),
+            doubtful: Vec::new(),
             round: None,
         }
     }
@@ -278,6 +281,9 @@ impl<R> Call<R> {
             self.lagging.push(report.node);
         }
         report.is_node_lost |= liveness.is_silent(report.node);
+        if report.outcome != Outcome::NotApplied {
+            self.doubtful.push(report.node);
+        }
         if let Some(mut round) = self.round.take() {
             round.open.retain(|&node| node != report.node);
             let is_given_up = |&node: &NodeId| liveness.is_given_up(now, node, self.grace);
@@ -290,10 +296,12 @@ impl<R> Call<R> {
             }
             if !round.open.is_empty() {
                 self.retry.handle_abandoned();
+                self.doubtful.extend(&round.open);
             }
             if round.unconfirmed.is_some() {
                 // Only the confirmation has failed. The write itself was answered.
                 report.outcome = Outcome::MaybeApplied;
+                self.doubtful.push(report.node);
             }
             self.retry.handle_attempt_end(round.begun, now);
         }
@@ -318,6 +326,12 @@ impl<R> Call<R> {
     pub fn outcome(&self) -> Outcome {
         debug_assert!(self.round.is_none(), "an open attempt has no outcome yet");
         self.retry.outcome()
+    }
+
+    /// Returns the nodes that may have applied a failed write, or may still apply it.
+    #[must_use]
+    pub fn doubtful_nodes(&self) -> &[NodeId] {
+        &self.doubtful
     }
 
     /// Returns whether no attempt but the last one can have been applied.
