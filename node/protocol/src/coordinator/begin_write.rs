@@ -1,7 +1,7 @@
 //! Starts a write, either at once or after a clock query ([`ClockQuery`]). The local vnode may also
 //! hand a write back and demand a clock query.
 
-use crate::coordinator::clock_query::ClockQuery;
+use crate::coordinator::clock_query::{BacklogLimit, ClockQuery};
 use crate::coordinator::in_flight::InFlight;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::Routes;
@@ -77,10 +77,14 @@ impl Coordinator {
             && self
                 .peers
                 .do_others_suffice(&owners, operation.w.max(operation.pw));
+        let backlog_limit = may_step_back.then(|| BacklogLimit {
+            events: self.config.backlog_events,
+            was_away: self.peers.absence.may_have_backlog(now, operation.vnode),
+        });
         let clock_query =
             ClockQuery::begin(now, ticket, operation, owners, reachable, ask_all_at, out)
                 .with_catch_up(catch_up)
-                .with_backlog_limit(may_step_back.then_some(self.config.backlog_events));
+                .with_backlog_limit(backlog_limit);
         InFlight::ClockQuery(Box::new(clock_query))
     }
 
@@ -88,6 +92,9 @@ impl Coordinator {
     pub(super) fn end_clock_query(&mut self, now: Time, ticket: u64) {
         if let Some(InFlight::ClockQuery(clock_query)) = self.in_flight.remove(&ticket) {
             let (operation, owners, reachable) = clock_query.into_write();
+            if operation.command.can_hear {
+                self.peers.absence.handle_level(now, operation.vnode);
+            }
             let write = self.write(now, ticket, operation, &reachable, owners);
             self.in_flight
                 .insert(ticket, InFlight::Write(Box::new(write)));

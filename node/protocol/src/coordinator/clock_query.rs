@@ -18,7 +18,8 @@
 //!
 //! A node that returns after some seconds lacks a backlog in every vnode. If each write pulled one,
 //! the node would store them all at once while its clients wait. So the node sends the client to
-//! another owner, and leaves the backlog to anti-entropy, which pulls in small parts.
+//! another owner, and leaves the backlog to anti-entropy, which pulls in small parts. A node
+//! that was not away pulls whatever it lacks, because those events are in transit (`absence.rs`).
 //!
 //! The removal of a range searches for all events of its context, but for at most half of the
 //! timeout: the events may exist only in a region that is cut off.
@@ -64,9 +65,8 @@ pub(crate) struct ClockQuery {
     replies: BTreeMap<NodeId, RowsRead>,
     /// `None` unless an owner has a full disk.
     catch_up: Option<Box<RequestCatchUp>>,
-    /// The number of missing events from which the write is left to another owner. `None` if this
-    /// node must serve the write.
-    backlog_limit: Option<u64>,
+    /// `None` if this node must serve the write.
+    backlog_limit: Option<BacklogLimit>,
     /// A stack of owners to pull from, with the running pull on top. `None` until a quorum has
     /// answered.
     pulls: Option<Vec<NodeId>>,
@@ -75,6 +75,15 @@ pub(crate) struct ClockQuery {
     /// Events of other keys, which the local replica skipped because the disk is full.
     unrelated: DotSet,
     failed: Option<OperationError>,
+}
+
+/// When a write is left to another owner.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct BacklogLimit {
+    /// The number of missing events that make a backlog.
+    pub(super) events: u64,
+    /// Otherwise only a vnode that is catching up has a backlog.
+    pub(super) was_away: bool,
 }
 
 impl ClockQuery {
@@ -158,7 +167,7 @@ impl ClockQuery {
         Self { catch_up, ..self }
     }
 
-    pub(super) fn with_backlog_limit(self, backlog_limit: Option<u64>) -> Self {
+    pub(super) fn with_backlog_limit(self, backlog_limit: Option<BacklogLimit>) -> Self {
         Self {
             backlog_limit,
             ..self
@@ -316,7 +325,10 @@ impl ClockQuery {
         let (Some(limit), Some(own)) = (self.backlog_limit, self.replies.get(&self.here)) else {
             return false;
         };
-        let far_ahead = own.clock.dots().len().saturating_add(limit);
+        if !limit.was_away && !own.catching_up {
+            return false;
+        }
+        let far_ahead = own.clock.dots().len().saturating_add(limit.events);
         self.replies.iter().any(|(owner, reply)| {
             !out.distant.contains(owner) && reply.clock.dots().len() >= far_ahead
         })

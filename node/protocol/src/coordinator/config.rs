@@ -16,10 +16,9 @@ pub struct CoordinatorConfig {
     /// The longest value, in bytes, that every owner sends. For a longer value, all owners but the
     /// first send only the version. Default 4 KiB.
     pub bodies_up_to: u32,
-    /// A node that is this many events behind another owner leaves a write to the other owners,
-    /// instead of pulling the events first. With a much higher limit, each pull would delay all
-    /// writes. With a much lower one, events in transit would make a healthy node step back.
-    /// Default 256.
+    /// A node that was away, and is this many events behind another owner, leaves a write to the
+    /// other owners instead of pulling the events first. With a much higher limit, each pull would
+    /// delay all writes. Default 256.
     pub backlog_events: u64,
     /// The most operations in flight; more are refused as overload. Usually the limit is lower: see
     /// the coordinator's admission control. Default 16,384.

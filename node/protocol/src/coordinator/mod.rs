@@ -7,10 +7,10 @@
 //! task or lock.
 //!
 //! Quorums are counted for each region and live layout. If a layout lacks owners in the
-//! coordinator's region, `local` counts as `each` there, since reads by that layout ask the other
-//! regions.
+//! coordinator's region, `local` counts as `each` there, since its reads ask the other regions.
 
 mod abridged;
+mod absence;
 mod admission;
 mod answer;
 mod begin_write;

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ClientOperation;
+use super::absence::Absence;
 use crate::mutants::{Mutant, is_active};
 use common::quorum::{LiveOwners, MOST_STAND_INS, Quorum};
 use ring::latency::PeerRank;
@@ -37,6 +38,8 @@ pub(crate) struct Reachability {
     lagging: BTreeMap<NodeId, BTreeSet<VnodeId>>,
     /// The peers agree that this node lags.
     pub(super) lags_here: bool,
+    /// Whether this node was itself out of reach.
+    pub(super) absence: Absence,
 }
 
 impl Reachability {

@@ -297,7 +297,7 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Applies an update, and passes it on.
-    fn publish(&mut self, update: Update) {
+    pub(super) fn publish(&mut self, update: Update) {
         self.handle_update(&update);
         if let Update::Obstacle(obstacle) = &update {
             self.change_health(|health| health.obstacle.clone_from(obstacle));

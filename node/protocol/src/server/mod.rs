@@ -226,6 +226,7 @@ impl<C: Client, P> Server<C, P> {
             | Update::BucketSizes(_)
             | Update::Obstacle(_)
             | Update::Serving(_)
+            | Update::StartedUp
             | Update::Stop => {}
         }
     }

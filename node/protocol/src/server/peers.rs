@@ -85,6 +85,7 @@ impl<C: Client, P> Server<C, P> {
             reply_to,
             ..
         } = call;
+        self.coordinator.handle_heard(now.time);
         match call.request {
             NodeRequest::Replica { .. } if !self.serves(from, call.instance) => {
                 self.emit(Effect::Reply {
@@ -124,6 +125,9 @@ impl<C: Client, P> Server<C, P> {
         reply: Option<NodeReply>,
         bytes: usize,
     ) {
+        if reply.is_some() {
+            self.coordinator.handle_heard(now.time);
+        }
         match caller {
             Caller::Coordinator(call) => {
                 let reply = reply.and_then(NodeReply::into_replica);

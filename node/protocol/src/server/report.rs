@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Client, Effect, NodeReply, Notice, Readiness, Server, Statistics};
 use crate::service::api::{NodeReport, PeerStatus, StatusInput};
 use crate::service::cluster::Gate;
-use crate::service::control::{Control, Reports, Subject};
+use crate::service::control::{Control, Reports, Subject, Update};
 use common::health::Problem;
 use common::time::{Moment, Time};
 use ring::{NodeId, Region, VnodeId};
@@ -93,6 +93,9 @@ impl<C: Client, P> Server<C, P> {
             Purpose::StartUp => {
                 if plane.review_start_up(now.time, &measured.statistics) {
                     let health = plane.health.clone();
+                    if health.start_up.is_none() {
+                        self.publish(Update::StartedUp);
+                    }
                     self.emit(Effect::Notice(Notice::Health(health)));
                 }
             }

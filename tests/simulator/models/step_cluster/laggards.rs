@@ -81,8 +81,43 @@ fn after_absence(events: u64) -> (StepCluster, [NodeId; 3]) {
     cluster.cut(returned);
     let missed = add(1, events);
     cluster.coordinate(writer, missed, 2, 0, false).unwrap();
+    cluster.advance(2);
     cluster.heal();
     (cluster, owners)
+}
+
+/// Writes a batch at `writer`, which has not reached `behind` yet.
+fn write_ahead_of(cluster: &mut StepCluster, behind: NodeId, writer: NodeId, sequence: u64) {
+    cluster.freeze(behind);
+    let batch = add(sequence, 1_000);
+    cluster.coordinate(writer, batch, 2, 0, false).unwrap();
+    cluster.heal();
+}
+
+#[test]
+fn an_owner_that_is_one_batch_behind_keeps_its_writes() {
+    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
+    cluster.advance(3);
+    let [first, writer, _] = cluster.nodes();
+    write_ahead_of(&mut cluster, first, writer, 1);
+    cluster.coordinate(first, delete(), 2, 0, false).unwrap();
+}
+
+#[test]
+fn a_returned_owner_that_has_been_level_keeps_its_writes_behind_a_batch() {
+    let (mut cluster, [returned, writer, _]) = after_absence(100);
+    let early = command(99, Action::Clear(Some(Leaf::Element)));
+    cluster.coordinate(returned, early, 2, 0, false).unwrap();
+    write_ahead_of(&mut cluster, returned, writer, 2);
+    cluster.coordinate(returned, delete(), 2, 0, false).unwrap();
+}
+
+#[test]
+fn an_absence_long_ago_makes_no_batch_a_backlog() {
+    let (mut cluster, [returned, writer, _]) = after_absence(1_000);
+    cluster.advance(15);
+    write_ahead_of(&mut cluster, returned, writer, 2);
+    cluster.coordinate(returned, delete(), 2, 0, false).unwrap();
 }
 
 #[test]

@@ -245,6 +245,7 @@ impl StepCluster {
             server.handle_update(&Update::Confirmed(peer, true));
         }
         server.handle_update(&Update::Serving(ServingState::Serving));
+        server.handle_update(&Update::StartedUp);
         if let Some(state) = &self.state {
             server.handle_update(&Update::Cluster(Arc::clone(state)));
         }

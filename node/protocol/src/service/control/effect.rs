@@ -116,6 +116,8 @@ pub enum Update {
     BucketSizes(BucketSizes),
     /// Whether this node accepts operations.
     Serving(ServingState),
+    /// The node has the writes from before its start.
+    StartedUp,
     /// The node stops: report when the requests in progress are finished.
     Stop,
 }
@@ -141,6 +143,7 @@ impl Update {
             Self::Serving(state) => api.set_state(*state),
             Self::Obstacle(obstacle) => api.set_obstacle(obstacle.clone()),
             Self::BucketSizes(sizes) => api.set_bucket_sizes(sizes.clone()),
+            Self::StartedUp => coordinator.handle_started_up(),
             Self::Members(_)
             | Self::Hello { .. }
             | Self::Admitted { .. }
