@@ -31,13 +31,14 @@ pub(super) fn expose(database: &Path) -> io::Result<()> {
     for path in logs(database)? {
         let batches = Batches::read(&path)?;
         if let Some((older_path, older)) = &previous
-            && !older.is_damaged
             && batches.first.is_some_and(|first| Some(first) != older.next)
         {
             // The older log gets the damage, because only RocksDB knows whether that log is still
             // needed. An obsolete log may precede a gap too, and is never read.
             let mut older_log = File::options().append(true).open(older_path)?;
-            // A whole block of garbage cannot pass for an interrupted write.
+            // A whole block of garbage cannot pass for an interrupted write. A few bad bytes can,
+            // because RocksDB checks a record's length before its type. So a log that ends with
+            // stale bytes, or with a mark that was cut short, gets the mark too.
             older_log.write_all(&vec![UNKNOWN_TYPE; 2 * BLOCK])?;
         }
         previous = Some((path, batches));
@@ -68,7 +69,7 @@ struct Batches {
     first: Option<u64>,
     /// The number that follows the last batch.
     next: Option<u64>,
-    /// RocksDB will report damage after the last batch.
+    /// Something that is no record follows the last batch.
     is_damaged: bool,
     /// The beginning of the batch that is being read.
     head: Vec<u8>,

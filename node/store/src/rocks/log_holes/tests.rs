@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
+use super::{BLOCK, UNKNOWN_TYPE};
 use crate::{Engine, LogRecovery, RocksConfig, RocksEngine, StoreError};
 use protocol::storage::{Source, Table};
 use wire::Durability;
@@ -121,6 +122,23 @@ fn a_cut_in_any_log_loses_all_later_batches() {
                 database.assert_keeps(first + 1, &log, cut_to(end + 3));
                 database.assert_keeps(first + 1, &log, cut_to(end + 2_000));
             }
+        }
+    }
+}
+
+/// Such bytes are a mark that was cut short, or older contents of the disk.
+#[test]
+fn a_few_bad_bytes_after_a_cut_do_not_hide_the_hole() {
+    let database = Unsynced::with_values_of(VALUE_OF_A_PAGE);
+    let log = &logs(database.directory.path())[0];
+    let end = database.batches[0].1;
+    for byte in [UNKNOWN_TYPE, b'x'] {
+        for length in [7, 3_000, BLOCK - 4_096, BLOCK] {
+            database.assert_keeps(1, log, |log| {
+                let log = writable(log);
+                log.set_len(end).unwrap();
+                log.write_all_at(&vec![byte; length], end).unwrap();
+            });
         }
     }
 }
