@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
+use serde_json::json;
 
 use super::lifecycle::spawn;
 use super::{Api, TOKEN, expect, start};
@@ -166,4 +167,17 @@ async fn serves_the_manual(cluster: &Cluster, user: &CertificateFiles) -> anyhow
         ensure!(out.contains(shown), "{shown} is missing from {out}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_json_body_may_have_four_mebibytes() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("maps", "map").await?;
+    let value = "x".repeat(1_000_000);
+    let put = |name| json!({ "op": "put", "path": [name], "kind": "register", "value": value });
+    let changes = json!({ "changes": (["a", "b", "c", "d"].map(put)) }).to_string();
+    let largest = changes.clone() + &" ".repeat((4 << 20) - changes.len());
+    api.send("POST maps/keys/k", &[], largest, 200).await?;
+    ensure!(api.get("maps/keys/k").await?.to_string().len() > 4_000_000);
+    cluster.finish()
 }

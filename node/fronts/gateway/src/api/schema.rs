@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, MatchedPath, Request};
+use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -32,10 +33,7 @@ impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> FromRequest<S> for V
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
-        let (head, body) = request.into_parts();
-        let bytes = Bytes::from_request(Request::new(body), state)
-            .await
-            .map_err(IntoResponse::into_response)?;
+        let (head, bytes) = split(request, state).await?;
         let request = Request::from_parts(head, bytes.clone().into());
         let Json(parsed) = Json::<T>::from_request(request, state)
             .await
@@ -57,10 +55,7 @@ impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> axum::extract::Optio
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Option<Self>, Response> {
-        let (head, body) = request.into_parts();
-        let bytes = Bytes::from_request(Request::new(body), state)
-            .await
-            .map_err(IntoResponse::into_response)?;
+        let (head, bytes) = split(request, state).await?;
         if bytes.is_empty() || bytes.trim_ascii() == b"null" {
             return Ok(None);
         }
@@ -69,6 +64,14 @@ impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> axum::extract::Optio
             .await
             .map(Some)
     }
+}
+
+/// Reads the body of a request. The head stays with the body meanwhile, because an extension in it
+/// turns off axum's own limit, which is lower than the gateway's.
+async fn split<S: Send + Sync>(request: Request, state: &S) -> Result<(Parts, Bytes), Response> {
+    let (head, body) = request.into_parts();
+    let bytes = Bytes::from_request(Request::from_parts(head.clone(), body), state).await;
+    Ok((head, bytes.map_err(IntoResponse::into_response)?))
 }
 
 fn mismatch(mut error: &ValidationError<'_, '_>) -> Problem {
