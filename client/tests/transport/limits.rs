@@ -68,7 +68,7 @@ async fn an_oversized_reply_is_an_error_for_the_caller() {
     let config = server_config(
         &authority,
         Limits {
-            max_frame: 100,
+            max_reply: 100,
             ..Limits::default()
         },
     );
@@ -78,6 +78,22 @@ async fn an_oversized_reply_is_an_error_for_the_caller() {
     let connection = connect(&endpoint, address).await;
     let error = connection.call(Bytes::new(), LONG).await.unwrap_err();
     assert!(matches!(error, TransportError::NoReply { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_reply_may_be_longer_than_any_request() {
+    let authority = Authority::new();
+    let limits = Limits {
+        max_frame: 100,
+        ..Limits::default()
+    };
+    let answer = |incoming: Incoming| incoming.reply.send(Bytes::from(vec![0; 101]));
+    let config = server_config(&authority, limits);
+    let (_server, address) = serve(config, ClientAuth::Required, answer);
+    let endpoint = client(&authority, limits);
+    let connection = connect(&endpoint, address).await;
+    let reply = connection.call(Bytes::new(), LONG).await.unwrap();
+    assert_eq!(reply.len(), 101);
 }
 
 #[tokio::test]

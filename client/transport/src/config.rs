@@ -48,13 +48,16 @@ pub enum ClientAuth {
 
 /// The limits of one connection. In the worst case it uses as much memory as its four send queues
 /// ([`Limits::max_queued_bytes`] each), [`Limits::max_serving_bytes`], the QUIC windows (24 MiB in
-/// each direction) and datagrams (64 KiB in each direction) together. An idle connection uses
-/// little.
+/// each direction), datagrams (64 KiB in each direction) and one [long reply](Limits::max_reply)
+/// together. An idle connection uses little.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest message body in bytes, default 8 MiB. Sending a larger one fails; receiving one
-    /// closes the connection. Both ends should have the same limit.
+    /// The largest body of a request in bytes, default 8 MiB. Sending a larger one fails; receiving
+    /// one closes the connection. Both ends should have the same limit.
     pub max_frame: u32,
+    /// The same for a reply, default 256 MiB. A reply may have to carry a row with all its
+    /// siblings, which several requests have written.
+    pub max_reply: u32,
     /// The maximum number of calls awaiting a reply, default 65,536. Above the limit calls fail as
     /// overloaded.
     pub max_in_flight: usize,
@@ -91,6 +94,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_frame: 8 * 1024 * 1024,
+            max_reply: 256 * 1024 * 1024,
             max_in_flight: 65_536,
             max_serving: 8_192,
             max_serving_bytes: 64 * 1024 * 1024,

@@ -19,6 +19,7 @@
 //!
 //!   length  bytes of the body; a length above the limit closes the connection
 //!   id      chosen by the caller and repeated in the reply; 0 in a one-way message
+//!           its top bit says that the caller accepts a reply above the limit of requests
 //!   kind    1 request · 2 reply · 3 one-way · 4 no reply (the body is the reason, UTF-8)
 //! ```
 //!
@@ -30,6 +31,10 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::error::TransportError;
+
+/// Set in the id of a request whose caller accepts a reply of up to
+/// [`max_reply`](super::Limits::max_reply) bytes. Any other caller would close the connection.
+pub(super) const ACCEPTS_LONG_REPLY: u64 = 1 << 63;
 
 /// The purpose of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

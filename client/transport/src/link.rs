@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::config::Limits;
 use super::error::{CloseCode, TransportError, printable};
 use super::frame_reader::FrameReader;
-use super::frames::{Frame, FrameKind, StreamKind};
+use super::frames::{ACCEPTS_LONG_REPLY, Frame, FrameKind, StreamKind};
 use super::pending_calls::PendingCalls;
 use super::send_queue::{NextWrite, SendQueue};
 use super::serving_limit::ServingLimit;
@@ -86,7 +86,7 @@ impl Link {
         ] {
             tokio::spawn(write_stream(Arc::clone(&link), queue, stream));
         }
-        let incoming = FrameReader::new(our_small.1, our_bulk.1, limits.max_frame);
+        let incoming = FrameReader::new(our_small.1, our_bulk.1, limits.max_reply);
         tokio::spawn(receive_replies(Arc::clone(&link), incoming));
         (
             link,
@@ -98,8 +98,7 @@ impl Link {
     /// is closed, the reply is dropped.
     pub(super) fn reply(&self, kind: FrameKind, id: u64, body: Bytes) {
         let size = body.len();
-        let queued = self
-            .check_size(&body)
+        let queued = check_size(&body, self.reply_limit(id))
             .and_then(|()| self.replies.push(kind, id, body));
         let reason = match queued {
             Ok(()) | Err(TransportError::Closed { .. }) => return,
@@ -116,14 +115,17 @@ impl Link {
         self.replies.push(FrameKind::NoReply, id, no_reply).ok();
     }
 
-    pub(super) fn check_size(&self, body: &Bytes) -> Result<(), TransportError> {
-        match u32::try_from(body.len()) {
-            Ok(size) if size <= self.limits.max_frame => Ok(()),
-            _ => Err(TransportError::FrameTooLarge {
-                size: u64::try_from(body.len()).unwrap_or(u64::MAX),
-                limit: u64::from(self.limits.max_frame),
-            }),
+    /// Returns the size of the largest reply that the caller of the request `id` accepts.
+    pub(super) fn reply_limit(&self, id: u64) -> u32 {
+        match id & ACCEPTS_LONG_REPLY {
+            0 => self.limits.max_frame,
+            _ => self.limits.max_reply,
         }
+    }
+
+    /// Checks the size of a request or of a one-way message.
+    pub(super) fn check_size(&self, body: &Bytes) -> Result<(), TransportError> {
+        check_size(body, self.limits.max_frame)
     }
 
     /// Closes the connection because of an error of the peer, unless it is already closed.
@@ -241,6 +243,16 @@ impl StreamQueues {
     /// Returns whether one of the queues is more than half full.
     pub(super) fn is_half_full(&self) -> bool {
         self.both().into_iter().any(SendQueue::is_half_full)
+    }
+}
+
+fn check_size(body: &Bytes, limit: u32) -> Result<(), TransportError> {
+    match u32::try_from(body.len()) {
+        Ok(size) if size <= limit => Ok(()),
+        _ => Err(TransportError::FrameTooLarge {
+            size: u64::try_from(body.len()).unwrap_or(u64::MAX),
+            limit: u64::from(limit),
+        }),
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard};
 use bytes::Bytes;
 
 use super::error::TransportError;
+use super::frames::ACCEPTS_LONG_REPLY;
 use crate::lock::lock;
 
 /// Called with the result of a call.
@@ -56,8 +57,8 @@ impl PendingCalls {
             let what = "the number of calls awaiting a reply";
             return Err((complete, TransportError::Overloaded { what, limit }));
         }
-        let id = table.next;
-        table.next = id.wrapping_add(1);
+        let id = table.next | ACCEPTS_LONG_REPLY;
+        table.next = table.next.wrapping_add(1);
         table.calls.insert(id, complete);
         Ok(id)
     }
@@ -95,7 +96,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::mpsc;
 
-    use super::{Bytes, PendingCalls, TransportError};
+    use super::{ACCEPTS_LONG_REPLY, Bytes, PendingCalls, TransportError};
 
     #[test]
     fn a_call_above_the_limit_is_returned() {
@@ -121,7 +122,7 @@ mod tests {
             };
             assert!(pending.begin(Box::new(complete)).is_ok());
         }
-        drop(pending.take(2));
+        drop(pending.take(2 | ACCEPTS_LONG_REPLY));
         pending.close("gone");
         pending.close("gone again");
         drop(sender);

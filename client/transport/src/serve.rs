@@ -38,6 +38,12 @@ impl ReplyTo {
         self.answer(FrameKind::Reply, body);
     }
 
+    /// Returns the size in bytes of the largest reply that the peer accepts.
+    pub fn limit(&self) -> usize {
+        let limit = self.link.reply_limit(self.id.unwrap_or(0));
+        usize::try_from(limit).unwrap_or(usize::MAX)
+    }
+
     /// Returns whether the peer waits for a reply.
     pub fn is_expected(&self) -> bool {
         self.id.is_some()
