@@ -4,7 +4,10 @@
 use crate::admission::ROOM;
 use crate::routing::ClusterMap;
 use wire::call::{Access, as_write};
-use wire::{Kind, LoadRequest, ReadRequest, Request, SessionWork, StrongAction, StrongRequest};
+use wire::{
+    Edit, Kind, LoadRequest, ReadRequest, Request, SessionWork, StrongAction, StrongRequest,
+    WriteItem, WriteRequest,
+};
 
 /// Returns whether the client's zone may choose the coordinator of a request. `default_w` is that
 /// of the client's profile.
@@ -133,8 +136,6 @@ pub(super) fn is_large(request: &Request) -> bool {
 /// Returns the weight of a request, in units of [`UNIT`] bytes. Requests below one unit weigh
 /// nothing.
 pub(super) fn weight(request: &Request) -> u32 {
-    let edits = as_write(request).into_iter().flat_map(|write| &write.items);
-    let edits = edits.flat_map(|item| &item.edits);
     let bytes: usize = match request {
         Request::Strong(StrongRequest {
             action: StrongAction::Write {
@@ -142,9 +143,19 @@ pub(super) fn weight(request: &Request) -> u32 {
             },
             ..
         }) => value.len(),
-        _ => edits.map(|edit| edit.mutation.bytes()).sum(),
+        _ => as_write(request).map_or(0, bytes_of_rows),
     };
     u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).min(ROOM)
+}
+
+/// Returns the bytes that a write stores. Each element and field repeats its key.
+fn bytes_of_rows(write: &WriteRequest) -> usize {
+    let of_item = |item: &WriteItem| -> usize {
+        let key = write.partition.len() + item.sort.len();
+        let of_edit = |edit: &Edit| key * edit.mutation.rows() + edit.mutation.bytes();
+        item.edits.iter().map(of_edit).sum()
+    };
+    write.items.iter().map(of_item).sum()
 }
 
 const UNIT: usize = 64 << 10;

@@ -48,6 +48,8 @@ impl FailureCode {
     pub const TIME_UNKNOWN: Self = Self::of("time_unknown");
     /// A write would change more rows than one batch may.
     pub const TOO_MANY_ROWS: Self = Self::of("too_many_rows");
+    /// A put would make the siblings of its key too large together.
+    pub const SIBLINGS_TOO_LARGE: Self = Self::of("siblings_too_large");
     /// The key has fewer owners than the request asks for, even with all of them up.
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
     /// The write requires that its key exists.

@@ -144,6 +144,21 @@ impl Mutation {
         }
     }
 
+    /// Returns the number of elements or items in the change, and 1 for any other change.
+    #[must_use]
+    pub fn rows(&self) -> usize {
+        match self {
+            Self::Add(all) | Self::Remove(all) | Self::Insert { items: all, .. } => all.len(),
+            Self::Put(_)
+            | Self::PutDefault(_)
+            | Self::Delete
+            | Self::Increment(_)
+            | Self::Offer(_)
+            | Self::Switch(_)
+            | Self::Expire(_) => 1,
+        }
+    }
+
     /// Returns an insertion of items that names no neighbours.
     #[must_use]
     pub fn insert(items: Vec<ByteBuf>) -> Self {

@@ -73,7 +73,7 @@ pub use backup::{
 pub use buckets::{BucketChange, BucketDetails, BucketSetting, Sample, SampleRequest};
 pub use codec::{
     Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, encode_own,
-    trailing_bytes,
+    encode_within, trailing_bytes,
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, format_duration, parse_duration};
@@ -97,7 +97,7 @@ pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
-    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_TTL_MS, MAX_VALUE,
+    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_RESPONSE, MAX_TTL_MS, MAX_VALUE,
     check_context, check_element, check_path, check_picks, validate_bucket_name,
 };
 pub use markers::Markers;

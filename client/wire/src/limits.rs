@@ -40,8 +40,11 @@ pub const MAX_TTL_MS: u64 = 10 * 366 * 24 * 3_600 * 1_000;
 pub const MAX_BUCKET_NAME: usize = 255;
 /// The largest context token in bytes: 64 KiB.
 pub const MAX_CONTEXT: usize = 64 * 1024;
-/// The largest encoded message in bytes: 8 MiB, the default limit of the transport's frames.
+/// The largest encoded request in bytes: 8 MiB, the default limit of the transport's frames. Pages
+/// stay below this size too, unless one key is larger.
 pub const MAX_MESSAGE: usize = 8 * 1024 * 1024;
+/// The largest encoded response in bytes: 256 MiB, which holds 255 siblings of the largest value.
+pub const MAX_RESPONSE: usize = 256 * 1024 * 1024;
 
 /// A part of a request exceeds its limit or is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]

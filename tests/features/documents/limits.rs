@@ -1,6 +1,7 @@
 //! No document gets stuck at a limit, or blocks the others.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::ensure;
 use futures_util::StreamExt;
@@ -111,8 +112,10 @@ async fn a_scan_names_an_unreadable_key_and_continues() -> anyhow::Result<()> {
     }
     posts.raw().map(key(3)).register("age").set("old").await?;
     numbers.put(key(3), vec![0xc1]).await?;
+    // Only repeated puts can make siblings too large for a page.
     for _ in 0..8 {
-        numbers.put(key(7), vec![1; 1 << 20]).await?;
+        let put = numbers.put(key(7), vec![1; 1 << 20]);
+        put.tried_before(Duration::from_millis(1)).await?;
     }
     let of_posts = posts
         .scan("p")

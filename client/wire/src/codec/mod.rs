@@ -27,7 +27,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::limits::MAX_MESSAGE;
+use super::limits::{MAX_MESSAGE, MAX_RESPONSE};
 
 /// The version byte of messages. No other version is accepted.
 pub const VERSION: u8 = 1;
@@ -47,7 +47,7 @@ pub enum WireError {
         /// The version of the message.
         found: u8,
     },
-    /// The message is larger than [`MAX_MESSAGE`].
+    /// The message is larger than its limit, such as [`MAX_MESSAGE`].
     #[error("a message of {size} bytes exceeds the limit of {limit}; it was refused: split it")]
     TooLarge {
         /// The size in bytes.
@@ -82,6 +82,18 @@ pub enum WireError {
 /// # Errors
 /// If the message exceeds [`MAX_MESSAGE`], or MessagePack cannot express it.
 pub fn encode(message: &impl Serialize, buffer: &mut BytesMut) -> Result<(), WireError> {
+    encode_within(message, MAX_MESSAGE, buffer)
+}
+
+/// Like [`encode`], for a message of at most `limit` bytes.
+///
+/// # Errors
+/// If the message exceeds the limit, or MessagePack cannot express it.
+pub fn encode_within(
+    message: &impl Serialize,
+    limit: usize,
+    buffer: &mut BytesMut,
+) -> Result<(), WireError> {
     let start = buffer.len();
     buffer.put_u8(VERSION);
     let written = message.serialize(&mut Serializer::new((&mut *buffer).writer()));
@@ -90,10 +102,7 @@ pub fn encode(message: &impl Serialize, buffer: &mut BytesMut) -> Result<(), Wir
         Err(error) => Err(WireError::Unencodable {
             reason: error.to_string(),
         }),
-        Ok(()) if size > MAX_MESSAGE => Err(WireError::TooLarge {
-            size,
-            limit: MAX_MESSAGE,
-        }),
+        Ok(()) if size > limit => Err(WireError::TooLarge { size, limit }),
         Ok(()) => Ok(()),
     };
     if outcome.is_err() {
@@ -118,7 +127,9 @@ pub fn encode_own(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
 /// # Errors
 /// If the bytes are not exactly one message of type `T` in this version.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
-    decode_by(bytes, |deserializer| T::deserialize(deserializer))
+    decode_by(bytes, MAX_MESSAGE, |deserializer| {
+        T::deserialize(deserializer)
+    })
 }
 
 /// Decodes a response from all of `bytes`. Fields that a newer node has added are ignored.
@@ -126,17 +137,20 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
 /// # Errors
 /// As for [`decode`].
 pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
-    decode_by(bytes, |deserializer| T::deserialize(Lenient(deserializer)))
+    decode_by(bytes, MAX_RESPONSE, |deserializer| {
+        T::deserialize(Lenient(deserializer))
+    })
 }
 
 fn decode_by<'a, T>(
     bytes: &'a [u8],
+    limit: usize,
     deserialize: impl FnOnce(&mut MessagePack<'a>) -> Result<T, DecodeError>,
 ) -> Result<T, WireError> {
-    if bytes.len() > MAX_MESSAGE {
+    if bytes.len() > limit {
         return Err(WireError::TooLarge {
             size: bytes.len(),
-            limit: MAX_MESSAGE,
+            limit,
         });
     }
     let (&version, rest) = bytes.split_first().ok_or(WireError::Empty)?;

@@ -3,8 +3,8 @@
 use crate::base::command::{Action, Command, Target};
 use crate::base::messages::{Poll, Selection};
 
-/// The rows that a request reads or changes, and the bytes that it carries. Both are estimates from
-/// before the request runs.
+/// The rows that a request reads or changes, and their bytes. Every row repeats its key, so these
+/// can be far more than the bytes of the request. Both are estimates from before the request runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cost {
     pub rows: usize,
@@ -26,12 +26,9 @@ impl Cost {
     #[must_use]
     pub fn of_write(command: &Command) -> Self {
         let edits = command.targets.iter().flat_map(|target| &target.edits);
-        let rows = edits.map(|edit| match &edit.action {
-            Action::Update(_, updates) => updates.len(),
-            // A removal first searches for its rows.
-            Action::Clear(_) => 2,
-            Action::Put(_) | Action::PutDefault(_) | Action::Increment(_) | Action::Bounded(_) => 1,
-        });
+        // A removal first searches for its rows.
+        let searches = |action: &Action| usize::from(matches!(action, Action::Clear(_)));
+        let rows = edits.map(|edit| edit.action.rows() + searches(&edit.action));
         Self {
             rows: rows.sum(),
             bytes: command.targets.iter().map(Target::size).sum(),
@@ -68,6 +65,13 @@ impl Cost {
         self.bytes + self.rows * MEMORY_PER_ROW
     }
 
+    /// Returns whether the changes of a write fit into the message to the other owners. They must
+    /// travel together, because the write is atomic.
+    #[must_use]
+    pub fn fits_in_message(self) -> bool {
+        self.bytes + self.rows * MESSAGE_BYTES_PER_ROW <= wire::MAX_MESSAGE
+    }
+
     /// Returns whether the request may overtake expensive requests.
     #[must_use]
     pub fn is_cheap(self) -> bool {
@@ -78,3 +82,5 @@ impl Cost {
 /// Storing this many bytes takes about as long as storing a small row.
 const BYTES_PER_ROW: usize = 4 << 10;
 const MEMORY_PER_ROW: usize = 512;
+/// The size of an event and its delta, without the row key and the body.
+const MESSAGE_BYTES_PER_ROW: usize = 160;

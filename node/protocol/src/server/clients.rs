@@ -25,6 +25,11 @@ pub trait Client {
     /// Returns a number that the requests of one connection share.
     fn connection(&self) -> usize;
 
+    /// Returns the size in bytes of the largest response that the client accepts.
+    fn response_limit(&self) -> usize {
+        wire::MAX_RESPONSE
+    }
+
     /// Lets the simulator inspect a result before it is encoded.
     fn observe_result(&mut self, _result: &OperationResult) {}
 }
@@ -270,7 +275,7 @@ impl<C: Client, P> Server<C, P> {
         kind: RequestKind,
         response: Response,
     ) {
-        let frame = encode_response(&response);
+        let frame = encode_response(&response, client.response_limit());
         let who = &client.requester().role;
         self.accounts
             .close(now, who, &account, &response, frame.len());

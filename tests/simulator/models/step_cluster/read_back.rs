@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
+use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
+use crdt::kinds::rules::Update;
 use protocol::coordinator::{ClientOperation, OperationResult, WriteDone, WriteOperation};
 use protocol::messages::Selection;
 use protocol::time::Time;
@@ -39,11 +41,12 @@ fn done(result: OperationResult) -> WriteDone {
     }
 }
 
-/// Adds a sibling that takes up most of a message.
-fn add_sibling(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
+/// Adds an element that takes up most of a message.
+fn add_element(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
     let [first, ..] = cluster.nodes::<3>();
-    let value = Bytes::from(vec![7; MESSAGE_BYTES * 2 / 3]);
-    let write = returning(cluster, sequence, Action::Put(value));
+    let element = Bytes::from(sequence.to_string().repeat(MESSAGE_BYTES * 2 / 3));
+    let add = Action::each(Leaf::Element, vec![element], &Update::Add);
+    let write = returning(cluster, sequence, add);
     done(cluster.operate(first, write))
 }
 
@@ -70,7 +73,7 @@ fn a_write_succeeds_at_once_without_a_state_that_is_too_large() {
     config.limits.message_bytes = MESSAGE_BYTES;
     let mut cluster = StepCluster::new(3, 3, config);
     cluster.advance(3);
-    assert!(add_sibling(&mut cluster, 1).rows.is_some());
-    let done = add_sibling(&mut cluster, 2);
+    assert!(add_element(&mut cluster, 1).rows.is_some());
+    let done = add_element(&mut cluster, 2);
     assert_eq!((done.acks, done.rows), (3, None));
 }

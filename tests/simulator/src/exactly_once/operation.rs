@@ -55,6 +55,7 @@ impl RetriedOperation {
             keeps_results: false,
             can_hear: false,
             lacks_space: false,
+            is_restore: false,
             heard: None,
             finished: None,
             queued_ms: 0,

@@ -46,6 +46,8 @@ pub struct Command {
     pub can_hear: bool,
     /// Whether other owners with full disks would keep new data from reaching the quorum.
     pub lacks_space: bool,
+    /// Whether the command restores a backup, whose siblings may be beyond the limits of a put.
+    pub is_restore: bool,
     /// The result of the coordinator's clock query. `None` if there was no query.
     pub heard: Option<Box<QuorumClocks>>,
     /// The client's finished operations. `None` unless the client will also report on this write.
@@ -212,6 +214,7 @@ impl Command {
             keeps_results: false,
             can_hear: false,
             lacks_space: false,
+            is_restore: false,
             heard: None,
             finished: None,
         }
@@ -364,11 +367,15 @@ impl Command {
 }
 
 impl Target {
-    /// Returns the approximate size of the key and the payloads in bytes.
+    /// Returns the approximate size of the changed rows in bytes. Each row repeats the key and the
+    /// path to its field.
     #[must_use]
     pub fn size(&self) -> usize {
-        let payloads = self.edits.iter().map(|edit| edit.action.size());
-        self.prefix.as_bytes().len() + payloads.sum::<usize>()
+        let of_edit = |FieldEdit { path, action }: &FieldEdit| {
+            let names: usize = path.names().iter().map(Bytes::len).sum();
+            (self.prefix.as_bytes().len() + names) * action.rows() + action.size()
+        };
+        self.edits.iter().map(of_edit).sum()
     }
 
     pub(crate) fn has_condition(&self) -> bool {
@@ -451,6 +458,18 @@ impl Action {
     pub(crate) fn is_of_range(&self) -> bool {
         let has_one_row = |leaf: Leaf| matches!(leaf.rules().rows, RowLayout::One);
         matches!(self, Self::Clear(leaf) if !leaf.is_some_and(has_one_row))
+    }
+
+    /// Returns the estimated number of rows that the action changes.
+    pub(crate) fn rows(&self) -> usize {
+        match self {
+            Self::Update(_, updates) => updates.len(),
+            Self::Put(_)
+            | Self::PutDefault(_)
+            | Self::Increment(_)
+            | Self::Bounded(_)
+            | Self::Clear(_) => 1,
+        }
     }
 
     fn size(&self) -> usize {

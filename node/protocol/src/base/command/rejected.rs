@@ -7,6 +7,13 @@ use ring::NodeId;
 pub enum Rejected {
     /// The row has reached the sibling limit. The client must read and overwrite the siblings.
     TooManySiblings { limit: usize },
+    /// The put would make the siblings of the row too large together.
+    SiblingsTooLarge {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The changed rows, each with its key, do not fit into the message to the other owners.
+    TooManyBytes,
     /// The operation changes more rows than one batch may.
     TooManyRows { limit: usize },
     /// The operation would rewrite more bytes of other values than a batch allows.

@@ -57,8 +57,13 @@ impl Budget {
 
     /// Counts an entry that was read.
     pub fn spend(&mut self, key: &[u8], value: &[u8]) {
+        self.spend_bytes(key.len() + value.len());
+    }
+
+    /// Counts an entry with this many bytes.
+    pub fn spend_bytes(&mut self, bytes: usize) {
         self.entries = self.entries.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(key.len() + value.len());
+        self.bytes = self.bytes.saturating_sub(bytes);
     }
 
     /// Whether the pass has to stop.

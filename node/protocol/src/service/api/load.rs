@@ -10,7 +10,7 @@ use super::client_api::ClientApi;
 use super::edits::edits;
 use super::expiry::Ttls;
 use super::failure;
-use super::write::{digest_of, op_id};
+use super::write::{check_cost, digest_of, op_id};
 use crate::coordinator::ClientOperation;
 use crate::vnode::core::Target;
 use common::time::Moment;
@@ -91,6 +91,8 @@ impl ClientApi {
                 siblings: location.bucket.siblings,
             });
         }
+        check_cost(command)?;
+        command.is_restore = true;
         for target in &mut command.targets {
             // A restore has just deleted what it cannot lower, perhaps through another owner.
             target.follows_removal = true;

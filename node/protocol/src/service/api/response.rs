@@ -3,22 +3,56 @@
 use bytes::{Bytes, BytesMut};
 
 use super::failure;
-use wire::{Response, SessionDone, SessionResponse, WriteResponse};
+use wire::{
+    BackupChange, BackupResponse, Response, SessionDone, SessionResponse, WatchEvent,
+    WatchResponse, WriteResponse,
+};
 
-/// Encodes a response. If it is too large for a message, a smaller one takes its place: the
-/// response to a write loses the state of the key, and any other becomes a failure.
+/// Encodes a response. If it has more than `limit` bytes, a smaller one takes its place: the
+/// response to a write loses the state of the key, a page of a watch or a backup names its largest
+/// key as unreadable, and any other response becomes a failure.
 #[must_use]
-pub fn encode_response(response: &Response) -> Bytes {
+pub fn encode_response(response: &Response, limit: usize) -> Bytes {
     let mut bytes = BytesMut::with_capacity(USUAL_BYTES);
-    let Err(error) = wire::encode(response, &mut bytes) else {
+    let Err(error) = wire::encode_within(response, limit, &mut bytes) else {
         return bytes.freeze();
     };
-    let too_large = || Response::Failed(failure::response_too_large(&error));
-    let shorter = without_state(response).unwrap_or_else(too_large);
-    match wire::encode(&shorter, &mut bytes) {
-        Ok(()) => bytes.freeze(),
-        // Neither of the two can be too large. A client reports empty bytes as a broken response.
-        Err(_) => Bytes::new(),
+    let too_large = failure::response_too_large(&error);
+    let shorter =
+        without_state(response).or_else(|| without_largest_key(response, &too_large.message));
+    let mut bytes = BytesMut::new();
+    for response in shorter.into_iter().chain([Response::Failed(too_large)]) {
+        if wire::encode_within(&response, limit, &mut bytes).is_ok() {
+            break;
+        }
+    }
+    // A client reports empty bytes as a broken response.
+    bytes.freeze()
+}
+
+/// Returns a page of changes whose largest key is unreadable, so that this key does not stop all
+/// others. `None` for any other response.
+#[expect(clippy::wildcard_enum_match_arm, reason = "only these hold changes")]
+fn without_largest_key(response: &Response, reason: &str) -> Option<Response> {
+    match response {
+        Response::Watch(WatchResponse::Page(page)) => {
+            let mut page = page.clone();
+            let events = page.events.iter_mut();
+            let largest = events.max_by_key(|event| wire::encode_own(event).len())?;
+            if let WatchEvent::Changed { key, .. } | WatchEvent::Part { key, .. } = largest {
+                let (key, message) = (key.clone(), reason.to_owned());
+                *largest = WatchEvent::Unreadable { key, message };
+            }
+            Some(Response::Watch(WatchResponse::Page(page)))
+        }
+        Response::Backup(BackupResponse::Page(page)) => {
+            let mut page = page.clone();
+            let entries = page.entries.iter_mut();
+            let largest = entries.max_by_key(|entry| wire::encode_own(entry).len())?;
+            largest.change = BackupChange::Unreadable(reason.to_owned());
+            Some(Response::Backup(BackupResponse::Page(page)))
+        }
+        _ => None,
     }
 }
 

@@ -209,6 +209,7 @@ fn write_notes(
             keeps_results: false,
             can_hear: false,
             lacks_space: false,
+            is_restore: false,
             heard: None,
             finished: None,
             queued_ms: 0,

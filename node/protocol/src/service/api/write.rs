@@ -18,6 +18,7 @@ use super::kinds::{StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
 use super::token::{SealedDots, Subject};
+use crate::base::cost::Cost;
 use crate::base::messages::{Excerpt, Selection};
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
 use crate::service::cluster::Feature;
@@ -126,12 +127,14 @@ impl ClientApi {
                     && location.cluster.gate.has(Feature::IncrementResults),
                 can_hear: false,
                 lacks_space: false,
+                is_restore: false,
                 heard: None,
                 finished: write.finished.filter(|_| may_defer),
                 queued_ms: 0,
                 target_ttls_ms: Vec::new(),
             },
         };
+        check_cost(&operation.command)?;
         let query = StateQuery::new(kind, location.bucket.siblings, now);
         Ok(Accepted::operation(
             ClientOperation::Write(operation),
@@ -218,6 +221,14 @@ impl ClientApi {
             owners: done.owners,
             ttl_ms: reports_ttl.then(|| reported_ttl(done.end, now_ms)),
         }))
+    }
+}
+
+/// Refuses a write that could not be replicated, before it takes any memory or time of the vnode.
+pub(super) fn check_cost(command: &Command) -> Result<(), Failure> {
+    match Cost::of_write(command).fits_in_message() {
+        true => Ok(()),
+        false => Err(failure::too_many_bytes()),
     }
 }
 

@@ -7,6 +7,9 @@ use crate::vnode::retries::RetryWindow;
 pub struct Limits {
     /// Concurrent versions of one row. A write that would make more is refused. Default 64.
     pub siblings: usize,
+    /// Bytes of the concurrent versions of one row. A client's new put that would make more is
+    /// refused. Default 4 MiB.
+    pub sibling_bytes: usize,
     /// Rows that one operation may change. A larger operation is refused. Default 10,000.
     pub rows_per_operation: usize,
     /// Bytes of stored values that an operation may rewrite, because the values survive in the
@@ -21,7 +24,7 @@ pub struct Limits {
     /// individually, up to `rows_per_operation`. Default 1,024.
     pub clears: usize,
     /// Bytes of rows in one message. A pull or a full sync continues in the next message; a read
-    /// that needs more is refused. Default 4 MiB.
+    /// of several rows that needs more is refused. Default 4 MiB.
     pub message_bytes: usize,
     /// Rows per page of a full sync, with up to twice as many KiB. While a node reads or applies a
     /// page, its clients wait: a few milliseconds for 512 rows. Default 256.
@@ -62,6 +65,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             siblings: 64,
+            sibling_bytes: 4 << 20,
             rows_per_operation: 10_000,
             rewritten_bytes: 64 << 20,
             rows_cleared_singly: 128,

@@ -50,6 +50,10 @@ impl Client for Box<ClientCall> {
     fn connection(&self) -> usize {
         Arc::as_ptr(&self.client).addr()
     }
+
+    fn response_limit(&self) -> usize {
+        self.reply.limit()
+    }
 }
 
 impl RequestHandler {

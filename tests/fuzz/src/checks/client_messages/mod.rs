@@ -124,7 +124,8 @@ fn index() -> wire::Index {
 }
 
 fn assert_readable(response: &Response) {
-    assert_eq!(decode(&encode_response(response)).as_ref(), Ok(response));
+    let bytes = encode_response(response, wire::MAX_MESSAGE);
+    assert_eq!(decode(&bytes).as_ref(), Ok(response));
 }
 
 pub(super) fn encoded(message: &impl Serialize) -> Vec<u8> {

@@ -18,7 +18,9 @@ pub(crate) use access::{
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
 pub(crate) use find::{find_refused, index_of_later_release, unknown_index, unsuitable_index};
-pub(super) use operations::{Work, in_region, of_operation, session_behind, unknown_archive};
+pub(super) use operations::{
+    Work, in_region, of_operation, session_behind, too_many_bytes, unknown_archive,
+};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
 pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_lagging, watch_unconfirmed};

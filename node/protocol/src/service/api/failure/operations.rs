@@ -195,6 +195,8 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
              key in smaller batches, or delete it by itself, without context or condition"
             )),
         ),
+        Rejected::SiblingsTooLarge { limit } => siblings_too_large(limit),
+        Rejected::TooManyBytes => too_many_bytes(),
         Rejected::RewritesTooMuch { limit } => too_large(format!(
             "the operation touches more than {limit} bytes of values that its context does not \
              cover; nothing was written: read the key again, or change it in smaller steps"
@@ -407,6 +409,27 @@ pub(super) fn of_refusal(refusal: Refusal, work: Work) -> Failure {
         ),
         Refusal::TooLarge => refused(FailureKind::TooLarge, TOO_MANY_ROWS),
     }
+}
+
+fn siblings_too_large(limit: usize) -> Failure {
+    let message = format!(
+        "the concurrent values of the key would take more than {limit} bytes together; nothing \
+         was written: read the key, and write one value with the context of that read"
+    );
+    let failure = refused(FailureKind::TooLarge, message);
+    with_code(FailureCode::SIBLINGS_TOO_LARGE, failure)
+}
+
+/// The rows of a write do not fit into the message to the other owners.
+pub(crate) fn too_many_bytes() -> Failure {
+    let message = format!(
+        "the changed rows would take more than {} bytes, because each element and field is stored \
+         with its whole key; nothing was written: change the key in smaller batches, or delete it \
+         by itself, without context or condition",
+        wire::MAX_MESSAGE
+    );
+    let failure = refused(FailureKind::TooLarge, message);
+    with_code(FailureCode::TOO_MANY_ROWS, failure)
 }
 
 pub(crate) fn session_behind() -> Failure {

@@ -22,7 +22,7 @@ use crdt::{Context, Row};
 use ring::{BucketId, NodeId, Token};
 use wire::{
     Failure, FailureKind, Kind, MAX_MESSAGE, Mutation, Outcome as Applied, Page, Part, ReadRequest,
-    ReadResponse, Request, Response, State, WriteResponse,
+    ReadResponse, Request, Response, State, WatchEvent, WatchPage, WatchResponse, WriteResponse,
 };
 
 fn key(leaf: Leaf, part: &[u8]) -> RowKey {
@@ -347,6 +347,27 @@ fn a_read_that_fails_has_changed_nothing() {
 }
 
 #[test]
+fn a_key_that_is_too_large_for_the_client_does_not_stop_its_watch() {
+    let changed = |key: &str, bytes| WatchEvent::Changed {
+        key: wire::Key::new(key, ""),
+        state: State::Value(vec![ByteBuf::from(vec![0; bytes])]),
+        context: ByteBuf::new(),
+        expires_ms: None,
+    };
+    let page = Response::Watch(WatchResponse::Page(WatchPage {
+        events: vec![changed("small", 1), changed("large", 2_000)],
+        cursor: ByteBuf::from(b"cursor"),
+        is_caught_up: true,
+    }));
+    let sent = Response::decode(&encode_response(&page, 1_000)).unwrap();
+    let Response::Watch(WatchResponse::Page(sent)) = sent else {
+        panic!("{sent:?}")
+    };
+    assert_eq!(sent.events[0], changed("small", 1));
+    assert!(matches!(sent.events[1], WatchEvent::Unreadable { .. }));
+}
+
+#[test]
 fn a_response_that_is_too_large_is_replaced_by_a_smaller_one() {
     let elements = vec![ByteBuf::from(vec![0; MAX_MESSAGE / 2]); 3];
     let context = ByteBuf::from(b"token");
@@ -358,7 +379,9 @@ fn a_response_that_is_too_large_is_replaced_by_a_smaller_one() {
         next: None,
         ttl_ms: None,
     });
-    let decoded: Response = wire::decode(&encode_response(&huge)).unwrap();
+    let decoded: Response = wire::decode(&encode_response(&huge, MAX_MESSAGE)).unwrap();
+    let whole = Response::decode(&encode_response(&huge, wire::MAX_RESPONSE));
+    assert!(whole == Ok(huge));
     assert!(matches!(decoded, Response::Failed(f) if f.kind == FailureKind::TooLarge));
     // The response to a write still says that it succeeded.
     let written = WriteResponse {
@@ -370,8 +393,11 @@ fn a_response_that_is_too_large_is_replaced_by_a_smaller_one() {
         owners: 3,
         ttl_ms: None,
     };
-    let decoded: Response =
-        wire::decode(&encode_response(&Response::Written(written.clone()))).unwrap();
+    let decoded: Response = wire::decode(&encode_response(
+        &Response::Written(written.clone()),
+        MAX_MESSAGE,
+    ))
+    .unwrap();
     assert_eq!(
         decoded,
         Response::Written(WriteResponse {

@@ -18,6 +18,7 @@ mod offers;
 mod old_contexts;
 mod results;
 mod seen_shares;
+mod siblings;
 mod size;
 mod unknown_time;
 #[cfg(feature = "mutants")]
@@ -46,6 +47,7 @@ use crdt::window::Window as Lifetime;
 use crdt::{Context, Dot, Hlc, Row, Version};
 use disagreement::Disagreement;
 use lifetimes::KeyLifetimes;
+use siblings::Put;
 use wire::Siblings;
 
 pub(super) use seen_shares::Seen;
@@ -96,6 +98,8 @@ pub(crate) struct Planner<'a> {
     stage: &'a Stage<'a>,
     /// `None` for a first try.
     retry: Option<Retry>,
+    /// See [`Command::is_restore`].
+    is_restore: bool,
     heard: Option<&'a QuorumClocks>,
     /// Whether the coordinator can query the clocks, and has not done so yet.
     is_unheard: bool,
@@ -114,6 +118,8 @@ pub(crate) struct Planner<'a> {
     places: BTreeMap<RowKey, usize>,
     /// The total size of the old bodies held by all plans but the first.
     rewritten_bytes: usize,
+    /// The total size of the row keys and the new bodies of all plans.
+    planned_bytes: usize,
     /// The most rows that the command may change.
     max_rows: usize,
     /// Whether the command is a single delete without context or condition, which may be split.
@@ -167,6 +173,13 @@ impl Plan {
 }
 
 impl Body {
+    fn size(&self) -> usize {
+        match self {
+            Self::None | Self::Added(..) => 0,
+            Self::Bytes(body) | Self::Reset(body) | Self::Rights(body, _) => body.len(),
+        }
+    }
+
     /// The effect by which a retry is recognised.
     pub(super) fn effect(&self) -> Effect {
         match self {
@@ -190,6 +203,7 @@ impl<'a> Planner<'a> {
             conditions,
             stage,
             retry: None,
+            is_restore: false,
             heard: None,
             is_unheard: false,
             earlier: None,
@@ -200,6 +214,7 @@ impl<'a> Planner<'a> {
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
             rewritten_bytes: 0,
+            planned_bytes: 0,
             max_rows: limits.rows_per_operation,
             may_take_steps: false,
             is_step: false,
@@ -224,6 +239,7 @@ impl<'a> Planner<'a> {
         // With n = 1 the owner is a quorum by itself. A stand-in, which knows no owners, is not.
         let is_quorum = u8::from(self.vnode.id.n) == 1 && self.vnode.owners.are_known();
         self.retry = Retry::of(command, is_quorum, now_ms);
+        self.is_restore = command.is_restore;
         self.heard = command.heard.as_deref();
         self.may_take_steps = command.is_one_delete();
         self.is_unheard = command.can_hear && self.heard.is_none();
@@ -337,32 +353,13 @@ impl<'a> Planner<'a> {
         let mut siblings = RetrySiblings::default();
         match target.siblings {
             Siblings::Keep(at_most) => {
-                let limit = self.limits.siblings.min(usize::from(at_most.get()));
-                let ended = self.lifetimes.ended(&current, self.now_ms);
-                let staying = current
-                    .versions()
-                    .keys()
-                    .filter(|&&dot| !ended.contains(dot));
-                let staying = staying.filter(|&&dot| dot != PENDING && !context.contains(dot));
-                if staying.clone().count() >= limit {
-                    // Expired siblings that await the sweep must not count towards the limit.
-                    let is_certain = self
-                        .conditions
-                        .certainty
-                        .suffices(u8::from(self.vnode.id.n) > 1);
-                    let has_expired = |dot: &Dot| {
-                        is_certain
-                            && current
-                                .versions()
-                                .get(dot)
-                                .is_some_and(|it| it.is_expired(self.now_ms))
-                    };
-                    let (expired, shown): (Vec<Dot>, Vec<Dot>) =
-                        staying.copied().partition(has_expired);
-                    if shown.len() >= limit {
-                        return Ok(Err(Rejected::TooManySiblings { limit }));
-                    }
-                    expired.into_iter().for_each(|dot| context.insert(dot));
+                let put = Put {
+                    key,
+                    value,
+                    at_most,
+                };
+                if let Err(rejected) = self.make_room(&put, &current, &mut context) {
+                    return Ok(Err(rejected));
                 }
             }
             Siblings::Latest => {
@@ -532,6 +529,7 @@ impl<'a> Planner<'a> {
             plan.default_timestamp = None;
             return;
         }
+        self.planned_bytes += row.as_bytes().len() + body.size();
         if !self.plans.is_empty() {
             self.places.insert(row.clone(), self.plans.len());
             self.shrink(&mut before, &context);

@@ -1,8 +1,10 @@
-//! Limits the size of a command's plans, which must fit in memory and in a single batch.
+//! Limits the size of a command's plans, which must fit in memory, in a single batch and in the
+//! message to the other owners.
 
 use bytes::Bytes;
 
 use crate::base::command::Rejected;
+use crate::base::cost::Cost;
 use crate::base::keys::RowKey;
 use crate::vnode::core::plan::Planner;
 use crdt::{Context, Row};
@@ -24,6 +26,14 @@ impl Planner<'_> {
     pub(super) fn check_size(&self) -> Result<(), Rejected> {
         if self.plans.len() > self.max_rows && !self.may_take_steps {
             return Err(self.too_many_rows());
+        }
+        // The API has checked the rows that the command names. A removal finds further rows here.
+        let cost = Cost {
+            rows: self.plans.len(),
+            bytes: self.planned_bytes,
+        };
+        if !cost.fits_in_message() && !self.may_take_steps {
+            return Err(Rejected::TooManyBytes);
         }
         let limit = self.limits.rewritten_bytes;
         if self.rewritten_bytes > limit {

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::{Selected, add_clears, sort, without_bodies};
+use super::{Selected, add_clears, sort, split_surplus, surplus_budget, without_bodies};
 use crate::base::excerpts::Sample;
 use crate::base::messages::{Excerpt, Refusal};
 use crate::base::storage::{Budget, Source, SourceError, Table, decode_keyed};
@@ -19,6 +19,7 @@ pub(super) fn read(
     let mut selected = Selected::default();
     let rows = &mut selected.rows;
     let mut budget = Budget::whole(usize::MAX).within(limits.message_bytes);
+    let mut surplus = surplus_budget(limits);
     let named = excerpt.named().map(|range| (range, None));
     let samples = excerpt.samples();
     let samples = samples.map(|range| (range, Some(Sample::default())));
@@ -33,16 +34,18 @@ pub(super) fn read(
                 keyed = without_bodies(&keyed);
                 budget.spend(key, &[]);
             } else {
-                budget.spend(key, stored);
+                let (counted, further) = split_surplus(&keyed.row, stored.len());
+                budget.spend_bytes(key.len() + counted);
+                surplus.spend_bytes(further);
             }
             let is_last = sample.as_mut().is_some_and(|all| all.ends_with(&keyed));
             rows.push(keyed);
-            Ok(match is_last || budget.is_spent() {
+            Ok(match is_last || budget.is_spent() || surplus.is_spent() {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             })
         })?;
-        if budget.is_spent() {
+        if budget.is_spent() || surplus.is_spent() {
             return Ok(Err(Refusal::TooLarge));
         }
     }

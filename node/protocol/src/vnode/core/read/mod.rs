@@ -226,7 +226,7 @@ pub fn read_rows(
         limit: None,
     };
     match selection {
-        Selection::Row(key) => read_row(source, key, clears, limits),
+        Selection::Row(key) => read_row(source, key, clears).map(Ok),
         Selection::Key(prefix) => {
             let key = range(prefix.as_bytes(), prefix.end());
             read_range(source, &key, clears, limits)
@@ -246,21 +246,30 @@ pub fn read_rows(
     }
 }
 
-/// Reads a single row by point lookup, which lets the store's filters skip most files.
-fn read_row(
-    source: &dyn Source,
-    key: &RowKey,
-    clears: &Clears,
-    limits: &Limits,
-) -> Result<Result<Selected, Refusal>, SourceError> {
+/// Reads a single row by point lookup, which lets the store's filters skip most files. No row is
+/// too large: its siblings were acknowledged, and can only be merged after a read.
+fn read_row(source: &dyn Source, key: &RowKey, clears: &Clears) -> Result<Selected, SourceError> {
     let mut row = None;
     if let Some(stored) = source.get(Table::Data, key.as_bytes())? {
         row = visible(key, decode_row(key.as_bytes(), &stored)?, clears);
-        if row.is_some() && key.as_bytes().len() + stored.len() > limits.message_bytes {
-            return Ok(Err(Refusal::TooLarge));
-        }
     }
-    with_clears(source, key, row, clears).map(Ok)
+    with_clears(source, key, row, clears)
+}
+
+/// Splits the stored length of a row in two: the bytes that the row would take with its largest
+/// version alone, and the surplus. Writers keep the first part within the limit of a read. They
+/// cannot prevent the surplus, which comes from repeated and concurrent writes.
+fn split_surplus(row: &Row, stored: usize) -> (usize, usize) {
+    let bodies = row.versions().values().map(|version| version.body.len());
+    let framing = stored.saturating_sub(bodies.clone().sum());
+    let one = framing / row.versions().len().max(1) + bodies.max().unwrap_or(0);
+    (one, stored.saturating_sub(one))
+}
+
+/// Returns the room of an unpaged read for [surplus](split_surplus). It holds a copy of the whole
+/// key from each owner.
+fn surplus_budget(limits: &Limits) -> Budget {
+    Budget::whole(usize::MAX).within(limits.message_bytes.saturating_mul(8))
 }
 
 /// Returns a row without its cleared versions; `None` if hiding these leaves the row empty.
@@ -303,6 +312,7 @@ fn read_range(
     // spare room of a message.
     let spare_bytes = range.limit.map_or(limits.message_bytes / 8 * 5, |_| 0);
     let mut spare = Budget::whole(usize::MAX).within(spare_bytes);
+    let mut surplus = surplus_budget(limits);
     let mut hidden = Budget::whole(MAX_HIDDEN_ROWS).within(limits.message_bytes);
     let mut last = Vec::new();
     let mut is_cut = false;
@@ -310,7 +320,7 @@ fn read_range(
     let mut visit = |key: &[u8], stored: &[u8]| {
         // Check the budget only on reaching a further row, which proves that this page is not the
         // last. An unpaged read must step over all cleared rows that are not purged yet.
-        if shown.is_spent() || (range.limit.is_some() && hidden.is_spent()) {
+        if shown.is_spent() || surplus.is_spent() || (range.limit.is_some() && hidden.is_spent()) {
             is_cut = true;
             return ControlFlow::Break(());
         }
@@ -320,7 +330,13 @@ fn read_range(
                     hidden.spend(key, stored);
                 } else {
                     let is_spare = keyed.key.leaf() == Leaf::Share && !spare.is_spent();
-                    (if is_spare { &mut spare } else { &mut shown }).spend(key, stored);
+                    let (counted, further) = match range.limit {
+                        Some(_) => (stored.len(), 0),
+                        None => split_surplus(&keyed.row, stored.len()),
+                    };
+                    (if is_spare { &mut spare } else { &mut shown })
+                        .spend_bytes(key.len() + counted);
+                    surplus.spend_bytes(further);
                     selected.rows.push(keyed);
                 }
             }
@@ -344,7 +360,7 @@ fn read_range(
     if let Some(error) = failed {
         return Err(error);
     }
-    if range.limit.is_none() && shown.is_spent() {
+    if range.limit.is_none() && (is_cut || shown.is_spent()) {
         return Ok(Err(Refusal::TooLarge));
     }
     selected.until = is_cut.then(|| ByteBuf::from(last));

@@ -23,6 +23,7 @@ mod repeated_updates;
 mod retries;
 mod retry_siblings;
 mod selections;
+mod sizes;
 mod summaries;
 mod writes;
 
@@ -361,6 +362,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         heard: None,
         can_hear: false,
         lacks_space: false,
+        is_restore: false,
         keeps_results: false,
         finished: None,
         queued_ms: 0,
