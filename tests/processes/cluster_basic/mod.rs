@@ -6,6 +6,7 @@ mod addresses;
 mod certificates;
 mod finished_operations;
 mod init;
+mod large_keys;
 mod large_maps;
 mod listing;
 #[cfg(feature = "rocksdb")]

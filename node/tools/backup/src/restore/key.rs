@@ -47,6 +47,8 @@ pub struct KeyRules {
     pub allows_oversell: bool,
     /// Nothing is written.
     pub is_dry_run: bool,
+    /// The length of the key. Every row repeats the key, so a long key needs smaller writes.
+    pub key_bytes: usize,
 }
 
 /// Which keys may be written.
@@ -141,7 +143,8 @@ impl KeyRestore {
     /// Returns the one write that creates the key, if no read and no other write is needed.
     pub(super) fn only_write(&self) -> Option<Step> {
         let is_blind = self.rules.is_new && !self.bucket.is_strong && self.expected.is_empty();
-        let plan = || Plan::new(self.bucket.kind, &self.saved, &self.expected, false).steps;
+        let (kind, key_bytes) = (self.bucket.kind, self.rules.key_bytes);
+        let plan = || Plan::new(kind, key_bytes, &self.saved, &self.expected, false).steps;
         let mut steps = (is_blind && !self.rules.is_dry_run).then(plan)?;
         steps.pop().filter(|_| steps.is_empty())
     }
@@ -270,7 +273,13 @@ impl KeyRestore {
         let rules = self.rules;
         if outcome.writes() {
             let has_context = self.has_context == Some(true) || self.bucket.is_strong;
-            let plan = Plan::new(self.bucket.kind, &self.saved, live, has_context);
+            let plan = Plan::new(
+                self.bucket.kind,
+                rules.key_bytes,
+                &self.saved,
+                live,
+                has_context,
+            );
             let has_sold = !live.is_empty() || self.has_remains != Some(false);
             if plan.raises_stock && has_sold && !rules.allows_oversell {
                 outcome = Outcome::Failed(OVERSELL.to_owned());

@@ -43,9 +43,7 @@ impl<'a> Loads<'a> {
     /// Adds a key to its load. Returns the load for sending if a size limit is reached.
     pub(super) fn add(&mut self, partition: u32, job: Job<'a>, step: Step) -> Option<Load<'a>> {
         let place = (job.index, partition, step.expires_ms.is_some());
-        let key = &job.key;
-        let bytes =
-            step.bytes + key.partition.len() + key.sort.len() + step.pieces * size_of::<Edit>();
+        let bytes = step.bytes + step.pieces * size_of::<Edit>();
         let load = self.open.entry(place).or_default();
         load.jobs.push(job);
         load.edits.push(step.edits);

@@ -19,6 +19,7 @@ pub(super) struct Plan {
     pub(super) leaves_elements: bool,
     /// Whether the writes have a context. A put without a context only adds a sibling.
     has_context: bool,
+    key_bytes: usize,
 }
 
 /// One atomic write.
@@ -29,6 +30,7 @@ pub(super) struct Step {
     /// Whether the write must be sent without the context of the read.
     pub(super) is_blind: bool,
     pub(super) pieces: usize,
+    /// The size of the changed rows, each with its key.
     pub(super) bytes: usize,
 }
 
@@ -42,9 +44,16 @@ enum Writing {
 impl Plan {
     /// Plans writes for the fields that differ. Without `has_context`, a live value is deleted
     /// first, since a put would only add a sibling.
-    pub(super) fn new(kind: Kind, saved: &Fields, live: &Fields, has_context: bool) -> Self {
+    pub(super) fn new(
+        kind: Kind,
+        key_bytes: usize,
+        saved: &Fields,
+        live: &Fields,
+        has_context: bool,
+    ) -> Self {
         let mut plan = Self {
             has_context,
+            key_bytes,
             ..Self::default()
         };
         // Delete a whole map in a single edit only if its counters fit into a write, since each
@@ -220,7 +229,7 @@ impl Plan {
                 is_blind,
                 ..Step::default()
             });
-        step.add(edit);
+        step.add(edit, self.key_bytes);
         debug_assert!(
             step.edits.len() < MAX_EDITS,
             "no room is left for the key's expiry"
@@ -246,10 +255,10 @@ impl Step {
             && self.bytes < MAX_VALUE
     }
 
-    fn add(&mut self, edit: Edit) {
+    fn add(&mut self, edit: Edit, key_bytes: usize) {
+        let path_bytes: usize = edit.path.iter().map(|name| name.len()).sum();
         self.pieces += 1;
-        self.bytes +=
-            edit.mutation.bytes() + edit.path.iter().map(|name| name.len()).sum::<usize>();
+        self.bytes += key_bytes + path_bytes + edit.mutation.bytes();
         let rest = match self.edits.last_mut() {
             Some(last) => last.append(edit),
             None => Some(edit),

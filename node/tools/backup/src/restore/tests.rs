@@ -68,7 +68,7 @@ fn stock_of_zero_is_restored_without_a_write() {
     let zero = || Fields::of(vec![content(kind, Mutation::Increment(0))], kind, false, 0);
     let missing = Fields::default;
     for (saved, live) in [(zero(), missing()), (missing(), zero())] {
-        assert!(Plan::new(kind, &saved, &live, false).steps.is_empty());
+        assert!(Plan::new(kind, 1, &saved, &live, false).steps.is_empty());
     }
 }
 

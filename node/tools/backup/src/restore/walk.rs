@@ -353,6 +353,7 @@ impl Restore<'_> {
             may_be_lacking: self.backup.may_lack_keys_of(&target.saved.name),
             allows_oversell: options.allows_oversell || self.follows_elsewhere(index),
             is_dry_run: options.is_dry_run,
+            key_bytes: key.partition.len() + key.sort.len(),
         };
         let mut machine =
             KeyRestore::new(&target.saved, contents, other, rules, self.time.now_ms());

@@ -14,6 +14,8 @@ pub(super) struct RecordBuilder {
     current: Option<ExportRecord>,
     /// Approximate number of bytes in it.
     size: usize,
+    /// The bytes that its rows take beside their contents.
+    overhead: usize,
     /// Whether the key has had a value. All further values are siblings.
     has_value: bool,
     /// When the whole key expires, as the last page has said.
@@ -27,6 +29,7 @@ impl RecordBuilder {
             kind,
             current: None,
             size: 0,
+            overhead: 0,
             has_value: false,
             key_expires_ms: None,
         }
@@ -40,7 +43,8 @@ impl RecordBuilder {
                 Some(Expiry::At(time_ms)) => self.key_expires_ms = Some(time_ms),
                 Some(_) => self.key_expires_ms = None,
                 None => {
-                    for edit in split(edit) {
+                    let most = MAX_OVERHEAD / self.overhead_of_row(&edit);
+                    for edit in split(edit, most) {
                         complete.extend(self.add_edit(edit, expires_ms));
                     }
                 }
@@ -56,13 +60,16 @@ impl RecordBuilder {
 
     fn add_edit(&mut self, edit: Edit, expires_ms: Option<u64>) -> Option<ExportRecord> {
         let size = edit.mutation.bytes();
+        let overhead = edit.mutation.rows() * self.overhead_of_row(&edit);
         if let Some(current) = &mut self.current
             && current.expires_ms == expires_ms
             && self.size + size <= MAX_BYTES
+            && self.overhead + overhead <= MAX_OVERHEAD
             && current.edits.len() < MAX_EDITS
             && fits_one_write(&current.edits, &edit)
         {
             self.size += size;
+            self.overhead += overhead;
             current.edits.push(edit);
             return None;
         }
@@ -77,7 +84,14 @@ impl RecordBuilder {
         };
         self.has_value |= is_value;
         self.size = size;
+        self.overhead = overhead;
         self.current.replace(next)
+    }
+
+    /// Returns the bytes that each row of an edit takes beside its contents.
+    fn overhead_of_row(&self, edit: &Edit) -> usize {
+        let path: usize = edit.path.iter().map(|name| name.len()).sum();
+        self.key.partition.len() + self.key.sort.len() + path + BYTES_PER_ROW
     }
 }
 
@@ -88,8 +102,8 @@ fn fits_one_write(others: &[Edit], edit: &Edit) -> bool {
     edit.kind == Kind::Sketch || (!edit.path.is_empty() && !others.iter().any(is_same))
 }
 
-/// Splits elements or items into edits of at most [`MAX_BYTES`] each.
-fn split(edit: Edit) -> Vec<Edit> {
+/// Splits elements or items into edits of at most [`MAX_BYTES`] and `most` rows each.
+fn split(edit: Edit, most: usize) -> Vec<Edit> {
     let (Mutation::Add(all) | Mutation::Insert { items: all, .. }) = &edit.mutation else {
         return vec![edit];
     };
@@ -97,7 +111,7 @@ fn split(edit: Edit) -> Vec<Edit> {
     let mut size = 0;
     for one in all {
         size += one.len();
-        if size > MAX_BYTES {
+        if size > MAX_BYTES || parts.last().is_some_and(|part| part.len() >= most) {
             parts.push(Vec::new());
             size = one.len();
         }
@@ -121,6 +135,10 @@ fn split(edit: Edit) -> Vec<Edit> {
 /// Bytes in one record, before they are encoded as JSON. A single larger value has a record of its
 /// own.
 const MAX_BYTES: usize = 512 * 1024;
+/// Bytes that the rows of one record take beside their contents. With [`BYTES_PER_ROW`], this also
+/// keeps a record below the 10,000 rows of one write.
+const MAX_OVERHEAD: usize = 1 << 20;
+const BYTES_PER_ROW: usize = 128;
 /// Edits in one record.
 const MAX_EDITS: usize = 500;
 
@@ -129,6 +147,22 @@ mod tests {
     use serde_bytes::ByteBuf;
 
     use super::{Content, Edit, ExportRecord, Key, Kind, MAX_BYTES, Mutation, RecordBuilder};
+
+    #[test]
+    fn a_record_has_no_more_rows_than_one_write_may_change() {
+        let set = |name: u8| Content {
+            edit: Edit {
+                path: vec![ByteBuf::from([b'a' + name])],
+                kind: Kind::Set,
+                mutation: Mutation::Add(
+                    (0..1_000).map(|at| ByteBuf::from(at.to_string())).collect(),
+                ),
+            },
+            expires_ms: None,
+        };
+        let records = records(Kind::Map, (0..11).map(set).collect());
+        assert!(records.iter().map(|record| record.edits.len()).eq([8, 3]));
+    }
 
     fn records(kind: Kind, contents: Vec<Content>) -> Vec<ExportRecord> {
         let mut builder = RecordBuilder::new(Key::new([0xff], "s"), kind);

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::document::{MAX_ROWS, fit_to, rows_of};
-use super::plan::ImportPlan;
+use super::document::{MAX_ROWS, fit_to};
+use super::plan::{ImportPlan, ValueSpec};
 use crate::export::ExportRecord;
-use starling::wire::{Edit, Expiry, MAX_EDITS, Mutation, Outcome};
+use starling::wire::{Edit, Expiry, FailureCode, MAX_EDITS, Mutation, Outcome};
 use starling::{
     Bucket, Error, ErrorKind, Found, Kind, MapState, OperationId, OuterRetries, Scope,
     StrongBucket, check_document_size,
@@ -173,6 +173,16 @@ impl RecordWrite {
                         Err(error) => attempts.retries.wait(error).await?,
                     }
                 }
+                // The siblings in an export were acknowledged once, whatever their size. Their puts
+                // repeat those writes, and nodes do not apply the limit to a repeated put.
+                Err(error)
+                    if error.code() == Some(&FailureCode::SIBLINGS_TOO_LARGE)
+                        && self.plan.value == ValueSpec::Exported
+                        && attempts.retries.age().is_zero() =>
+                {
+                    attempts.tried_before = Duration::from_millis(1);
+                    attempts.retries = OuterRetries::resume(attempts.tried_before);
+                }
                 Err(error) if attempts.lacks_owner(&error) => return Err(error),
                 Err(error) => attempts.retries.wait(error).await?,
                 outcome => return outcome,
@@ -202,10 +212,10 @@ impl RecordWrite {
     ///
     /// Counters need that, or two imports at once would both add their difference. Only such a
     /// write may have as many fields as a save. And such a write is not hedged: a second attempt
-    /// would store each value twice, which can make a large document too large to read.
+    /// would store each value of a large document twice.
     fn is_conditional(&self) -> bool {
         let edits = &self.record.edits;
-        let rows: usize = edits.iter().map(rows_of).sum();
+        let rows: usize = edits.iter().map(|edit| edit.mutation.rows()).sum();
         let is_wide = edits.len() > MAX_EDITS || rows > MAX_ROWS / 2;
         let bytes = edits.iter().map(|edit| edit.mutation.bytes());
         let is_large = self.reads != DocumentReads::None && bytes.sum::<usize>() > LARGE_DOCUMENT;

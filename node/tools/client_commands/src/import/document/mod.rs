@@ -135,7 +135,7 @@ impl DocumentSpec {
             paths.push((path.clone(), heading));
         }
         check_columns(paths)?;
-        let values: usize = edits.iter().map(rows_of).sum();
+        let values: usize = edits.iter().map(|edit| edit.mutation.rows()).sum();
         if values > MAX_ROWS {
             return Err(format!(
                 "the record has {} fields and elements, and the limit is 20,000: pass a large \
@@ -277,14 +277,6 @@ impl DocumentSpec {
 /// Returns the path that a heading or an option stands for.
 pub(super) fn path_of(text: &str) -> Vec<String> {
     column::path_of(names::trim(text))
-}
-
-/// Returns how many rows an edit of a record writes.
-pub(super) fn rows_of(edit: &Edit) -> usize {
-    match &edit.mutation {
-        Mutation::Add(elements) => elements.len(),
-        _ => 1,
-    }
 }
 
 /// Refuses a row in which one filled column is the same field as another, or the map around it.
