@@ -55,7 +55,7 @@ impl ClientCore {
             (permit, _) => permit,
         };
         let access = measured_access(request);
-        if access.is_some() && self.admission().is_throttled(node) {
+        if access.is_some() && !timing.is_unthrottled && self.admission().is_throttled(node) {
             return not_sent("has recently refused too many calls of this client");
         }
         let result = self.exchange(node, request, timing, permit).await;

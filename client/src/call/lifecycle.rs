@@ -39,6 +39,7 @@ impl ClientCore {
             .write()
             .unwrap_or_else(std::sync::PoisonError::into_inner) = Arc::new(map);
         for node in unreachable {
+            self.ranking().handle_unreachable(node);
             self.ask_last(node);
         }
         self.advance(Phase::Connected);

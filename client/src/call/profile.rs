@@ -61,12 +61,13 @@ impl Profile {
         self
     }
 
-    /// Sets how long a write that needs one coordinator waits for an owner that hangs, before it
-    /// goes to the next owner. Such a write returns its value, or requires that its key is
-    /// unchanged, missing or present.
+    /// Sets how long a write that needs one coordinator waits for an owner that hangs or is
+    /// overloaded, before it goes to the next owner. Such a write returns its value, or has a
+    /// condition.
     ///
-    /// If the owner was only paused for longer than this, two writers can both pass a condition, or
-    /// get the same count. A grace counts only up to a third of the [`timeout`](Self::timeout).
+    /// If the owner was only paused or busy for longer than this, two writers can both pass a
+    /// condition, or get the same count. A grace counts only up to a third of the
+    /// [`timeout`](Self::timeout).
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
         self

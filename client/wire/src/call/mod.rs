@@ -143,6 +143,7 @@ impl<R> Call<R> {
             }
         };
         let is_exact = write.is_some_and(needs_one_coordinator);
+        retry.set_grace(grace_if(is_exact));
         Self {
             retry,
             // The time of a large request says nothing about its node.

@@ -30,17 +30,17 @@ pub(super) fn has_write_affinity(write: &WriteRequest) -> bool {
     write.ttl_ms.is_some_and(|ttl_ms| ttl_ms != NO_TTL)
         || needs_one_coordinator(write)
         || is_of_idempotency_key(write.operation)
-        || write.items.iter().any(|item| item.only_if_current)
         || edits.any(|edit| edit.expiry().is_some() || depends_on_coordinator(edit.kind))
 }
 
 /// Returns whether a write leaves its first owner only if that seems to have failed.
 pub(super) fn needs_one_coordinator(write: &WriteRequest) -> bool {
     let mut items = write.items.iter();
-    write.return_value
-        || items.any(|item| {
-            item.fingerprint.is_some() || !item.requirements.is_empty() || deletes_map(item)
-        })
+    write.return_value || items.any(|item| is_conditional(item) || deletes_map(item))
+}
+
+fn is_conditional(item: &WriteItem) -> bool {
+    item.only_if_current || item.fingerprint.is_some() || !item.requirements.is_empty()
 }
 
 fn deletes_map(item: &WriteItem) -> bool {

@@ -6,6 +6,10 @@
 //! [`LONGEST_PROBE`], and is reset only when a real call succeeds. So a node that answers probes
 //! but fails calls is not asked over and over. An avoided node is still asked if there is no other.
 //!
+//! A write that needs one coordinator does not go by the failures of other calls, because other
+//! clients have not seen them. It asks the first owner, which refuses at once if it cannot serve.
+//! It passes over only a node that the client cannot reach.
+//!
 //! A node whose disk hangs fails a call only after a long timeout. Its answer is overdue much
 //! earlier: after several times the usual latency, which is measured separately for reads and
 //! writes.
@@ -44,6 +48,8 @@ struct NodeHealth {
     /// The failed calls and probes since the last successful call.
     failures: u32,
     is_avoided: bool,
+    /// The node is avoided because a ping has failed, or because the cluster considers it down.
+    is_unreachable: bool,
 }
 
 /// Why a node is asked later than others, the mildest reason first.
@@ -82,8 +88,13 @@ impl Ranking {
             // The first owner usually is the proposer.
             _ if matches!(request, Request::Strong(_)) => self.order_for_write(now, true, nodes),
             (_, Some(write)) if needs_one_coordinator(write) => nodes.sort_by_key(|&node| {
+                let is_passed_over =
+                    |node: &NodeHealth| node.is_unreachable || (node.is_avoided && grace.is_zero());
                 let is_given_up = self.liveness.is_given_up(now, node, grace);
-                (is_given_up, self.is_avoided(node))
+                (
+                    is_given_up,
+                    self.nodes.get(&node).is_some_and(is_passed_over),
+                )
             }),
             (_, Some(write)) => {
                 let has_affinity = has_write_affinity(write);
@@ -202,6 +213,11 @@ impl Ranking {
         (!was_avoided).then(|| node.count_failure())
     }
 
+    /// Records that a node cannot be reached. The driver also calls [`Self::handle_failure`].
+    pub fn handle_unreachable(&mut self, node: NodeId) {
+        self.nodes.entry(node).or_default().is_unreachable = true;
+    }
+
     /// Records the result of a probe. Returns the pause before the next one, if one is needed.
     pub fn handle_probe(
         &mut self,
@@ -214,6 +230,7 @@ impl Ranking {
         }
         let node = self.nodes.get_mut(&node)?;
         node.is_avoided &= !succeeded;
+        node.is_unreachable &= !succeeded;
         node.is_avoided.then(|| node.count_failure())
     }
 

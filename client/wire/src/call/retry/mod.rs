@@ -12,6 +12,10 @@
 //! large request may take two thirds, because a new attempt would send all of its bytes again. The
 //! machine pauses before a retry when it has asked every owner, or when the policy says so:
 //! exponential backoff with full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
+//!
+//! A write that needs one coordinator departs from the policy at a node that is only busy. Other
+//! writers of its key may get through there, so the write stays: for its grace if the node is
+//! overloaded, and until its deadline if the client is over its quota.
 
 mod budget;
 mod policy;
@@ -50,6 +54,10 @@ pub(in crate::call) struct RetryState {
     same_again: Option<NodeId>,
     /// How often in a row the same node was asked again.
     repeats: u32,
+    /// How long the call stays with an overloaded node. Zero unless it needs one coordinator.
+    grace: Duration,
+    /// The busy node that the call stays with.
+    stay: Option<Stay>,
     /// Whether two nodes were asked at the same time.
     was_hedged: bool,
     /// Whether the program noticed the end of the last attempt much too late.
@@ -57,6 +65,14 @@ pub(in crate::call) struct RetryState {
     /// The earliest time for an attempt at another node.
     duplicate_at: Duration,
     outcome: Outcome,
+}
+
+/// The wait of a write for a node that has refused it as busy.
+#[derive(Debug, Clone, Copy)]
+struct Stay {
+    node: NodeId,
+    /// When the grace ends. `None` for a quota, which says nothing about the node's health.
+    until: Option<Duration>,
 }
 
 /// The time limits of one attempt, and the age of its operation.
@@ -77,6 +93,8 @@ pub struct AttemptTiming {
     pub may_be_applied: bool,
     /// The node has sent this call away before, and no other owner has served it.
     pub insists: bool,
+    /// The call needs one coordinator, so refusals of other calls must not keep it from its node.
+    pub is_unthrottled: bool,
 }
 
 impl AttemptTiming {
@@ -90,6 +108,7 @@ impl AttemptTiming {
             tried_before: Duration::ZERO,
             may_be_applied: false,
             insists: false,
+            is_unthrottled: false,
         }
     }
 
@@ -114,6 +133,8 @@ pub struct AttemptReport {
     pub is_lagging: bool,
     /// The node has only just started, so its time to wait does not hold for other owners.
     pub is_starting: bool,
+    /// The client has used up its quota at the node, which is not overloaded itself.
+    pub is_over_quota: bool,
     /// The connection has ended, or the node is silent. A retry then replaces the work of the
     /// attempt instead of adding to it, so the budget does not pay.
     pub is_node_lost: bool,
@@ -130,6 +151,7 @@ impl AttemptReport {
             retry_after: Duration::ZERO,
             is_lagging: false,
             is_starting: false,
+            is_over_quota: false,
             is_node_lost: false,
         }
     }
@@ -141,6 +163,7 @@ impl AttemptReport {
             retry_after: Duration::from_millis(failure.retry_after_ms.into()),
             is_lagging: failure.code == Some(FailureCode::LAGGING),
             is_starting: failure.code == Some(FailureCode::STARTING),
+            is_over_quota: failure.code == Some(FailureCode::OVER_QUOTA),
             ..Self::new(node, Cause::Failed(failure.kind), failure.outcome)
         }
     }
@@ -200,6 +223,8 @@ impl RetryState {
             asked: Vec::new(),
             same_again: None,
             repeats: 0,
+            grace: Duration::ZERO,
+            stay: None,
             was_hedged: false,
             was_late: false,
             duplicate_at: Duration::ZERO,
@@ -218,6 +243,11 @@ impl RetryState {
     /// Gives the attempts of a large request more time.
     pub(in crate::call) fn set_large(&mut self, is_large: bool) {
         self.is_large = is_large;
+    }
+
+    /// Keeps the call at a busy node. The rest of the timeout is left for other owners.
+    pub(in crate::call) fn set_grace(&mut self, grace: Duration) {
+        self.grace = grace.min(third_of(self.deadline.saturating_sub(self.started)));
     }
 
     /// Reports the outcomes of attempts as those of a write, although they are retried like reads.
@@ -314,12 +344,16 @@ impl RetryState {
         if let Some(reason) = self.stop_reason(&policy) {
             return Decision::Stop(reason);
         }
-        let asks_same = matches!(policy.next, NextStep::SameNode { times } if self.repeats < times);
+        self.stay = self.stay_after(now, report);
+        let repeats = matches!(policy.next, NextStep::SameNode { times } if self.repeats < times);
+        self.repeats = if repeats {
+            self.repeats.saturating_add(1)
+        } else {
+            0
+        };
+        let asks_same = repeats || self.stay.is_some();
         if asks_same {
             self.same_again = Some(report.node);
-            self.repeats = self.repeats.saturating_add(1);
-        } else {
-            self.repeats = 0;
         }
         let refresh = policy.next == NextStep::RefreshMap;
         let round_is_over = self.asked.len() >= owners && !asks_same;
@@ -333,7 +367,9 @@ impl RetryState {
             || (round_is_over && !refresh)
             || self.attempts > ATTEMPTS_WITHOUT_PAUSE
         {
-            self.backoff(fraction).max(report.retry_after)
+            let until = self.stay.and_then(|stay| stay.until);
+            let longest = until.map_or(Duration::MAX, |until| until.saturating_sub(now));
+            self.backoff(fraction).min(longest).max(report.retry_after)
         } else {
             Duration::ZERO
         };
@@ -361,6 +397,7 @@ impl RetryState {
             tried_before: self.tried_before,
             may_be_applied: self.outcome != Outcome::NotApplied,
             insists: false,
+            is_unthrottled: !self.grace.is_zero(),
         }
     }
 
@@ -391,6 +428,30 @@ impl RetryState {
     /// Returns how many requests were sent to nodes.
     pub(in crate::call) fn attempts(&self) -> u32 {
         self.attempts
+    }
+
+    /// Returns the call's stay with the node of a failed attempt, unless the call leaves that node.
+    fn stay_after(&mut self, now: Duration, report: &AttemptReport) -> Option<Stay> {
+        let is_busy = matches!(
+            report.cause,
+            Cause::Failed(FailureKind::Overloaded) | Cause::QueueFull
+        );
+        if self.grace.is_zero() || !is_busy || report.is_starting {
+            return None;
+        }
+        let node = report.node;
+        let until = match self.stay.filter(|stay| stay.node == node) {
+            _ if report.is_over_quota => None,
+            // Refusals for the quota also fill the client's own queue.
+            Some(stay) if stay.until.is_some() || report.cause == Cause::QueueFull => stay.until,
+            Some(_) | None => Some(now.saturating_add(self.grace)),
+        };
+        if until.is_some_and(|until| until <= now) {
+            // The pauses have grown for this node, and not for the next one.
+            self.backoffs = 0;
+            return None;
+        }
+        Some(Stay { node, until })
     }
 
     fn stop_reason(&mut self, policy: &RetryPolicy) -> Option<StopReason> {

@@ -1,5 +1,6 @@
 //! Tests of the retry policy and of the state machine.
 
+mod one_coordinator;
 mod owners;
 mod restarts;
 mod times;
@@ -78,6 +79,7 @@ impl TestCall {
             retry_after,
             is_lagging: false,
             is_starting: false,
+            is_over_quota: false,
             is_node_lost: false,
         };
         let decision = self
@@ -192,6 +194,7 @@ fn a_refused_spend_is_retried_at_the_owner_that_has_asked_for_rights() {
             retry_after: Duration::from_millis(200),
             is_lagging: false,
             is_starting: false,
+            is_over_quota: false,
             is_node_lost: false,
         };
         let now = call.now;
@@ -247,6 +250,7 @@ fn a_node_may_ask_for_a_longer_pause() {
         retry_after: Duration::from_millis(700),
         is_lagging: false,
         is_starting: false,
+        is_over_quota: false,
         is_node_lost: false,
     };
     let decision = call
@@ -326,6 +330,7 @@ fn the_outcome_covers_both_of_two_parallel_attempts() {
             retry_after: Duration::ZERO,
             is_lagging: false,
             is_starting: false,
+            is_over_quota: false,
             is_node_lost: false,
         },
     );

@@ -82,6 +82,7 @@ fn a_retry_is_free_if_the_program_noticed_the_timeout_late() {
         retry_after: Duration::ZERO,
         is_lagging: false,
         is_starting: false,
+        is_over_quota: false,
         is_node_lost: false,
     };
     let mut end = |took| {
