@@ -1,12 +1,13 @@
-//! Watches, scans and starts beside an owner that stays down.
+//! Watches, scans, starts and knocks beside an owner that stays down.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 
-use starling::wire::{Edit, Mutation};
+use starling::wire::{Edit, KnockResult, Mutation, Request, Response};
 use starling::{Kind, Siblings};
-use starling_tests::cluster::{Cluster, Options, until};
+use starling_tests::cluster::{Cluster, Options, Signal, until};
+use starling_tests::raw::Raw;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_run_of_watch_resets_an_expired_cursor() -> anyhow::Result<()> {
@@ -100,5 +101,23 @@ async fn the_memory_of_a_start_does_not_grow_with_the_missed_batches() -> anyhow
     }
     // The margin is for the write buffers. The events would take more than 100 MiB.
     ensure!(peaks[1] < peaks[0] + (48 << 20), "{peaks:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_knock_tells_a_killed_node_from_one_that_runs_or_hangs() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let (witness, other) = (Raw::client(&cluster).await?, cluster.node(2).id());
+    let knock = async |node| match witness.ask(&Request::Knock { node }).await {
+        Ok(Response::Knocked(result)) => Some(result),
+        _ => None,
+    };
+    let finds = async |expected| knock(other.0).await.filter(|&result| result == expected);
+    until("the node answers", || finds(KnockResult::Answered)).await?;
+    ensure!(knock(0).await == Some(KnockResult::Unanswered), "no member");
+    cluster.node(2).signal(Signal::Stop)?;
+    ensure!(knock(other.0).await == Some(KnockResult::Unanswered));
+    cluster.node(2).kill()?;
+    until("the port refuses", || finds(KnockResult::Refused)).await?;
     Ok(())
 }

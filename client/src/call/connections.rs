@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -123,12 +122,8 @@ impl Connections {
         if let Some(connection) = self.open(map, node) {
             return is_port_closed(connection.peer_address()).await;
         }
-        let mut addresses = Vec::new();
-        for name in map.node(node).map_or(&[][..], |info| &info.addresses) {
-            addresses.extend(self.resolve(name).await);
-        }
-        let refusals = join_all(addresses.into_iter().map(is_port_closed)).await;
-        !refusals.is_empty() && refusals.into_iter().all(|is_closed| is_closed)
+        let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
+        self.connector.are_ports_closed(addresses).await
     }
 
     /// Returns whether the node at the other end of the open connection knows background work.

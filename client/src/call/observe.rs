@@ -200,6 +200,7 @@ fn name(request: &Request) -> &'static str {
         Request::Unreachable => "unreachable",
         Request::Forming => "forming",
         Request::Time => "time",
+        Request::Knock { .. } => "knock",
         Request::Traffic => "traffic",
         Request::Restore(_) => "restore",
         Request::NodeStatus => "node_status",

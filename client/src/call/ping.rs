@@ -1,4 +1,4 @@
-//! Sends the pings that [`Liveness`] asks for, and lets calls wait for its verdicts.
+//! Sends the pings and knocks that [`Liveness`] asks for, and lets calls wait for its verdicts.
 
 use std::future::pending;
 use std::pin::pin;
@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::ClientCore;
-use super::connections::{ANSWER_TIMEOUT, Connections, fetch_within};
+use super::connections::{ANSWER_TIMEOUT, Connections, fetch, fetch_within};
 use ring::NodeId;
 use transport::Connection;
-use wire::Request;
-use wire::call::{Cause, Liveness, Ranking, SilenceTimer};
+use wire::call::{Cause, Knock, Liveness, Ranking, SilenceTimer};
+use wire::{FailureKind, KnockResult, Request, Response};
 
 impl ClientCore {
     /// Runs a step of the machines, and then sends their pings and tells waiting calls their news.
@@ -29,11 +29,16 @@ impl ClientCore {
         let mut ranking = self.ranking();
         let result = step(&mut ranking);
         let pings = Vec::from_iter(std::iter::from_fn(|| ranking.liveness.poll_ping()));
+        let knocks = Vec::from_iter(std::iter::from_fn(|| ranking.liveness.poll_knock()));
         let has_news = ranking.liveness.take_news();
         drop(ranking);
         for node in pings {
             let ping = Arc::clone(self).ping(Arc::clone(connections), node);
             self.runtime.spawn(ping);
+        }
+        for knock in knocks {
+            let knock = Arc::clone(self).knock(Arc::clone(connections), knock);
+            self.runtime.spawn(knock);
         }
         if has_news {
             self.news.send_replace(());
@@ -90,8 +95,7 @@ impl ClientCore {
             let Some(wait) = wait else { return };
             let check_port = async {
                 if wait.checks_port && connections.is_port_closed(&self.map(), node).await {
-                    let now = self.clock.now();
-                    self.drive(|ranking| ranking.liveness.handle_refused(now, node));
+                    self.drive(|ranking| ranking.liveness.handle_refused(node));
                 }
                 pending::<()>().await;
             };
@@ -110,8 +114,28 @@ impl ClientCore {
             ranking.liveness.handle_ping_end(now, node)
         });
         if has_failed && self.check_open().is_ok() {
+            self.ranking().handle_unreachable(node);
             self.avoid(node);
         }
+    }
+
+    /// The task that asks a witness to knock at a node. After a failure, the next refusal of the
+    /// node's port leads to another one.
+    async fn knock(self: Arc<Self>, connections: Arc<Connections>, Knock { node, witness }: Knock) {
+        let map = self.map();
+        let Ok(connection) = connections.connection(&map, witness, ANSWER_TIMEOUT).await else {
+            return;
+        };
+        let result = match fetch(&connection, &Request::Knock { node: node.0 }).await {
+            Ok(Response::Knocked(result)) => result,
+            // An older node cannot knock, so the client's own refusal has to do.
+            Err(error) if error.cause == Cause::Failed(FailureKind::BadRequest) => {
+                KnockResult::Refused
+            }
+            Ok(_) | Err(_) => return,
+        };
+        let now = self.clock.now();
+        self.drive(|ranking| ranking.liveness.handle_knock(now, node, result));
     }
 
     async fn answers_ping(&self, connections: &Arc<Connections>, node: NodeId) -> bool {

@@ -81,6 +81,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::Topology
         | Request::Forming
         | Request::Time
+        | Request::Knock { .. }
         | Request::Traffic
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }

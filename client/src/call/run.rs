@@ -170,7 +170,8 @@ impl ClientCore {
                 nodes = self.nodes_for(&options, &request);
             }
             let now = self.clock.now();
-            let Some(first) = progress.call.begin_round(now, &nodes, &mut self.ranking()) else {
+            let first = self.drive(|ranking| progress.call.begin_round(now, &nodes, ranking));
+            let Some(first) = first else {
                 return Err(Error::local(ErrorKind::BadRequest, UNKNOWN_NODE));
             };
             attempts.store(progress.call.attempts(), Ordering::Relaxed);

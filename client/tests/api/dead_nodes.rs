@@ -10,7 +10,7 @@ use tokio::time::{advance, sleep, timeout};
 use crate::api::fake::{Action, FakeCluster, failed, read, written};
 use crate::api::relay::Relay;
 use starling::transport::CloseCode;
-use starling::wire::{FailureKind, Request, State};
+use starling::wire::{FailureKind, KnockResult, Request, State};
 use starling::{Client, ErrorKind, Outcome, Plain, Write};
 
 /// Three nodes, and a young client that is connected to them and never runs out of time or grace.
@@ -137,10 +137,49 @@ async fn calls_whose_connection_ends_need_no_budget() {
 }
 
 #[tokio::test]
-async fn a_node_whose_port_is_closed_gets_no_grace() {
+async fn a_refusing_port_ends_the_grace_if_the_next_owner_agrees_or_cannot_knock() {
+    for (knock, is_gone) in [
+        (Some(KnockResult::Refused), true),
+        (None, true),
+        (Some(KnockResult::Answered), false),
+        (Some(KnockResult::Unanswered), false),
+    ] {
+        let scene = Scene::new(Duration::ZERO).await;
+        let next = scene.client.owners("counters", scene.key_of("counters", 0))[1].node;
+        scene.fake.node(next).set_knock(knock);
+        scene.relays[0].kill();
+        let written = timeout(Duration::from_millis(400), scene.exact_write(0)).await;
+        assert_eq!(written.is_ok(), is_gone, "{knock:?}");
+    }
+}
+
+#[tokio::test]
+async fn refusals_of_other_calls_take_no_exact_write_from_its_first_owner() {
+    for kind in [FailureKind::Overloaded, FailureKind::ShuttingDown] {
+        let scene = Scene::new(Duration::ZERO).await;
+        let first = &scene.fake.nodes[0];
+        first.respond(move |request| match request {
+            Request::Write(write) if write.return_value => answer(request),
+            _ => failed(kind, Outcome::NotApplied),
+        });
+        let others = (0..200).map(|_| scene.write(0).into_future());
+        try_join_all(others).await.unwrap();
+        for _ in 0..20 {
+            assert_eq!(scene.exact_write(0).await.unwrap().node(), first.id);
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_exact_write_outwaits_a_short_overload_of_its_first_owner() {
     let scene = Scene::new(Duration::ZERO).await;
-    scene.relays[0].kill();
-    promptly(scene.exact_write(0)).await.unwrap();
+    let first = &scene.fake.nodes[0];
+    let mut refusals = 0..3;
+    first.respond(move |request| match refusals.next() {
+        Some(_) => failed(FailureKind::Overloaded, Outcome::NotApplied),
+        None => answer(request),
+    });
+    assert_eq!(scene.exact_write(0).await.unwrap().node(), first.id);
 }
 
 #[tokio::test]

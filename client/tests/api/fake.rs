@@ -21,9 +21,9 @@ use starling::transport::{
     TrustRoots,
 };
 use starling::wire::{
-    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, Markers, MemberAddress,
-    Mutation, Outcome, ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest,
-    WriteResponse, decode, encode,
+    Bucket, Durability, Failure, FailureCode, FailureKind, Forming, Kind, KnockResult, Markers,
+    MemberAddress, Mutation, Outcome, ReadResponse, Request, Response, Siblings, State, Topology,
+    WriteRequest, WriteResponse, decode, encode,
 };
 use starling::{Client, ClientBuilder, Tls};
 
@@ -71,6 +71,8 @@ struct FakeState {
     /// The nodes that this one reports as unreachable. `None` for an older node, which knows
     /// neither this request nor that for its forming.
     unreachable: Option<Vec<u64>>,
+    /// What this node finds when it knocks. `None` for a node that does not know the request.
+    knock: Option<KnockResult>,
 }
 
 impl FakeCluster {
@@ -248,6 +250,7 @@ impl FakeNode {
             topology_requests: 0,
             pings: 0,
             unreachable: Some(Vec::new()),
+            knock: Some(KnockResult::Refused),
         };
         let state = Arc::new(Mutex::new(state));
         tokio::spawn(accept(Arc::clone(&endpoint), Arc::clone(&state)));
@@ -281,6 +284,10 @@ impl FakeNode {
     /// this request.
     pub(crate) fn set_unreachable(&self, nodes: Option<&[NodeId]>) {
         self.lock().unreachable = nodes.map(|nodes| nodes.iter().map(|node| node.0).collect());
+    }
+
+    pub(crate) fn set_knock(&self, result: Option<KnockResult>) {
+        self.lock().knock = result;
     }
 
     /// Makes the node return an invalid topology, so that all probes of it fail.
@@ -322,6 +329,10 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
         }
         Request::Unreachable => match &state.unreachable {
             Some(nodes) => Action::Reply(Response::Unreachable(nodes.clone())),
+            None => failed(FailureKind::BadRequest, Outcome::NotApplied),
+        },
+        Request::Knock { .. } => match state.knock {
+            Some(result) => Action::Reply(Response::Knocked(result)),
             None => failed(FailureKind::BadRequest, Outcome::NotApplied),
         },
         Request::Forming => match &state.unreachable {

@@ -10,6 +10,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fmt, io};
 
+use futures_util::future::join_all;
+
+use super::closed_port::is_port_closed;
 use super::config::EndpointConfig;
 use super::connection::Connection;
 use super::endpoint::{ConnectConfig, Endpoint, SharedConnectConfig};
@@ -160,6 +163,17 @@ impl Connector {
             address: address.to_owned(),
             reason,
         })
+    }
+
+    /// Returns `true` when each address behind these `host:port` names has refused a packet. Like
+    /// [`is_port_closed`], it may never return otherwise.
+    pub async fn are_ports_closed(&self, names: &[impl AsRef<str>]) -> bool {
+        let mut addresses = Vec::new();
+        for name in names {
+            addresses.extend(self.resolve(name.as_ref()).await.unwrap_or_default());
+        }
+        let refusals = join_all(addresses.into_iter().map(is_port_closed)).await;
+        !refusals.is_empty() && refusals.into_iter().all(|is_closed| is_closed)
     }
 
     /// Connects to a node with several `host:port` addresses, the best one first.

@@ -42,6 +42,7 @@ mod index_definition;
 mod index_order;
 mod key;
 mod kinds;
+mod knock;
 mod lease;
 mod limits;
 mod markers;
@@ -94,6 +95,7 @@ pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, valid
 pub use index_definition::{IndexDefinition, IndexMember, IndexedValue, MAX_INDEX_MEMBERS};
 pub use index_order::{Condition, IndexOrder, ValueOrder};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
+pub use knock::KnockResult;
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,

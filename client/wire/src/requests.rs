@@ -177,6 +177,11 @@ pub enum Request {
         /// The bucket's name.
         name: String,
     },
+    /// Finds out whether another member still runs. Nodes up to 0.6.0 do not know this request.
+    Knock {
+        /// The member's node id.
+        node: u64,
+    },
 }
 
 impl Request {
@@ -216,6 +221,7 @@ impl Request {
             | Self::Access(_)
             | Self::Forming
             | Self::Time
+            | Self::Knock { .. }
             | Self::Traffic
             | Self::FinishUpgrade => return None,
         })

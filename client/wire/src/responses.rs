@@ -11,8 +11,8 @@ use super::index_definition::IndexDefinition;
 use super::traffic::TrafficReport;
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
-    Forming, Key, KeyExpiry, Kind, MemberInfo, MemberView, NodeStatus, RestoreResponse, RingReport,
-    SessionResponse, Siblings, StrongResponse, WatchResponse,
+    Forming, Key, KeyExpiry, Kind, KnockResult, MemberInfo, MemberView, NodeStatus,
+    RestoreResponse, RingReport, SessionResponse, Siblings, StrongResponse, WatchResponse,
 };
 
 /// Implements `Serialize` for a struct with these fields and `is_default`. The first release
@@ -104,6 +104,8 @@ pub enum Response {
     Candidates(Box<FindResponse>),
     /// All indexes of a bucket.
     IndexDefinitions(Vec<IndexDefinition>),
+    /// The result of a knock.
+    Knocked(KnockResult),
 }
 
 /// The state of a key.

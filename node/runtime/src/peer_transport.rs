@@ -176,6 +176,7 @@ impl PeerTransport {
             NetEvent::Reply { .. }
             | NetEvent::Peer { .. }
             | NetEvent::Client { .. }
+            | NetEvent::Knocked { .. }
             | NetEvent::SeedFound { .. } => None,
         }
     }

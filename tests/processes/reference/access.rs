@@ -162,6 +162,7 @@ fn name(request: &Request) -> &'static str {
     match request {
         Request::Topology => "map of the cluster",
         Request::Unreachable => "unreachable nodes",
+        Request::Knock { .. } => "whether a node runs",
         Request::Forming => "instance id of the cluster",
         Request::Time => "time of the cluster",
         Request::Traffic => "`top`",
@@ -250,6 +251,7 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     let mut all = vec![
         Request::Topology,
         Request::Unreachable,
+        Request::Knock { node: 0 },
         Request::Forming,
         Request::Time,
     ];

@@ -32,7 +32,7 @@ use retry::RetryState;
 use ring::{NodeId, mutant};
 use write_affinity::needs_one_coordinator;
 
-pub use liveness::{LONGEST_QUIET, Link, LinkState, Liveness, PingWait};
+pub use liveness::{Knock, LONGEST_QUIET, Link, LinkState, Liveness, PingWait};
 pub use ranking::Ranking;
 pub use request::{as_write, measured_access, stamp};
 pub use retry::{
@@ -59,7 +59,7 @@ pub struct CallSettings {
     pub timeout: Duration,
     /// The most retries that cost the cluster work.
     pub max_retries: u32,
-    /// How long a write that needs one coordinator waits for a silent node.
+    /// How long a write that needs one coordinator waits for a silent or overloaded node.
     pub grace: Duration,
     /// Whether a second node may be asked while the first is slow. A silent one is always left.
     pub may_hedge: bool,
@@ -167,8 +167,9 @@ impl<R> Call<R> {
     ) -> Option<Attempt> {
         debug_assert!(self.round.is_none(), "a retry follows the end of a round");
         let node = self.retry.choose(nodes)?;
-        let liveness = &ranking.liveness;
         let mut others = nodes.iter().copied().filter(|&other| other != node);
+        ranking.liveness.name_witness(node, others.clone());
+        let liveness = &ranking.liveness;
         let may_move = self.retry.may_retry() && nodes.len() > 1;
         let has_choice = may_move
             && others.any(|other| self.retry.is_untried(other) || !liveness.is_silent(other));
@@ -217,6 +218,9 @@ impl<R> Call<R> {
         let mut others = nodes.to_vec();
         others.retain(|node| !round.open.contains(node));
         others.sort_by_key(|&node| !self.retry.is_untried(node));
+        for &node in &round.open {
+            ranking.liveness.name_witness(node, others.iter().copied());
+        }
         let node = round
             .substitute(now, &others, &mut ranking.liveness)
             .or_else(|| {

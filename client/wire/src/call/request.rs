@@ -134,6 +134,7 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         Request::Topology
         | Request::Forming
         | Request::Time
+        | Request::Knock { .. }
         | Request::Traffic
         | Request::Backup(BackupRequest::Buckets | BackupRequest::BucketsWithDefinitions)
         | Request::CreateBucket(_)

@@ -68,7 +68,7 @@ pub enum Handled {
     Answered,
     /// An operation on keys has begun, with this deadline.
     Operation(Time),
-    /// The control machine handles the request.
+    /// The control machine handles the request, or it waits for a knock.
     Task,
 }
 
@@ -160,6 +160,7 @@ impl<C: Client, P> Server<C, P> {
                 Handled::Operation(deadline)
             }
             Accepted::Find(find) => self.begin_find(now, ticket, waiter, *find),
+            Accepted::Knock(peer) => self.begin_knock(peer, waiter),
             Accepted::Reply(response) => {
                 let is_refused = matches!(response, Response::Failed(_));
                 let kind = match is_refused {

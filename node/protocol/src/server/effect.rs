@@ -19,6 +19,8 @@ pub enum Effect<C, P> {
     Call { calls: Calls, request: NodeRequest },
     /// Send a gossip message, or drop it if there is no connection.
     Gossip(GossipTransmit),
+    /// Find out whether a peer still runs, and call `handle_knock` within a fraction of a second.
+    Knock(NodeId),
     /// Answer a peer.
     Reply {
         /// The handle that the driver passed with the request.

@@ -20,6 +20,7 @@
 //! |---|---|
 //! | `clients` | what becomes of a client's request, and its response |
 //! | `finds` | whether a find goes to the vnode managers |
+//! | `knocks` | which clients share a knock at a peer |
 //! | `accounts` | quotas; which requests are remembered for `top` and `access audit` |
 //! | `intake`, `scheduler` | when background work and heavy writers go on; the memory of writes |
 //! | `compaction_lag` | which owner sets the pace of a write |
@@ -39,6 +40,7 @@ mod control_plane;
 mod effect;
 mod finds;
 mod intake;
+mod knocks;
 mod messages;
 mod peers;
 mod read_memory;
@@ -51,7 +53,7 @@ mod tests;
 mod verdicts;
 mod vnode_managers;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
@@ -64,12 +66,12 @@ use crate::service::cluster::Hello;
 use crate::service::control::{Control, Update};
 use crate::vnode::core::Limits;
 use accounts::Accounts;
-use clients::PendingOperation;
+use clients::{PendingOperation, WaitingClient};
 use common::time::{Moment, Time};
 use control_plane::ControlPlane;
 use peers::Peers;
 use read_memory::ReadMemory;
-use ring::Ring;
+use ring::{NodeId, Ring};
 
 pub use accounts::{Judgement, SharedAccounts};
 pub use clients::{Client, ClientRequest, Handled, RequestKind, RowCache, Task};
@@ -96,6 +98,8 @@ pub struct Server<C, P> {
     operations: FxHashMap<u64, PendingOperation<C>>,
     /// The finds that the vnode managers work on, by ticket.
     finds: FxHashMap<u64, finds::PendingFind<C>>,
+    /// The clients that wait for the knock at each peer. Their connections limit their number.
+    knocks: BTreeMap<NodeId, Vec<WaitingClient<C>>>,
     read_memory: ReadMemory<ClientOperation>,
     /// The bytes of the writes among the operations, and their limit.
     write_memory: usize,
@@ -153,6 +157,7 @@ impl<C: Client, P> Server<C, P> {
             accounts: Accounts::new(setup.accounts, setup.seed),
             operations: FxHashMap::default(),
             finds: FxHashMap::default(),
+            knocks: BTreeMap::new(),
             read_memory: ReadMemory::new(setup.shard.count()),
             write_memory: 0,
             write_budget: intake::write_budget(setup.shard.count()),

@@ -23,7 +23,8 @@ use crate::vnode::core::Limits;
 use common::time::Time;
 use ring::NodeId;
 use wire::{
-    AccessChange, Edit, FailureCode, FailureKind, Kind, Mutation, Quota, Request, Response, Role,
+    AccessChange, Edit, FailureCode, FailureKind, Kind, KnockResult, Mutation, Quota, Request,
+    Response, Role,
 };
 
 const HERE: NodeId = NodeId(1);
@@ -273,4 +274,20 @@ fn the_compaction_lag_of_another_owner_paces_a_heavy_writer_and_no_reader() {
     assert!(matches!(case.ask(&put(1 << 20))[..], [Effect::Submit(_)]));
     assert!(case.ask(&put(1 << 20)).is_empty());
     assert!(!case.ask(&get()).is_empty());
+}
+
+#[test]
+fn clients_that_ask_at_once_share_one_knock() {
+    let mut case = Case::new(&cluster(3), Arc::default());
+    let knock = Request::Knock { node: PEER.0 };
+    assert!(matches!(case.ask(&knock)[..], [Effect::Knock(PEER)]));
+    assert!(case.ask(&knock).is_empty());
+    let result = KnockResult::Refused;
+    case.server.handle_knock(now().time, PEER, result);
+    let (effects, answer) = (case.effects(), Response::Knocked(result));
+    assert_eq!(effects.len(), 2);
+    for effect in effects {
+        assert!(matches!(effect, Effect::Respond { response, .. } if response == answer));
+    }
+    assert!(matches!(case.ask(&knock)[..], [Effect::Knock(PEER)]));
 }

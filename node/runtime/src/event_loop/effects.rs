@@ -37,6 +37,7 @@ impl EventLoop {
             Effect::Notice(Notice::Control(notice)) => self.show(notice),
             // The handler has carried these out, and only the other shards forward tasks.
             Effect::Call { .. }
+            | Effect::Knock(_)
             | Effect::Reply { .. }
             | Effect::Respond { .. }
             | Effect::Submit(_)

@@ -14,6 +14,7 @@ use protocol::server::{Caller, NodeRequest};
 use protocol::time::{Moment, Time};
 use ring::{Address, NodeId};
 use transport::{Connection, Incoming, ReplyTo};
+use wire::KnockResult;
 use wire::trace::TraceParent;
 
 /// Something that has happened on a connection.
@@ -69,6 +70,13 @@ pub enum NetEvent {
         peer: NodeId,
         /// Why there is none.
         reason: String,
+    },
+    /// The end of a knock.
+    Knocked {
+        /// The peer.
+        peer: NodeId,
+        /// Whether it still runs.
+        result: KnockResult,
     },
     /// A seed that has answered while this node reached no peer.
     SeedFound {

@@ -7,6 +7,7 @@
 mod accept;
 mod event;
 mod gossip_inbox;
+mod knock;
 mod local_address;
 mod peers;
 mod seeds;

@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 use super::event::{EventSink, NetEvent};
+use super::knock;
 use protocol::server::{Caller, Link, NodeRequest};
 use ring::gossip::Delivery;
 use ring::{Address, ClusterId, MemberMap, MemberState, NodeId};
@@ -153,6 +154,24 @@ impl Peers {
         }
         let frame = NodeRequest::Gossip(bytes).encode();
         frame.is_ok_and(|frame| connection.notify(frame).is_ok())
+    }
+
+    /// Finds out whether a peer still runs. A [`NetEvent::Knocked`] follows. Nothing is sent for a
+    /// node that is no peer.
+    pub(crate) fn knock(&self, id: NodeId) {
+        let connection = self.connection(id).filter(|open| !open.is_closed());
+        let connection = connection.cloned();
+        let peer = self.peers.get(&id);
+        let addresses = peer.map_or_else(Vec::new, |peer| peer.addresses.borrow().clone());
+        let dialler = self.dialler.clone();
+        tokio::spawn(async move {
+            let result = match connection {
+                Some(connection) => knock::over(&connection).await,
+                None => knock::at_addresses(&dialler.connector, &addresses).await,
+            };
+            // If the event loop has ended, nothing waits for the result.
+            dialler.inbox.send(NetEvent::Knocked { peer: id, result });
+        });
     }
 
     /// Connects to a seed that has answered at this address.

@@ -1,5 +1,6 @@
 //! One owner of the converged cluster dies, and each kind of request must be answered within its
-//! bound. The client's own machines decide which nodes are asked.
+//! bound. The client's own machines decide which nodes are asked. Before that, a firewall
+//! rejects the packets of clients to the first owner, which must keep its writes.
 
 use super::features::Feature;
 use super::leases;
@@ -74,6 +75,9 @@ impl Simulation {
             return Ok(());
         };
         let kinds = self.kinds_that_succeed(vnode, &owners)?;
+        if kinds.contains(&RequestKind::ExactWrite) {
+            self.write_behind_firewall(vnode, &owners)?;
+        }
         let victim = owners[usize::from(self.chance(0.2))];
         self.start_timed_poll(vnode, victim, &owners)?;
         let deaths = [
@@ -130,6 +134,22 @@ impl Simulation {
         // The followers of a proposer count it as active for a moment after its last vote.
         self.run_until(self.queue.now() + SECOND)?;
         Ok(kinds)
+    }
+
+    /// Checks that a write which needs one coordinator outwaits a firewall within its grace.
+    fn write_behind_firewall(&mut self, vnode: VnodeId, owners: &[usize]) -> Result<(), Violation> {
+        let opens = self.queue.now() + 400 * MS;
+        self.nodes[owners[0]].rejects_clients_until = opens;
+        let caller = Caller::Timed(self.timed.len());
+        self.start_timed_call(RequestKind::ExactWrite, vnode, owners);
+        let has_ended = |simulation: &Self| !simulation.client_calls.is_open(caller);
+        self.run_until_done(2 * TIMEOUT, has_ended)?;
+        let ended = self.timed.pop().and_then(|timed| timed.ended);
+        if ended.is_some_and(|ended| ended < opens) {
+            let what = format!("a firewall took an exact write from n{}", owners[0]);
+            return Err(("progress", what));
+        }
+        Ok(())
     }
 
     fn let_die(&mut self, node: usize, death: Death) {

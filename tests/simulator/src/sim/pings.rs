@@ -1,13 +1,16 @@
 //! Drives the [`Liveness`](wire::call::Liveness) of each simulated client: its pings, the refusals
-//! of closed ports, and the polls that leave a silent node.
+//! of closed ports and of firewalls, the knocks of witnesses, and the polls that leave a silent
+//! node.
 
 use std::time::Duration;
 
 use super::calls::CallEvent;
+use super::queue::Instant;
 use super::requests::Caller;
 use super::simulation::Simulation;
 use ring::NodeId;
-use wire::call::{LONGEST_QUIET, Link, LinkState};
+use wire::KnockResult;
+use wire::call::{Knock, LONGEST_QUIET, Link, LinkState};
 
 /// A step of one ping.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +29,9 @@ enum PingStep {
     Arrives,
     IsAnswered,
     IsRefused,
+    /// The witness with this index gets the request to knock.
+    ReachesWitness(usize),
+    IsWitnessed(KnockResult),
     /// The timer of a ping that fails at this time expires.
     TimesOut(Duration),
 }
@@ -48,6 +54,13 @@ impl Simulation {
             self.schedule_ping(now, ping, ping.step);
             self.transmit_ping(ping, PingStep::Arrives);
         }
+        while let Some(Knock { node, witness }) =
+            self.client_of(caller).ranking.liveness.poll_knock()
+        {
+            let step = PingStep::ReachesWitness(self.index_of(witness));
+            let ping = self.ping_event(caller, node, step);
+            self.transmit_ping(ping, step);
+        }
         if self.client_of(caller).ranking.liveness.take_news() {
             self.schedule_call(now, CallEvent::News(caller));
         }
@@ -59,7 +72,8 @@ impl Simulation {
             return;
         }
         let here = &self.nodes[ping.node];
-        let (node, paused_until) = (here.id, Duration::from_micros(here.paused_until));
+        let node = here.id;
+        let paused_until = Duration::from_micros(self.deaf_to_clients_until(ping.node));
         let is_running = here.process.is_some();
         match ping.step {
             PingStep::IsDue(ticket) if self.waiting.contains_key(&ticket) => {
@@ -76,11 +90,12 @@ impl Simulation {
                 .ranking
                 .liveness
                 .handle_heard(now, node),
-            PingStep::IsRefused => self
-                .client_of(caller)
-                .ranking
-                .liveness
-                .handle_refused(now, node),
+            PingStep::IsRefused => self.client_of(caller).ranking.liveness.handle_refused(node),
+            PingStep::ReachesWitness(witness) => self.knock(ping, witness),
+            PingStep::IsWitnessed(result) => {
+                let liveness = &mut self.client_of(caller).ranking.liveness;
+                liveness.handle_knock(now, node, result);
+            }
             PingStep::TimesOut(end) if now < end => self.judge_ping(ping),
             PingStep::TimesOut(_) => {
                 if self
@@ -89,6 +104,7 @@ impl Simulation {
                     .liveness
                     .handle_ping_end(now, node)
                 {
+                    self.client_of(caller).ranking.handle_unreachable(node);
                     self.avoid(caller, node);
                 }
             }
@@ -96,11 +112,39 @@ impl Simulation {
         self.drive_liveness(caller);
     }
 
+    /// Returns until when the packets of clients do not reach a node. QUIC then sends them again.
+    pub(super) fn deaf_to_clients_until(&self, node: usize) -> Instant {
+        let node = &self.nodes[node];
+        node.paused_until.max(node.rejects_clients_until)
+    }
+
+    /// Lets a witness knock at the node of a ping.
+    fn knock(&mut self, ping: PingEvent, witness: usize) {
+        let is_awake = |index: usize| {
+            let node = &self.nodes[index];
+            node.process.is_some() && node.paused_until <= self.queue.now()
+        };
+        if !is_awake(witness) {
+            return;
+        }
+        let here = &self.nodes[ping.node];
+        let (result, took) = if is_awake(ping.node) {
+            (KnockResult::Answered, Duration::ZERO)
+        } else if here.process.is_none() && !here.is_unplugged {
+            (KnockResult::Refused, PATIENCE_OF_WITNESS)
+        } else {
+            (KnockResult::Unanswered, PATIENCE_OF_WITNESS)
+        };
+        let at = self.client_time() + took + Duration::from_micros(self.delay());
+        self.schedule_ping(at, ping, PingStep::IsWitnessed(result));
+    }
+
     fn judge_ping(&mut self, ping: PingEvent) {
         let here = &self.nodes[ping.node];
         let (now, node) = (self.client_time(), here.id);
         let is_down = here.process.is_none();
-        let refuses = is_down && !here.is_unplugged;
+        let refuses =
+            (is_down && !here.is_unplugged) || self.queue.now() < here.rejects_clients_until;
         let link = Link {
             state: match is_down && here.has_said_goodbye {
                 true => LinkState::AfterGoodbye,
@@ -180,4 +224,5 @@ impl Simulation {
     }
 }
 
+const PATIENCE_OF_WITNESS: Duration = Duration::from_millis(50);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);

@@ -196,10 +196,8 @@ impl Simulation {
             ticket,
             ..
         } = sent;
-        let here = &self.nodes[node];
-        let now = self.queue.now();
-        if here.paused_until > now {
-            let until = here.paused_until;
+        let (now, until) = (self.queue.now(), self.deaf_to_clients_until(node));
+        if until > now {
             return self.queue.at(until, SimEvent::RequestArrives(sent));
         }
         if !self.is_served(&sent) {

@@ -202,6 +202,7 @@ impl Simulation {
                 self.observe_started(node);
             }
             Effect::Notice(_) => {}
+            Effect::Knock(_) => unreachable!("`pings.rs` stands in for the sockets of a knock"),
             Effect::Forward(_) => unreachable!("it is the first shard"),
         }
     }

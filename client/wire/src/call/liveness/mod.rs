@@ -3,7 +3,7 @@
 //! ```text
 //!   a call hears nothing for 20 ms ──> one ping
 //!   no packet for 30 ms, or for four round trips ──> silent
-//!   its port refuses packets, or it has said goodbye ──> gone
+//!   it has said goodbye, or its port refuses this client and a witness ──> gone
 //!   any packet ──> neither
 //! ```
 //!
@@ -12,6 +12,10 @@
 //!
 //! A silent node may only be paused, and carry out its requests later. A write that needs one
 //! coordinator therefore gives it a *grace*. A node that is gone has no process, and gets none.
+//!
+//! A firewall that rejects one client's packets looks like a closed port to that client. So the
+//! next owner is asked to knock at the node, as a *witness*. The port is checked before the node
+//! counts as silent, so that the two waits overlap.
 
 #[cfg(test)]
 mod tests;
@@ -19,6 +23,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::KnockResult;
 use ring::{NodeId, mutant};
 
 /// A timer that fires this much too late shows that this process was stopped. Answers may then have
@@ -35,6 +40,8 @@ pub struct Liveness {
     nodes: BTreeMap<NodeId, Contact>,
     /// The nodes that the driver has yet to ping.
     unsent: Vec<NodeId>,
+    /// The knocks that the driver has yet to ask for.
+    knocks: Vec<Knock>,
     has_news: bool,
 }
 
@@ -44,6 +51,8 @@ struct Contact {
     heard: Option<Duration>,
     ping: Option<Ping>,
     silence: Option<Silence>,
+    /// The node that the latest call would ask instead of this one.
+    witness: Option<NodeId>,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +63,28 @@ struct Ping {
     is_answered: bool,
     /// A call moves to this node as soon as it answers.
     is_awaited: bool,
+    /// `None` unless the node's port has refused a packet since the ping began.
+    refusal: Option<Refusal>,
+}
+
+/// What a witness has said about a refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Refusal {
+    NeedsWitness,
+    /// A witness was asked, and has not answered or could not tell.
+    Unconfirmed,
+    Confirmed,
+    /// The node has answered the witness, so only this client is locked out.
+    Refuted,
+}
+
+/// A [`Request::Knock`](crate::Request::Knock) that the driver has to send.
+#[derive(Debug, Clone, Copy)]
+pub struct Knock {
+    /// The node whose port has refused this client.
+    pub node: NodeId,
+    /// The node that gets the request.
+    pub witness: NodeId,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -108,6 +139,11 @@ impl Liveness {
         self.unsent.pop()
     }
 
+    /// Returns a knock to ask for. The driver passes its result to [`Self::handle_knock`].
+    pub fn poll_knock(&mut self) -> Option<Knock> {
+        self.knocks.pop()
+    }
+
     /// Returns whether waiting calls must look at their nodes again, and resets that.
     pub fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
@@ -128,35 +164,89 @@ impl Liveness {
         }
         let patience = link.round_trip.saturating_mul(4).max(SHORTEST_PATIENCE);
         let handshake = patience.saturating_mul(2);
-        let [overdue_at, reconnected_at, connected_at] =
-            [patience, handshake, handshake.max(FIRST_HANDSHAKE)]
+        let third = patience.checked_div(3).unwrap_or_default();
+        let [late_at, overdue_at, reconnected_at, connected_at] =
+            [third, patience, handshake, handshake.max(FIRST_HANDSHAKE)]
                 .map(|time| ping.sent.saturating_add(time));
+        let refusal = ping.refusal;
         let silent_at = match (link.state, contact.heard) {
+            _ if refusal.is_some() => overdue_at,
             (LinkState::Open, _) => overdue_at,
             (LinkState::Connecting | LinkState::AfterGoodbye, Some(_)) => reconnected_at,
             (LinkState::Connecting | LinkState::AfterGoodbye, None) => connected_at,
         };
-        let mut steps = [overdue_at, silent_at, connected_at].into_iter();
+        let mut steps = [late_at, overdue_at, silent_at, connected_at].into_iter();
         let next_check = now.saturating_add(patience.max(PORT_CHECK_INTERVAL));
         let until = steps.find(|&at| now < at).unwrap_or(next_check);
         ping.due = Some(until);
         if now >= silent_at {
             // The node may have started again since its goodbye, so even a slow handshake is
-            // awaited.
-            let is_gone = link.state == LinkState::AfterGoodbye && now >= connected_at;
+            // awaited, unless the port refuses it.
+            let has_stopped =
+                link.state == LinkState::AfterGoodbye && (refusal.is_some() || now >= connected_at);
+            let is_gone = has_stopped || refusal == Some(Refusal::Confirmed);
             self.has_news |= contact.fall_silent(now, is_gone);
         }
         let is_gone = contact.silence.is_some_and(|silence| silence.is_gone);
-        // A refusal is not authenticated, so it counts only if the node does not answer either.
-        let checks_port = now >= overdue_at && !is_gone;
+        let is_decided = is_gone || refusal.is_some_and(Refusal::is_decided);
+        let checks_port = now >= late_at && !is_decided;
         Some(PingWait { until, checks_port })
     }
 
-    /// Records that the port of a pinged node has refused a packet.
-    pub fn handle_refused(&mut self, now: Duration, node: NodeId) {
+    /// Records that the port of a pinged node has refused a packet. A refusal is not authenticated,
+    /// so it counts only once the node is silent too.
+    pub fn handle_refused(&mut self, node: NodeId) {
         mutant!(RefusedPortIgnored => return);
-        if let Some(contact) = self.nodes.get_mut(&node) {
-            self.has_news |= contact.fall_silent(now, true);
+        let Some(ping) = self.nodes.get_mut(&node).and_then(Contact::unanswered_ping) else {
+            return;
+        };
+        if !ping.refusal.is_some_and(Refusal::is_decided) {
+            ping.refusal = Some(Refusal::NeedsWitness);
+            self.ask_witness(node);
+        }
+    }
+
+    /// Records what a witness has found at a node.
+    pub fn handle_knock(&mut self, now: Duration, node: NodeId, result: KnockResult) {
+        let Some(contact) = self.nodes.get_mut(&node) else {
+            return;
+        };
+        let refusal = contact
+            .unanswered_ping()
+            .and_then(|ping| ping.refusal.as_mut());
+        let Some(refusal) = refusal.filter(|refusal| !refusal.is_decided()) else {
+            return;
+        };
+        match result {
+            KnockResult::Answered => *refusal = Refusal::Refuted,
+            KnockResult::Refused => {
+                *refusal = Refusal::Confirmed;
+                self.has_news |= contact.silence.is_some() && contact.fall_silent(now, true);
+            }
+            KnockResult::Unanswered => {}
+        }
+    }
+
+    /// Makes the first of `others` that is not silent the witness for a node.
+    pub(super) fn name_witness(&mut self, node: NodeId, mut others: impl Iterator<Item = NodeId>) {
+        if let Some(witness) = others.find(|&other| !self.is_silent(other)) {
+            self.nodes.entry(node).or_default().witness = Some(witness);
+            self.ask_witness(node);
+        }
+    }
+
+    fn ask_witness(&mut self, node: NodeId) {
+        let Some(contact) = self.nodes.get_mut(&node) else {
+            return;
+        };
+        if let Some(witness) = contact.witness
+            && let Some(ping) = contact.unanswered_ping()
+            && ping.refusal == Some(Refusal::NeedsWitness)
+        {
+            ping.refusal = Some(Refusal::Unconfirmed);
+            self.knocks.push(Knock { node, witness });
+            // If the witness has died too, its silence makes the calls name another one.
+            self.ping(witness);
         }
     }
 
@@ -259,7 +349,17 @@ impl Liveness {
     }
 }
 
+impl Refusal {
+    fn is_decided(self) -> bool {
+        matches!(self, Self::Confirmed | Self::Refuted)
+    }
+}
+
 impl Contact {
+    fn unanswered_ping(&mut self) -> Option<&mut Ping> {
+        self.ping.as_mut().filter(|ping| !ping.is_answered)
+    }
+
     /// Marks the node as silent or gone, unless its ping was answered. Returns whether that is new.
     fn fall_silent(&mut self, now: Duration, is_gone: bool) -> bool {
         let Some(ping) = self.ping.as_ref().filter(|ping| !ping.is_answered) else {

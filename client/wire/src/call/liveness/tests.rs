@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use self::Fate::{Hangs, Killed, Runs, Stopped};
-use super::{Link, LinkState};
+use self::Fate::{Hangs, Killed, Rejected, Runs, Stopped};
+use super::{Knock, Link, LinkState};
 use crate::call::tests::write;
 use crate::call::{
     Access, AttemptReport, Budget, Call, CallSettings, Cause, DEFAULT_GRACE, Decision, Ranking,
     StopReason,
 };
 use crate::mutants::{Mutant, assert_catches};
-use crate::{FailureKind, Mutation, Outcome, Request};
+use crate::{FailureKind, KnockResult, Mutation, Outcome, Request};
 use ring::NodeId;
 
 const A: NodeId = NodeId(1);
@@ -25,6 +25,8 @@ enum Fate {
     Runs,
     Hangs,
     Killed,
+    /// Runs, but a firewall rejects the packets of this client.
+    Rejected,
     /// Has said goodbye, and its machine is off.
     Stopped,
 }
@@ -40,6 +42,9 @@ struct Client {
     /// When each open ping was sent, and when its timer is due.
     pings: BTreeMap<NodeId, (Duration, Duration)>,
     pings_sent: u32,
+    /// The answers of witnesses, each with its time and the node that it is about.
+    knocks: Vec<(Duration, NodeId, KnockResult)>,
+    witnesses: Vec<NodeId>,
 }
 
 fn ms(ms: u64) -> Duration {
@@ -75,6 +80,8 @@ impl Client {
             call,
             pings: BTreeMap::new(),
             pings_sent: 0,
+            knocks: Vec::new(),
+            witnesses: Vec::new(),
         }
     }
 
@@ -95,6 +102,7 @@ impl Client {
                 .clone()
                 .into_iter()
                 .for_each(|ping| self.drive(ping));
+            self.drive_knocks();
             if self.ranking.liveness.take_news() || self.call.poll_timeout() <= Some(now) {
                 let (ranking, budget) = (&mut self.ranking, &mut self.budget);
                 if let Some(hedge) = self.call.handle_timeout(now, &NODES, ranking, budget) {
@@ -109,9 +117,31 @@ impl Client {
         None
     }
 
+    fn fate(&self, node: NodeId) -> Fate {
+        self.fates[usize::try_from(node.0 - 1).unwrap()]
+    }
+
+    fn drive_knocks(&mut self) {
+        let now = self.now;
+        while let Some(Knock { node, witness }) = self.ranking.liveness.poll_knock() {
+            self.witnesses.push(witness);
+            let (took, result) = match self.fate(node) {
+                Runs | Rejected => (ms(2), KnockResult::Answered),
+                Killed => (ms(51), KnockResult::Refused),
+                Hangs | Stopped => (ms(51), KnockResult::Unanswered),
+            };
+            if self.fate(witness) == Runs {
+                self.knocks.push((now + took, node, result));
+            }
+        }
+        for (_, node, result) in self.knocks.extract_if(.., |(at, ..)| *at <= now) {
+            self.ranking.liveness.handle_knock(now, node, result);
+        }
+    }
+
     fn drive(&mut self, (node, (sent, due)): (NodeId, (Duration, Duration))) {
+        let fate = self.fate(node);
         let (now, liveness) = (self.now, &mut self.ranking.liveness);
-        let fate = self.fates[usize::try_from(node.0 - 1).unwrap()];
         if fate == Runs && now >= sent + self.round_trip {
             liveness.handle_heard(now, node);
             assert!(!liveness.handle_ping_end(now, node));
@@ -120,14 +150,14 @@ impl Client {
             let link = Link {
                 state: match fate {
                     Stopped => LinkState::AfterGoodbye,
-                    Runs | Hangs | Killed => LinkState::Open,
+                    Runs | Hangs | Killed | Rejected => LinkState::Open,
                 },
                 round_trip: self.round_trip,
             };
             let wait = liveness.handle_ping_timeout(now, node, link).unwrap();
             self.pings.insert(node, (sent, wait.until));
-            if wait.checks_port && fate == Killed {
-                liveness.handle_refused(now, node);
+            if wait.checks_port && matches!(fate, Killed | Rejected) {
+                liveness.handle_refused(node);
             }
         }
     }
@@ -141,8 +171,9 @@ impl Client {
 
 #[test]
 fn a_write_leaves_a_silent_node_without_any_budget() {
-    for fate in [Hangs, Killed] {
-        assert_eq!(Client::plain([fate, Runs, Runs]).hedge(), Some((B, 51)));
+    // A witness has answered its ping before the write moves there.
+    for (fate, at) in [(Hangs, 51), (Killed, 50), (Rejected, 50)] {
+        assert_eq!(Client::plain([fate, Runs, Runs]).hedge(), Some((B, at)));
     }
 }
 
@@ -152,8 +183,30 @@ fn only_a_node_that_may_still_run_gets_the_grace() {
     assert_eq!(hedge(Hangs, DEFAULT_GRACE), Some((B, 1_051)));
     assert_eq!(hedge(Hangs, ms(300)), Some((B, 351)));
     assert_eq!(hedge(Hangs, Duration::MAX), None);
-    assert_eq!(hedge(Killed, DEFAULT_GRACE), Some((B, 51)));
+    assert_eq!(hedge(Killed, DEFAULT_GRACE), Some((B, 81)));
     assert_eq!(hedge(Stopped, DEFAULT_GRACE), Some((B, 271)));
+}
+
+#[test]
+fn a_refusal_that_the_next_owner_refutes_leaves_the_grace() {
+    let mut client = Client::new([Rejected, Runs, Runs], true, DEFAULT_GRACE);
+    assert_eq!(client.hedge(), Some((B, 1_050)));
+    assert_eq!(client.witnesses, [B]);
+}
+
+#[test]
+fn a_witness_that_hangs_is_replaced() {
+    let mut client = Client::new([Killed, Hangs, Runs], true, DEFAULT_GRACE);
+    let (node, at) = client.hedge().unwrap();
+    assert!(node == C && at < 400, "{node} {at}");
+}
+
+#[test]
+fn a_node_that_is_killed_while_it_hangs_loses_the_rest_of_its_grace() {
+    let mut client = Client::new([Hangs, Runs, Runs], true, DEFAULT_GRACE);
+    assert_eq!(client.hedge_before(ms(400)), None);
+    client.fates[0] = Killed;
+    assert!(client.hedge_before(ms(600)).is_some());
 }
 
 #[test]
@@ -219,9 +272,9 @@ fn a_refusal_beside_a_silent_node_ends_the_call_with_an_unknown_outcome() {
 #[test]
 fn a_hedge_whose_node_dies_too_is_hedged_again() {
     let mut client = Client::plain([Killed, Runs, Runs]);
-    assert_eq!(client.hedge(), Some((B, 51)));
+    assert_eq!(client.hedge(), Some((B, 50)));
     client.fates = [Killed, Killed, Runs];
-    assert_eq!(client.hedge(), Some((C, 102)));
+    assert_eq!(client.hedge(), Some((C, 100)));
 }
 
 #[test]

@@ -229,6 +229,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Unreachable => ("unreachable", Need::Routing),
         Request::Forming => ("forming", Need::Routing),
         Request::Time => ("time", Need::Routing),
+        Request::Knock { .. } => ("knock", Need::Routing),
         Request::Read(read) => ("read", reads(&read.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
         Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),

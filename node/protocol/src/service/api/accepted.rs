@@ -36,6 +36,8 @@ pub enum Accepted {
     Task(NodeTask),
     /// Search an index in this node's vnodes. The client itself collects the quorum.
     Find(Box<AcceptedFind>),
+    /// Find out whether this member still runs.
+    Knock(NodeId),
 }
 
 /// A valid find.

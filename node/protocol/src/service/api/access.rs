@@ -122,6 +122,7 @@ impl ClientApi {
             | Response::Unreachable(_)
             | Response::Forming(_)
             | Response::Time(_)
+            | Response::Knocked(_)
             | Response::Restore(_)
             | Response::Contents(_)
             | Response::AccessList(_)

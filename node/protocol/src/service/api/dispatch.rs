@@ -65,7 +65,7 @@ impl ClientApi {
                     format.certainty = self.certainty;
                 }
                 Accepted::Reply(response) => self.conceal(requester, response),
-                Accepted::Task(_) | Accepted::Find(_) => {}
+                Accepted::Task(_) | Accepted::Find(_) | Accepted::Knock(_) => {}
             }
             Ok(accepted)
         };
@@ -114,6 +114,7 @@ impl ClientApi {
             Request::MemberInfo { node } => task(NodeTask::MemberInfo { node: NodeId(node) }),
             Request::Vnodes { scrub } => task(NodeTask::Vnodes { scrub }),
             Request::Unreachable => task(NodeTask::Unreachable),
+            Request::Knock { node } => Ok(Accepted::Knock(NodeId(node))),
             Request::Traffic => task(NodeTask::Traffic),
             Request::Forming => task(NodeTask::Forming),
             Request::Drain(drains) => task(NodeTask::Drain(drains)),

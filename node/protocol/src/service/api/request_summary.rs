@@ -94,6 +94,7 @@ impl RequestSummary {
             | Request::Unreachable
             | Request::Forming
             | Request::Time
+            | Request::Knock { .. }
             | Request::Traffic
             | Request::NodeStatus
             | Request::Ring(_)

@@ -131,6 +131,9 @@ impl RequestHandler {
                 self.peers.handle_unreachable(peer, reason);
                 self.server.handle_disconnected(self.clock.now(), peer);
             }
+            LoopEvent::Net(NetEvent::Knocked { peer, result }) => {
+                self.server.handle_knock(self.clock.time(), peer, result);
+            }
             LoopEvent::Outputs { shard, outputs } => self.handle_outputs(shard, outputs),
             LoopEvent::Read(read) => self.finish_read(self.clock.now(), read),
             other => return Some(other),
@@ -146,6 +149,7 @@ impl RequestHandler {
             let repair = self.tracer.repair.take();
             match effect {
                 Effect::Call { calls, request } => self.call(now.time, calls, &request, repair),
+                Effect::Knock(peer) => self.peers.knock(peer),
                 Effect::Reply { to, reply } => self.reply(to, &reply),
                 Effect::Respond {
                     to,

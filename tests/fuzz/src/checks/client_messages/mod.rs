@@ -40,6 +40,7 @@ pub fn check(input: &[u8]) {
     ));
     match server.accept(input) {
         Accepted::Operation { .. } | Accepted::Find(_) => {}
+        Accepted::Knock(_) => return,
         Accepted::Reply(response) => return assert_readable(&response),
         Accepted::Task(task) => return run_task(task).iter().for_each(assert_readable),
     }
@@ -108,6 +109,7 @@ impl Server {
                 basis: find.basis,
                 page: self.cluster.search(HERE, find.search).ok()?,
             })),
+            Accepted::Knock(_) => return None,
             Accepted::Reply(response) => response,
             Accepted::Task(task) => run_task(task)?,
         };

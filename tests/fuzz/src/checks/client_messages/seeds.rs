@@ -106,6 +106,7 @@ fn requests_about_the_cluster() -> Vec<Request> {
         Request::DrainAcceptingOutage,
         Request::Forming,
         Request::Time,
+        Request::Knock { node: 2 },
         Request::Traffic,
         Request::ShowBucket {
             name: "set".to_owned(),
@@ -309,6 +310,7 @@ fn responses_of_the_runtime() -> Vec<Response> {
         Response::AccessAudit(AccessAudit::default()),
         Response::Vnodes(vec![VnodeStatus::default()]),
         Response::Traffic(wire::TrafficReport::default()),
+        Response::Knocked(wire::KnockResult::Refused),
         Response::Confirmed(Confirmation {
             is_new: true,
             unconfirmed: vec![2],
@@ -352,6 +354,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::Load(_)
             | Request::Forming
             | Request::Time
+            | Request::Knock { .. }
             | Request::Traffic
             | Request::Restore(_)
     );
@@ -391,6 +394,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Backup(_)
             | Response::Forming(_)
             | Response::Time(_)
+            | Response::Knocked(_)
             | Response::Traffic(_)
             | Response::Restore(_)
     );
