@@ -102,6 +102,10 @@ impl Simulation {
         ] {
             *limit = self.tiny(name, least).map_or(*limit, |tiny| tiny as u64);
         }
+        if let Some(siblings) = self.tiny("sibling bytes", 0) {
+            // The values of a run are so short that a sibling takes about this much.
+            limits.sibling_bytes = siblings * 100;
+        }
         if self.plan.has(Feature::ShortLogs) && self.plan.is_small() {
             // No node of a small world is away long enough to need more spare records.
             limits.least_spare_records = random_for(self.plan.seed, "spare").u64(..=4);
