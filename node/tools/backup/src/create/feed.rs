@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use super::survey::{Silent, Survey, note_result};
+use super::survey::{Silent, Survey, TIMEOUT, note_result};
 use ring::mutant;
 use ring::{Layout, NodeId, PartitionId, Region, ReplicaCount};
 use starling::wire::{BackupPage, BackupRead, BackupResponse, WatchStart};
@@ -21,6 +21,8 @@ use starling::wire::{BackupPage, BackupRead, BackupResponse, WatchStart};
 pub struct Feed {
     read: BackupRead,
     attempts: usize,
+    /// The requests for pages that have failed, in all attempts.
+    failures: u32,
     /// The regions whose clocks are still to be collected. `None` before an attempt has begun.
     pending: Option<Vec<Region>>,
     /// The owners that did not reply to the clock query. Pages need not cover their clocks.
@@ -116,6 +118,7 @@ impl Feed {
                 timeout_ms: 0,
             },
             attempts: 0,
+            failures: 0,
             pending: None,
             unheard: Vec::new(),
             preferred: None,
@@ -131,11 +134,22 @@ impl Feed {
         &self.unheard
     }
 
+    /// Returns how long the requests of the last [`FeedStep::Ask`] may take. The time for a page
+    /// doubles with each failure, because a key with many large siblings makes a page of any size.
+    #[must_use]
+    pub fn timeout(&self) -> Duration {
+        match self.round {
+            Round::Pages(_) => TIMEOUT * (1 << self.failures.min(MOST_DOUBLINGS)),
+            _ => TIMEOUT,
+        }
+    }
+
     /// Abandons the current attempt. The next attempt does a full scan.
     pub fn restart(&mut self) {
         let read = &self.read;
         *self = Self {
             attempts: self.attempts + 1,
+            failures: self.failures,
             number: self.number,
             ..Self::new(read.n, read.partition, read.keep_ms, None)
         };
@@ -222,7 +236,7 @@ impl Feed {
                 match answer {
                     Some(BackupResponse::Gap) => round.gaps += 1,
                     Some(_) => round.behind += 1,
-                    None => {}
+                    None => self.failures += 1,
                 }
             }
             (Round::Due | Round::Paused { .. } | Round::Answered(_), _) => {}
@@ -387,5 +401,24 @@ impl FeedMap<'_> {
 }
 
 const ATTEMPTS: usize = 5;
+const MOST_DOUBLINGS: u32 = 5;
 const CLOCKS_PATIENCE: Duration = Duration::from_secs(30);
 const PAGE_PATIENCE: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, Feed, NodeId, PageRound, Round, Silent, TIMEOUT};
+
+    #[test]
+    fn a_page_gets_more_time_after_each_failure_also_in_the_next_scan() {
+        let mut feed = Feed::new(3, 0, 0, None);
+        for factor in [1, 2, 4, 8, 16, 32, 32] {
+            assert_eq!(feed.timeout(), TIMEOUT, "a clock query is always small");
+            feed.round = Round::Pages(PageRound::default());
+            assert_eq!(feed.timeout(), TIMEOUT * factor);
+            let asked = (feed.number, NodeId(1));
+            feed.handle_result(Duration::ZERO, asked, None, &mut Silent::default());
+            feed.restart();
+        }
+    }
+}

@@ -54,11 +54,11 @@ impl<'a> Nodes<'a> {
         let nodes: Vec<_> = nodes.filter(|node| !is_omitted(*node)).collect();
         let ask = |&node| async move {
             match self
-                .ask(0, node, BackupRequest::BucketsWithDefinitions)
+                .ask(0, node, BackupRequest::BucketsWithDefinitions, TIMEOUT)
                 .await
             {
                 (_, Err(error)) if is_of_older_node(&error) => {
-                    self.ask(0, node, BackupRequest::Buckets).await
+                    self.ask(0, node, BackupRequest::Buckets, TIMEOUT).await
                 }
                 asked => asked,
             }
@@ -105,7 +105,7 @@ impl<'a> Nodes<'a> {
             timeout_ms: 0,
         });
         let map = self.client.topology();
-        let ask = |node: &NodeInfo| self.ask(0, node.node, request.clone());
+        let ask = |node: &NodeInfo| self.ask(0, node.node, request.clone(), TIMEOUT);
         let mut pending = map.nodes().map(ask).collect::<FuturesUnordered<_>>();
         let mut source = None;
         while let Some((_, result)) = pending.next().await {
@@ -136,7 +136,8 @@ impl<'a> Nodes<'a> {
             };
             match self.with_silent(|silent| feed.poll(self.now(), map, silent)) {
                 Ok(FeedStep::Ask(number, nodes, read)) => {
-                    let ask = |node| self.ask(number, node, BackupRequest::Read(read.clone()));
+                    let request = || BackupRequest::Read(read.clone());
+                    let ask = |node| self.ask(number, node, request(), feed.timeout());
                     pending = nodes.into_iter().map(ask).collect();
                 }
                 Ok(FeedStep::Wait(time)) if pending.is_empty() => tokio::time::sleep(time).await,
@@ -157,9 +158,15 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    async fn ask(&self, number: u64, node: NodeId, request: BackupRequest) -> Asked {
+    async fn ask(
+        &self,
+        number: u64,
+        node: NodeId,
+        request: BackupRequest,
+        time: Duration,
+    ) -> Asked {
         let call = self.client.read_for_backup(request).on_node(node);
-        let result = match call.timeout(TIMEOUT).await {
+        let result = match call.timeout(time).await {
             // A removed node stays an owner in the layout until the others have its data.
             Err(_) if self.client.topology().node(node).is_none() => Ok(None),
             result => result.map(Some),
