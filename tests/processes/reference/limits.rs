@@ -78,7 +78,12 @@ fn requests() -> Vec<Row> {
             "A read returns a context of only the versions that it shows",
         ),
         ("session", bytes(MAX_SESSION_BYTES), "Start a new session"),
-        ("message", bytes(wire::MAX_MESSAGE), ""),
+        ("request", bytes(wire::MAX_MESSAGE), ""),
+        (
+            "response",
+            bytes(wire::MAX_RESPONSE),
+            "Clients of 0.6.0 and earlier take 8 MiB",
+        ),
     ]
 }
 
@@ -111,6 +116,16 @@ fn keys() -> Vec<Row> {
             "siblings of a key",
             set.siblings.to_string(),
             "The put is refused. Merge the siblings. `limits.siblings`, `bucket create --siblings`",
+        ),
+        (
+            "siblings of a key together",
+            bytes(limits.sibling_bytes),
+            "A new put is refused. Merge the siblings",
+        ),
+        (
+            "rows that one operation changes, each with its key and 160 bytes more",
+            bytes(wire::MAX_MESSAGE),
+            "Write smaller batches, or use a shorter key",
         ),
         (
             "rows (elements, fields) that one operation changes",
