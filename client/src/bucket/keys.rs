@@ -52,7 +52,9 @@ pub struct Keys {
     has_paged: bool,
     /// Whether to list the leases of a strong bucket instead of the keys.
     lists_leases: bool,
-    /// The first partition that is not listed.
+    /// The first partition that is listed.
+    first: u32,
+    /// The first partition behind those that are listed.
     end: u32,
 }
 
@@ -89,6 +91,7 @@ impl Keys {
             next_page: ListPosition::default(),
             has_paged: false,
             lists_leases: false,
+            first: 0,
             end: partitions,
         }
     }
@@ -118,6 +121,7 @@ impl Keys {
             partition,
             cursor: None,
         };
+        self.first = partition;
         self.end = self.partitions.min(partition.saturating_add(1));
         self
     }
@@ -271,9 +275,17 @@ impl Keys {
         let Some((&[p0, p1, p2, p3, has_cursor], cursor)) = position.split_first_chunk() else {
             return Err(cursor::damaged());
         };
-        self.page_start = ListPosition {
+        let resumed = ListPosition {
             partition: u32::from_be_bytes([p0, p1, p2, p3]),
             cursor: (has_cursor != 0).then(|| ByteBuf::from(cursor)),
+        };
+        // A cursor does not lead before the chosen partition.
+        self.page_start = match resumed.partition < self.first {
+            true => ListPosition {
+                partition: self.first,
+                cursor: None,
+            },
+            false => resumed,
         };
         self.resume = None;
         Ok(())

@@ -134,25 +134,31 @@ impl<T> Scan<T> {
         self
     }
 
-    /// Limits the scan to a range of byte strings.
+    /// Limits the scan to a range of byte strings. An entry must meet all ranges and prefixes.
     pub fn range<B: AsRef<[u8]>>(mut self, range: impl RangeBounds<B>) -> Self {
-        self.page.from = match range.start_bound() {
+        let from = match range.start_bound() {
             Bound::Included(from) => Some(ByteBuf::from(from.as_ref())),
             Bound::Excluded(from) => Some(successor(from.as_ref())),
             Bound::Unbounded => None,
         };
-        self.page.to = match range.end_bound() {
+        let to = match range.end_bound() {
             Bound::Included(to) => Some(successor(to.as_ref())),
             Bound::Excluded(to) => Some(ByteBuf::from(to.as_ref())),
             Bound::Unbounded => None,
         };
+        narrow(&mut self.page, from, to);
         self
     }
 
-    /// Limits the scan to entries that start with these bytes.
+    /// Limits the scan to entries that start with these bytes. An entry must meet all ranges and
+    /// prefixes.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
-        self.page.from = Some(ByteBuf::from(prefix.as_ref()));
-        self.page.to = prefix_end(prefix.as_ref());
+        let prefix = prefix.as_ref();
+        narrow(
+            &mut self.page,
+            Some(ByteBuf::from(prefix)),
+            prefix_end(prefix),
+        );
         self
     }
 
@@ -186,8 +192,9 @@ impl<T> Scan<T> {
 
     read_options!(target.scope);
 
-    /// Continues a scan of the same range from its [`cursor`](Scan::cursor). An invalid cursor is
-    /// reported by the first [`try_next`](Scan::try_next).
+    /// Continues a scan of the same range from its [`cursor`](Scan::cursor). No cursor leads
+    /// outside of the range. An invalid cursor is reported by the first
+    /// [`try_next`](Scan::try_next).
     pub fn resume(mut self, cursor: &str) -> Self {
         self.resume = Some(cursor.to_owned());
         self
@@ -276,8 +283,10 @@ impl<T> Scan<T> {
         page.limit = self.page_limit();
         match &self.position {
             ScanPosition::AtCursor(cursor) => page.cursor = Some(cursor.clone()),
-            ScanPosition::After(last) if page.reverse => page.to = Some(ByteBuf::from(&last[..])),
-            ScanPosition::After(last) => page.from = Some(successor(last)),
+            ScanPosition::After(last) if page.reverse => {
+                narrow(&mut page, None, Some(ByteBuf::from(&last[..])));
+            }
+            ScanPosition::After(last) => narrow(&mut page, Some(successor(last)), None),
             ScanPosition::Start | ScanPosition::End => {}
         }
         page.check()?;
@@ -364,6 +373,12 @@ impl<T> fmt::Debug for Scan<T> {
             .field("buffered", &self.buffer.len())
             .finish_non_exhaustive()
     }
+}
+
+/// Intersects the range of a page with another one. `None` is an open end.
+fn narrow(page: &mut Page, from: Option<ByteBuf>, to: Option<ByteBuf>) {
+    page.from = page.from.take().max(from);
+    page.to = page.to.take().into_iter().chain(to).min();
 }
 
 /// Returns the first byte string after this one.

@@ -236,22 +236,11 @@ impl ScanOptions {
                 .map(|text| self.encoding.unwrap_or_default().decode(text))
                 .transpose()
         };
-        scan = match (
-            decode(&self.prefix)?,
-            decode(&self.from)?,
-            decode(&self.to)?,
-        ) {
-            (Some(prefix), None, None) => scan.prefix(prefix),
-            (Some(_), _, _) => {
-                return Err(Problem::bad_request(
-                    "give prefix, or from and to, but not both",
-                ));
-            }
-            (None, from, to) => scan.range::<Vec<u8>>((
-                from.map_or(Bound::Unbounded, Bound::Included),
-                to.map_or(Bound::Unbounded, Bound::Excluded),
-            )),
-        };
+        scan = scan.range::<Vec<u8>>((
+            decode(&self.from)?.map_or(Bound::Unbounded, Bound::Included),
+            decode(&self.to)?.map_or(Bound::Unbounded, Bound::Excluded),
+        ));
+        scan = decode(&self.prefix)?.into_iter().fold(scan, Scan::prefix);
         if self.reverse == Some(true) {
             scan = scan.reverse();
         }

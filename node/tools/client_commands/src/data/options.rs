@@ -106,7 +106,7 @@ pub struct WriteOptions {
 #[command(next_help_heading = "Options of ranges")]
 pub struct RangeOptions {
     /// Only entries that start with this text.
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "to"])]
+    #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
     /// Start at this entry.
     #[arg(long, value_name = "TEXT")]
