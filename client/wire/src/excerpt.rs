@@ -2,6 +2,8 @@
 //!
 //! These features require a cluster whose upgrade is finished.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64;
@@ -19,7 +21,7 @@ pub enum Pick {
     AnyOther(Vec<ByteBuf>),
 }
 
-/// A precondition for writing a map, checked against the coordinator's replica.
+/// A precondition for writing a map or a value, checked against the coordinator's replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requirement {
     /// The field is absent.
@@ -43,6 +45,12 @@ pub enum Requirement {
     /// The register's value has this [hash](hash_of_value). With `None`, the register has no value.
     /// Needs format 7.
     Register(Vec<ByteBuf>, Option<u64>),
+    /// The counter's value is in this range. Nodes of 0.6.0 refuse this.
+    Counter(Vec<ByteBuf>, RangeInclusive<i64>),
+    /// The key is a value without an expiry, or its bucket has a rule for expiry. Otherwise the
+    /// failure has the code [`VALUE_EXPIRES`](crate::FailureCode::VALUE_EXPIRES). Nodes of 0.6.0
+    /// refuse this.
+    NoOwnExpiry,
 }
 
 impl Pick {

@@ -6,6 +6,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::{Failure, FailureCode, FailureKind, Outcome};
+
 /// How the default time to live applies in a bucket whose keys expire as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -32,6 +34,9 @@ pub enum Expiry {
     At(u64),
     /// The key does not expire.
     Never,
+    /// The put of a value expires when the value that it replaces would have, in any bucket. A new
+    /// key gets the bucket's default. Nodes of 0.6.0 refuse this.
+    Keep,
 }
 
 impl Expiry {
@@ -40,7 +45,25 @@ impl Expiry {
     pub fn ttl_ms(self) -> Option<u64> {
         match self {
             Self::After(ttl_ms) | Self::IfNone(ttl_ms) | Self::AtLeast(ttl_ms) => Some(ttl_ms),
-            Self::Default | Self::At(_) | Self::Never => None,
+            Self::Default | Self::At(_) | Self::Never | Self::Keep => None,
+        }
+    }
+}
+
+impl Failure {
+    /// Returns the refusal of an update that would remove the time to live of its value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn value_expires() -> Self {
+        let message = "the value has a time to live, which this update would remove; nothing was \
+            written: add `keep_ttl`, `ttl` or `no_ttl` to the update";
+        Self {
+            kind: FailureKind::BadRequest,
+            outcome: Outcome::NotApplied,
+            message: message.to_owned(),
+            retry_after_ms: 0,
+            code: Some(FailureCode::VALUE_EXPIRES),
+            key: None,
         }
     }
 }

@@ -54,6 +54,8 @@ impl FailureCode {
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
     /// The write requires that its key exists.
     pub const KEY_MISSING: Self = Self::of("key_missing");
+    /// An update would remove the time to live of its key, and has not said what to do with it.
+    pub const VALUE_EXPIRES: Self = Self::of("value_expires");
     /// The context misses a copy of a write that was retried long ago. A new context succeeds.
     pub const OLD_CONTEXT: Self = Self::of("old_context");
     /// A scan cannot return its next key. Read that key separately, and continue behind it.

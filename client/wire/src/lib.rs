@@ -25,6 +25,7 @@ mod buckets;
 #[doc(hidden)]
 pub mod call;
 mod codec;
+mod contention;
 mod contents;
 mod decoders;
 mod duration;
@@ -45,6 +46,7 @@ mod kinds;
 mod knock;
 mod lease;
 mod limits;
+mod list_end;
 mod markers;
 mod members;
 #[doc(hidden)]
@@ -61,6 +63,7 @@ mod strong;
 pub mod trace;
 mod traffic;
 mod watch;
+mod withdrawal;
 
 pub use access::{
     AccessAudit, AccessChange, AccessCheck, AccessList, AccessRequest, BadPattern, BucketPattern,
@@ -76,6 +79,8 @@ pub use codec::{
     Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, encode_own,
     encode_within, trailing_bytes,
 };
+#[doc(hidden)]
+pub use contention::Contention;
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, format_duration, parse_duration};
 pub use excerpt::{Pick, Requirement, hash_of_value};
@@ -99,9 +104,12 @@ pub use knock::KnockResult;
 pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
-    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_RESPONSE, MAX_TTL_MS, MAX_VALUE,
-    check_context, check_element, check_path, check_picks, validate_bucket_name,
+    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_REQUIREMENTS, MAX_RESPONSE,
+    MAX_TTL_MS, MAX_VALUE, check_context, check_element, check_path, check_picks,
+    validate_bucket_name,
 };
+#[doc(hidden)]
+pub use list_end::EndSearch;
 pub use markers::Markers;
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
 pub use node_status::{
@@ -131,3 +139,5 @@ pub use watch::{
     FollowerStep, KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, PollFailure, ResetRule,
     WatchEvent, WatchFollower, WatchPage, WatchRequest, WatchResponse, WatchScope, WatchStart,
 };
+#[doc(hidden)]
+pub use withdrawal::{Withdrawal, WithdrawalStep, no_change};

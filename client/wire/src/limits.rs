@@ -24,7 +24,9 @@ pub const MAX_EDITS: usize = 1_000;
 /// Replaces [`MAX_EDITS`] for a write with a fingerprint, because the caller cannot split such a
 /// write.
 const MAX_CONDITIONAL_EDITS: usize = 20_000 + MAX_EDITS;
-/// The maximum number of picks in an excerpt, and of requirements of a write.
+/// The maximum number of requirements on one key in a write: 1,000.
+pub const MAX_REQUIREMENTS: usize = 1_000;
+/// The maximum number of picks in an excerpt.
 const MAX_PICKS: usize = 1_000;
 /// The maximum total size of the names and elements in an excerpt.
 const MAX_PICKED_BYTES: usize = 256 * 1024;
@@ -224,13 +226,18 @@ pub fn check_picks(picks: &[Pick]) -> Result<(), LimitError> {
 }
 
 fn check_requirements(all: &[Requirement]) -> Result<(), LimitError> {
-    at_most("a key has too many requirements", all.len(), MAX_PICKS)?;
+    at_most(
+        "a key has too many requirements",
+        all.len(),
+        MAX_REQUIREMENTS,
+    )?;
     all.iter().try_for_each(|requirement| match requirement {
         Requirement::Missing(path)
         | Requirement::NotAlone(path)
         | Requirement::SmallNumber(path)
-        | Requirement::Register(path, _) => check_field(path),
-        Requirement::AtMost { .. } | Requirement::Exists => Ok(()),
+        | Requirement::Register(path, _)
+        | Requirement::Counter(path, _) => check_field(path),
+        Requirement::AtMost { .. } | Requirement::Exists | Requirement::NoOwnExpiry => Ok(()),
     })
 }
 

@@ -30,6 +30,10 @@ pub enum Mutant {
     RefusedPortIgnored,
     /// A call leaves a silent node for one that it has not heard either.
     SubstituteUnheard,
+    /// A refused write counts as not applied, although another owner has an attempt of it.
+    RefusalBelieved,
+    /// A push takes an empty page for an empty list.
+    EmptyPageEndsList,
 }
 
 ring::mutant_switch!();

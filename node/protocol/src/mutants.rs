@@ -45,6 +45,8 @@ pub enum Mutant {
     RowRemovedBeforeVersions,
     /// A write to a key with lifetimes skips the clock query.
     WindowsUnheard,
+    /// A coordinator refuses a condition although it lacks events that the client has read.
+    ConditionIgnoresContext,
     /// Acknowledgements leave before the batch is as durable as was asked.
     AckBeforeWrite,
     /// Reads pair a row with a clock that is newer than it.

@@ -85,6 +85,7 @@ searches! {
     Node(RetryLeavesNoRecord) one_copy 1964 [Pauses],
     Node(OffersHaveNoAliases) one_copy 259 [Cuts],
     Node(DoubtfulVersionShown) one_copy 1225 [Cuts],
+    Client(EmptyPageEndsList) one_copy 0 [Cuts],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
     Node(CreatedWithoutBallot) buckets 1234 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
     Node(ChangedWithoutBallot) buckets 875 [Commands],

@@ -22,12 +22,13 @@
 //! that was not away pulls whatever it lacks, because those events are in transit (`absence.rs`).
 //!
 //! The removal of a range searches for all events of its context, but for at most half of the
-//! timeout: the events may exist only in a region that is cut off.
+//! timeout: the events may exist only in a region that is cut off. So does a write whose condition
+//! has failed at a vnode that lacks some of these events, also with w = 1.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::command::{QuorumClocks, Rejected};
+use crate::base::command::{Command, QuorumClocks, Rejected};
 use crate::base::keys::bucket_of;
 use crate::base::messages::{ReadRows, RowsRead, Selection};
 use crate::coordinator::full_disks::RequestCatchUp;
@@ -53,7 +54,7 @@ pub(crate) struct ClockQuery {
     reachable: Vec<NodeId>,
     /// How many owners must reply.
     required: u8,
-    /// The events in the contexts of ranges that no owner has reported yet.
+    /// The events in the write's contexts that no owner has reported yet.
     sought: DotSet,
     /// When to stop searching for `sought`. `None` if no event is sought.
     sought_until: Option<Time>,
@@ -124,10 +125,7 @@ impl ClockQuery {
         ask_all_at: Time,
         out: &mut Outbox,
     ) -> Self {
-        let mut sought = DotSet::default();
-        for target in operation.command.targets_of_ranges() {
-            sought.join(target.context.dots());
-        }
+        let sought = sought_events(&operation.command);
         let required = required(&operation);
         let possible = owners.count(Quorum::Write(required), |node| reachable.contains(&node));
         let halfway = now.after(operation.deadline.since(now) / 2);
@@ -507,6 +505,19 @@ impl ClockQuery {
     fn fail(&mut self, error: OperationError) {
         self.failed = Some(error);
     }
+}
+
+/// Returns the events that a write needs from whichever owner has them: the contexts of its ranges,
+/// and those of its conditions if the vnode has asked for this query.
+fn sought_events(command: &Command) -> DotSet {
+    let is_on_demand = command.heard.is_some() || !command.can_hear;
+    let conditions = command.targets.iter();
+    let conditions = conditions.filter(|target| is_on_demand && target.has_condition());
+    let mut sought = DotSet::default();
+    for target in command.targets_of_ranges().chain(conditions) {
+        sought.join(target.context.dots());
+    }
+    sought
 }
 
 /// Returns how many owners must report their clocks. A sloppy write must work without any other

@@ -12,13 +12,13 @@ use wire::{
 };
 
 /// Three owners of one map, whose field `h` is a map.
-struct Map {
-    cluster: StepCluster,
+pub(super) struct Map {
+    pub(super) cluster: StepCluster,
     sequence: u64,
 }
 
 impl Map {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut cluster = StepCluster::serving(|state| {
             let mut properties = BucketProperties::new(Kind::Map, ReplicaCount::DEFAULT);
             properties.defaults.key_expiry = Some(KeyExpiry::Fixed);
@@ -35,9 +35,18 @@ impl Map {
         }
     }
 
-    fn write(&mut self, at: u64, item: WriteItem) -> Result<(), FailureKind> {
+    pub(super) fn write(&mut self, at: u64, item: WriteItem) -> Result<(), FailureKind> {
+        self.write_with(at, item, |_| ())
+    }
+
+    pub(super) fn write_with(
+        &mut self,
+        at: u64,
+        item: WriteItem,
+        set_options: impl FnOnce(&mut WriteRequest),
+    ) -> Result<(), FailureKind> {
         self.sequence += 1;
-        let request = Request::Write(WriteRequest {
+        let mut write = WriteRequest {
             bucket: "maps".to_owned(),
             partition: name("k"),
             items: vec![item],
@@ -55,8 +64,9 @@ impl Map {
             pw: None,
             scope: Scope::Local,
             finished: None,
-        });
-        match self.cluster.request(NodeId(at), &request) {
+        };
+        set_options(&mut write);
+        match self.cluster.request(NodeId(at), &Request::Write(write)) {
             Response::Failed(failure) => Err(failure.kind),
             _ => Ok(()),
         }
@@ -66,22 +76,31 @@ impl Map {
         self.write(1, item(edits)).unwrap();
     }
 
-    fn read(&mut self, at: u64, part: Part, monotonic: bool) -> ReadResponse {
-        let request = Request::Read(ReadRequest {
+    pub(super) fn read(&mut self, at: u64, part: Part, monotonic: bool) -> ReadResponse {
+        self.read_with(at, |read| (read.part, read.monotonic) = (part, monotonic))
+    }
+
+    pub(super) fn read_with(
+        &mut self,
+        at: u64,
+        set_options: impl FnOnce(&mut ReadRequest),
+    ) -> ReadResponse {
+        let mut read = ReadRequest {
             bucket: "maps".to_owned(),
             key: Key::from("k"),
             path: Vec::new(),
             kind: Kind::Map,
-            part,
+            part: Part::Whole,
             r: None,
             local: false,
             timeout_ms: 5_000,
             pr: None,
-            monotonic,
+            monotonic: false,
             scope: Scope::Local,
             precedes_removal: false,
-        });
-        match self.cluster.request(NodeId(at), &request) {
+        };
+        set_options(&mut read);
+        match self.cluster.request(NodeId(at), &Request::Read(read)) {
             Response::Read(read) => read,
             other => panic!("{other:?}"),
         }
@@ -108,11 +127,11 @@ impl Map {
     }
 }
 
-fn name(text: &str) -> ByteBuf {
+pub(super) fn name(text: &str) -> ByteBuf {
     ByteBuf::from(text)
 }
 
-fn edit(path: &[&str], kind: Kind, mutation: Mutation) -> Edit {
+pub(super) fn edit(path: &[&str], kind: Kind, mutation: Mutation) -> Edit {
     let path = path.iter().map(|text| name(text)).collect();
     Edit {
         path,
@@ -121,7 +140,7 @@ fn edit(path: &[&str], kind: Kind, mutation: Mutation) -> Edit {
     }
 }
 
-fn item(edits: impl IntoIterator<Item = Edit>) -> WriteItem {
+pub(super) fn item(edits: impl IntoIterator<Item = Edit>) -> WriteItem {
     WriteItem {
         sort: ByteBuf::new(),
         edits: edits.into_iter().collect(),

@@ -13,6 +13,7 @@ mod finished;
 mod folds;
 mod full_disks;
 mod gaps;
+mod guards;
 mod hidden_rows;
 mod hints;
 mod housekeeping;

@@ -33,6 +33,7 @@ impl RetriedOperation {
             has_context: false,
             omitted: DotSet::default(),
             follows_removal: false,
+            keeps_ttl: false,
             only_if_current: false,
             siblings: Siblings::default(),
             edits,

@@ -11,9 +11,17 @@ pub(crate) struct Contents(BTreeMap<Kind, Value>);
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Value {
     Number(i64),
-    /// Elements, items, siblings, or the one value of a register.
+    /// Elements, siblings, or the one value of a register.
     Things(BTreeSet<Vec<u8>>),
+    Items(Vec<Vec<u8>>),
     Switch(bool),
+}
+
+/// The end of a list at which a turn inserts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ListEnd {
+    Front,
+    Back,
 }
 
 impl Contents {
@@ -21,12 +29,15 @@ impl Contents {
         self.0.is_empty()
     }
 
-    pub(super) fn apply(&mut self, Edit { kind, mutation, .. }: &Edit) {
+    pub(super) fn apply(&mut self, Edit { kind, mutation, .. }: &Edit, end: Option<ListEnd>) {
         let before = self.0.remove(kind);
+        if *kind == Kind::List {
+            return self.change_list(before, mutation, end);
+        }
         let (number, mut things) = match before {
             Some(Value::Number(number)) => (Some(number), BTreeSet::new()),
             Some(Value::Things(things)) => (None, things),
-            Some(Value::Switch(_)) | None => (None, BTreeSet::new()),
+            Some(Value::Switch(_) | Value::Items(_)) | None => (None, BTreeSet::new()),
         };
         let after = match mutation {
             Mutation::Delete if *kind == Kind::Map => return self.0.clear(),
@@ -46,7 +57,7 @@ impl Contents {
             Mutation::Put(value) | Mutation::PutDefault(value) => {
                 Value::Things(BTreeSet::from([value.to_vec()]))
             }
-            Mutation::Add(added) | Mutation::Insert { items: added, .. } => {
+            Mutation::Add(added) => {
                 things.extend(added.iter().map(|thing| thing.to_vec()));
                 Value::Things(things)
             }
@@ -54,10 +65,34 @@ impl Contents {
                 things.retain(|thing| removed.iter().all(|gone| gone[..] != thing[..]));
                 Value::Things(things)
             }
+            Mutation::Insert { .. } => unreachable!("only a list has items"),
             Mutation::Expire(_) => unreachable!("a turn has its expiry beside its edits"),
         };
         if after != Value::Things(BTreeSet::new()) {
             self.0.insert(*kind, after);
+        }
+    }
+
+    /// Changes a list, whose items are unique. A removal names an item by its value.
+    fn change_list(&mut self, before: Option<Value>, mutation: &Mutation, end: Option<ListEnd>) {
+        let mut all = match before {
+            Some(Value::Items(all)) => all,
+            _ => Vec::new(),
+        };
+        match mutation {
+            Mutation::Insert { items, .. } => {
+                let at = if end == Some(ListEnd::Front) {
+                    0
+                } else {
+                    all.len()
+                };
+                all.splice(at..at, items.iter().map(|item| item.to_vec()));
+            }
+            Mutation::Remove(removed) => all.retain(|item| removed.iter().all(|it| **it != *item)),
+            _ => all.clear(),
+        }
+        if !all.is_empty() {
+            self.0.insert(Kind::List, Value::Items(all));
         }
     }
 
@@ -85,7 +120,10 @@ impl Contents {
                 are_things(things.iter().map(|thing| &thing[..]).collect())
             }
             State::Register(value) => are_things(value.iter().map(|value| &value[..]).collect()),
-            State::List(items) => are_things(items.iter().map(|item| &item.item[..]).collect()),
+            State::List(items) => match value {
+                Some(Value::Items(all)) => items.iter().map(|item| &*item.item).eq(all),
+                _ => items.is_empty(),
+            },
             State::Counter(count) => *value.unwrap_or(&Value::Number(0)) == Value::Number(*count),
             State::Number(number) => value.cloned() == number.map(Value::Number),
             State::Flag(is_on) => *is_on == (value == Some(&Value::Switch(true))),

@@ -7,7 +7,8 @@ mod contents;
 
 use std::ops::RangeInclusive;
 
-pub(crate) use contents::Contents;
+use contents::Contents;
+pub(crate) use contents::ListEnd;
 use wire::{Edit, Expiry, Kind, NO_TTL, State};
 
 /// The states that one key may be in.
@@ -29,6 +30,8 @@ struct Possible {
 pub(crate) struct Turn {
     /// Empty for a read.
     pub(crate) edits: Vec<Edit>,
+    /// Where the edits insert into a list.
+    pub(crate) list_end: Option<ListEnd>,
     /// How the request changes the key's time to live.
     pub(crate) expiry: Expiry,
     /// The times of the request and of the answer, in milliseconds.
@@ -98,7 +101,9 @@ impl Possible {
 
     fn apply(&mut self, turn: &Turn) {
         let is_new = self.contents.is_empty();
-        turn.edits.iter().for_each(|edit| self.contents.apply(edit));
+        turn.edits
+            .iter()
+            .for_each(|edit| self.contents.apply(edit, turn.list_end));
         let after = |ttl_ms| turn.during.start() + ttl_ms..=turn.during.end() + ttl_ms;
         self.end = match (turn.expiry, self.end.take()) {
             _ if self.contents.is_empty() => None,
@@ -110,7 +115,7 @@ impl Possible {
             }
             (Expiry::Never, _) => None,
             (Expiry::Default | Expiry::IfNone(_), end) => end,
-            (Expiry::At(_), _) => unreachable!("no caller names a time"),
+            (Expiry::At(_) | Expiry::Keep, _) => unreachable!("no caller asks for this"),
         };
     }
 
@@ -144,6 +149,7 @@ mod tests {
     fn read(at_ms: u64, value: i64) -> Turn {
         Turn {
             edits: Vec::new(),
+            list_end: None,
             expiry: Expiry::Default,
             during: at_ms..=at_ms + 10,
             state: Some(State::Counter(value)),

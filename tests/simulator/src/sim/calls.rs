@@ -80,6 +80,8 @@ pub(crate) struct CallEnd {
     /// An attempt may have been applied, or may still be, without the program hearing of its
     /// success.
     pub(crate) has_unknown_attempt: bool,
+    /// The nodes that have such an attempt of a failed call.
+    pub(crate) doubtful_nodes: Vec<NodeId>,
 }
 
 impl Calls {
@@ -409,6 +411,7 @@ impl Simulation {
                     ticket,
                     attempts: call.machine.attempts(),
                     has_unknown_attempt: !call.machine.others_not_applied(),
+                    doubtful_nodes: Vec::new(),
                 };
                 self.end_client_call(caller, call.settings.access, end);
             }
@@ -440,6 +443,7 @@ impl Simulation {
                     ticket,
                     attempts: call.machine.attempts(),
                     has_unknown_attempt: call.machine.outcome() != Outcome::NotApplied,
+                    doubtful_nodes: call.machine.doubtful_nodes().to_vec(),
                 };
                 return self.end_client_call(caller, call.settings.access, end);
             }

@@ -2,6 +2,8 @@
 
 mod rejected;
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 
 use crate::base::keys::{KeyPrefix, RowKey, token_of};
@@ -104,6 +106,8 @@ pub struct Target {
     pub requirements: Vec<Requirement>,
     /// The change to the key's time to live. `None` unless the bucket's keys expire as a whole.
     pub expiry: Option<TargetExpiry>,
+    /// The put of a value takes over the time to live of the value that it replaces, if any.
+    pub keeps_ttl: bool,
     /// How concurrently written values are resolved.
     pub siblings: Siblings,
     /// The changes, in order.
@@ -134,6 +138,10 @@ pub enum Requirement {
     Exists,
     /// The register shows a value with this hash, or no value.
     Register(Path, Option<u64>),
+    /// The counter's value is in this range.
+    Counter(Path, RangeInclusive<i64>),
+    /// None of the key's visible values expires.
+    NoOwnExpiry,
     /// The key's stored rows do not exceed this count and total size.
     AtMost { rows: usize, bytes: usize },
 }
@@ -194,6 +202,7 @@ impl Command {
             has_context: false,
             omitted: DotSet::default(),
             follows_removal: false,
+            keeps_ttl: false,
             only_if_current: false,
             siblings: Siblings::default(),
             edits: vec![edit],

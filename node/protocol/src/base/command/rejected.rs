@@ -46,6 +46,8 @@ pub enum Rejected {
     NotCurrent,
     /// The write requires that its key exists.
     KeyMissing,
+    /// The write requires that the value which it replaces does not expire.
+    ValueExpires,
     /// A removal cannot tell how much of a counter its context has seen.
     CounterChanged,
     /// The context covers only some applications of a retried write, whose record has expired.

@@ -47,8 +47,16 @@ pub(super) fn requirements(
     location: &KeyLocation<'_>,
     item: &WriteItem,
 ) -> Result<Vec<Requirement>, Failure> {
-    let checked = item.requirements.iter().map(|requirement| {
-        check_bucket(location)?;
+    let defaults = location.bucket.life.defaults;
+    let has_rule_for_expiry = defaults.ttl_ms.is_some() || defaults.key_expiry.is_some();
+    let is_of_value = |it: &wire::Requirement| *it == wire::Requirement::NoOwnExpiry;
+    let all = item.requirements.iter();
+    let open = all.filter(|it| !(is_of_value(it) && has_rule_for_expiry));
+    let checked = open.map(|requirement| {
+        match is_of_value(requirement) {
+            true => location.check_kind(&[], Kind::Value)?,
+            false => check_bucket(location)?,
+        }
         Ok(match requirement {
             wire::Requirement::Missing(field) => Requirement::Missing(path(field)?),
             wire::Requirement::NotAlone(field) => Requirement::NotAlone(path(field)?),
@@ -62,6 +70,10 @@ pub(super) fn requirements(
             }
             wire::Requirement::Exists => Requirement::Exists,
             wire::Requirement::Register(field, hash) => Requirement::Register(path(field)?, *hash),
+            wire::Requirement::Counter(field, allowed) => {
+                Requirement::Counter(path(field)?, allowed.clone())
+            }
+            wire::Requirement::NoOwnExpiry => Requirement::NoOwnExpiry,
             wire::Requirement::AtMost { rows, bytes } => Requirement::AtMost {
                 rows: *rows as usize,
                 bytes: *bytes as usize,

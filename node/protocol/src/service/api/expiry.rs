@@ -21,15 +21,46 @@ use crate::service::cluster::BucketRecord;
 use crate::vnode::core::TargetExpiry;
 use crdt::Row;
 use crdt::window::End;
-use wire::{Content, Edit, Expiry, Failure, KeyExpiry, Kind, MAX_TTL_MS, Mutation, NO_TTL};
+use wire::{
+    Content, Edit, Expiry, Failure, KeyExpiry, Kind, MAX_TTL_MS, Mutation, NO_TTL, WriteItem,
+};
 
 /// The times to live that a write gives one key.
 pub(super) struct Ttls {
     pub(super) of_key: Option<TargetExpiry>,
     pub(super) of_versions_ms: Option<u64>,
+    /// A value that replaces another gets that one's expiry instead.
+    pub(super) are_kept: bool,
 }
 
 impl Ttls {
+    /// Works like [`take`](Self::take), and also accepts [`Expiry::Keep`] beside the conditional
+    /// put of a value. Only a condition ensures that the coordinator has the old value.
+    pub(super) fn take_or_keep(
+        bucket: &BucketRecord,
+        ttl_ms: Option<u64>,
+        item: &mut WriteItem,
+        now_ms: u64,
+    ) -> Result<Self, Failure> {
+        let is_put =
+            |edit: &Edit| edit.path.is_empty() && matches!(edit.mutation, Mutation::Put(_));
+        let keeps = matches!(&item.edits[..], [put, keep]
+            if is_put(put) && put.kind == Kind::Value && *keep == Edit::of_expiry(Expiry::Keep));
+        if !(keeps && item.only_if_current) {
+            return Self::take(bucket, ttl_ms, &mut item.edits, now_ms);
+        }
+        item.edits.pop();
+        // Beside a change of the key's expiry, the request's time to live is that of the value.
+        item.edits
+            .extend(ttl_ms.map(|_| Edit::of_expiry(Expiry::Default)));
+        let mut ttls = Self::take(bucket, ttl_ms, &mut item.edits, now_ms)?;
+        ttls.are_kept = ttl_ms.is_none();
+        if let Some(of_key) = &mut ttls.of_key {
+            of_key.if_present = Expiry::Default;
+        }
+        Ok(ttls)
+    }
+
     /// Takes the change of the key's expiry out of the edits. `ttl_ms` is that of the request.
     pub(super) fn take(
         bucket: &BucketRecord,
@@ -59,6 +90,7 @@ impl Ttls {
                 of_versions_ms: ttl_ms
                     .or(defaults.ttl_ms)
                     .filter(|&ttl_ms| ttl_ms != NO_TTL),
+                are_kept: false,
             });
         };
         let of_versions_ms = asked.and(own_ms);
@@ -87,6 +119,7 @@ impl Ttls {
         Ok(Self {
             of_key: Some(of_key),
             of_versions_ms,
+            are_kept: false,
         })
     }
 }
@@ -95,6 +128,10 @@ fn take_expiry(edits: &mut Vec<Edit>) -> Result<Option<Expiry>, Failure> {
     let taken = Vec::from_iter(edits.extract_if(.., |edit| edit.expiry().is_some()));
     match &taken[..] {
         [] => Ok(None),
+        [edit] if edit.expiry() == Some(Expiry::Keep) => Err(failure::bad_request(
+            &"only the conditional put of a value can keep its time to live; nothing was written: \
+              use `update`",
+        )),
         [edit] if edit.path.is_empty() => Ok(edit.expiry()),
         _ => Err(failure::bad_request(
             &"a key has one time to live, and its fields have none; nothing was written: change \

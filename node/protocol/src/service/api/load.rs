@@ -84,6 +84,7 @@ impl ClientApi {
                 has_context: false,
                 omitted: DotSet::default(),
                 follows_removal: false,
+                keeps_ttl: false,
                 only_if_current,
                 fingerprint: None,
                 requirements: Vec::new(),

@@ -179,6 +179,7 @@ fn write_notes(
         has_context: false,
         omitted: DotSet::default(),
         follows_removal: false,
+        keeps_ttl: false,
         only_if_current: false,
         siblings: Siblings::default(),
         edits: edits.map(edit).collect(),

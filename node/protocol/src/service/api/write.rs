@@ -65,7 +65,7 @@ impl ClientApi {
         let mut ttls_ms = BTreeSet::new();
         let mut read_back = None;
         for mut item in write.items {
-            let ttls = Ttls::take(location.bucket, write.ttl_ms, &mut item.edits, now.wall_ms)?;
+            let ttls = Ttls::take_or_keep(location.bucket, write.ttl_ms, &mut item, now.wall_ms)?;
             ttls_ms.insert(ttls.of_versions_ms);
             let (dots, subject) = open_context(&location, &write.partition, &item)?;
             let omitted = dots.omitted.clone();
@@ -87,6 +87,7 @@ impl ClientApi {
                 has_context: !item.context.is_empty(),
                 omitted,
                 follows_removal: false,
+                keeps_ttl: ttls.are_kept,
                 only_if_current: item.only_if_current,
                 fingerprint: fingerprint(&location, &item, excerpt)?,
                 requirements: requirements(&location, &item)?,

@@ -402,7 +402,8 @@ impl Writer<'_> {
                 }
                 context.join(&Context::of(plan.beside));
             }
-            let ttl_ms = command.remaining_ttl_ms(plan.target);
+            let asked_ms = command.remaining_ttl_ms(plan.target);
+            let ttl_ms = plan.kept_ttl.map_or(asked_ms, |kept| kept.left_ms);
             let timestamp = plan
                 .default_timestamp
                 .unwrap_or_else(|| register::ordinary_timestamp(hlc));

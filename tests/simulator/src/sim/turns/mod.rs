@@ -5,6 +5,8 @@
 //! the manual promises nothing more about the old one: after a write whose outcome is unknown, and
 //! after the loss of more than the cluster survives.
 
+mod guards;
+mod list_ends;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +23,15 @@ use super::requests::Caller;
 use super::simulation::{RunPhase, SimEvent, Simulation};
 use crate::invariants::{Observation, Violation};
 use crate::one_copy::{OneCopy, Turn};
+use guards::Guard;
+use list_ends::ListChange;
 use protocol::keys::KeyPrefix;
 use protocol::vnode::Vnode;
 use requests::Wish;
 pub(crate) use requests::{TurnBucket, kinds};
 use wire::{
-    Edit, Expiry, FailureCode, Key, OperationId, Part, ReadRequest, Request, Response, Scope,
-    State, WriteItem, WriteRequest,
+    Edit, Expiry, FailureCode, Key, Kind, OperationId, Part, ReadRequest, Request, Response, Scope,
+    State, WithdrawalStep, WriteItem, WriteRequest,
 };
 
 /// The keys that are used in turns, one in each bucket.
@@ -85,7 +89,15 @@ struct Current {
     began: Instant,
     /// The context that the write passes.
     context: Vec<u8>,
+    guard: Guard,
+    list_change: Option<ListChange>,
     may_be_applied: bool,
+}
+
+impl Current {
+    fn search(&mut self) -> Option<&mut ListChange> {
+        self.list_change.as_mut().filter(|it| it.is_searching())
+    }
 }
 
 impl Simulation {
@@ -201,7 +213,13 @@ impl Simulation {
         ));
         owners.retain(|&owner| region_of(&self.plan, owner) == 0);
         let is_spread = self.plan.is_small() || self.random.bool();
-        let owners = self.in_client_order(owners, is_spread);
+        let current = self.turns.keys[index].current.as_ref();
+        let owners = match current.and_then(|current| current.guard.step()) {
+            Some(WithdrawalStep::Withdraw(node) | WithdrawalStep::Confirm(node)) => {
+                vec![self.index_of(node)]
+            }
+            Some(WithdrawalStep::NotApplied) | None => self.in_client_order(owners, is_spread),
+        };
         let request = self.turn_request(index, key);
         self.call(Caller::Turn(index), request, &owners);
     }
@@ -225,7 +243,10 @@ impl Simulation {
     fn begin_turn(&mut self, index: usize, wish: Wish) {
         let context = self.turns.keys[index].read_context.take();
         let context = context.filter(|_| self.random.bool()).unwrap_or_default();
+        let kind = self.turns.keys[index].bucket.kind;
         self.turns.keys[index].current = Some(Current {
+            guard: Guard::draw(kind, &context, &mut self.random),
+            list_change: ListChange::draw(&wish, &mut self.random),
             wish,
             context,
             operation: OperationId {
@@ -249,8 +270,9 @@ impl Simulation {
             returns_state,
             ..
         } = current.wish;
-        if current.wish.is_read() {
-            return Request::Read(ReadRequest {
+        let list_change = current.list_change.as_ref();
+        if current.wish.is_read() || list_change.is_some_and(ListChange::is_searching) {
+            let mut read = ReadRequest {
                 bucket: TurnBucket::name(index),
                 key,
                 path: Vec::new(),
@@ -263,23 +285,28 @@ impl Simulation {
                 monotonic: false,
                 scope: Scope::Local,
                 precedes_removal: false,
-            });
+            };
+            list_change.inspect(|change| change.select_page(&current.wish, &mut read));
+            return Request::Read(read);
         }
         let mut edits = current.wish.edits.clone();
+        list_change.inspect(|change| change.aim(&mut edits, |item| &item.position));
         edits
             .extend((bucket.expires && expiry != Expiry::Default).then(|| Edit::of_expiry(expiry)));
+        let mut item = WriteItem {
+            sort: key.sort,
+            edits,
+            context: current.context.clone().into(),
+            only_if_current: false,
+            fingerprint: None,
+            excerpt: Vec::new(),
+            requirements: Vec::new(),
+        };
+        current.guard.apply(&mut item);
         Request::Write(WriteRequest {
             bucket: TurnBucket::name(index),
             partition: key.partition,
-            items: vec![WriteItem {
-                sort: key.sort,
-                edits,
-                context: current.context.clone().into(),
-                only_if_current: false,
-                fingerprint: None,
-                excerpt: Vec::new(),
-                requirements: Vec::new(),
-            }],
+            items: vec![item],
             operation: current.operation,
             age_ms: self.age_ms(current.began, current.may_be_applied),
             ttl_ms: expiry.ttl_ms().filter(|_| !bucket.expires),
@@ -305,6 +332,45 @@ impl Simulation {
     }
 
     pub(crate) fn end_turn_call(&mut self, index: usize, end: CallEnd) {
+        if let Some(end) = self.handle_step_of_turn(index, end) {
+            self.handle_answer_of_turn(index, end);
+        }
+    }
+
+    /// Handles a page of a list, a refusal or a withdrawal. Returns the end of any other call.
+    fn handle_step_of_turn(&mut self, index: usize, end: CallEnd) -> Option<CallEnd> {
+        let key = &mut self.turns.keys[index];
+        let Some(current) = &mut key.current else {
+            return Some(end);
+        };
+        if let Some(search) = current.search() {
+            match end.reply.as_ref().map(|reply| &reply.response) {
+                Some(Response::Read(page)) => search.handle_page(page.clone()),
+                _ => return Some(end),
+            }
+        } else if current.handle_guarded_call(&end) {
+            current.may_be_applied |= end.has_unknown_attempt;
+            let (began, was_in_doubt) = (current.began, current.may_be_applied);
+            let is_settled = current.guard.step() == Some(WithdrawalStep::NotApplied);
+            // An owner cannot answer for the disk that it has lost, and only maps are withdrawn.
+            let cannot_tell = key.bucket.kind != Kind::Map
+                || self.nodes.iter().any(|node| node.disk_since >= began)
+                || self.has_truncated_attempt(index);
+            if was_in_doubt && cannot_tell {
+                self.leave_turn_key(index);
+            } else if is_settled {
+                self.coverage
+                    .add("a write was withdrawn", was_in_doubt.into());
+                self.turns.keys[index].current = None;
+            }
+        } else {
+            return Some(end);
+        }
+        self.wake_after(Caller::Turn(index), MS);
+        None
+    }
+
+    fn handle_answer_of_turn(&mut self, index: usize, end: CallEnd) {
         let now = self.queue.now();
         let longest = self.plan.scaled(900 * MS);
         let mut pause = 2 * MS + self.random.u64(..2) * self.up_to(longest);
@@ -404,8 +470,12 @@ impl Simulation {
             return;
         }
         let error = self.plan.clock_error();
+        let mut edits = current.wish.edits;
+        let list_change = current.list_change.as_ref();
+        list_change.inspect(|change| change.aim(&mut edits, |item| &item.item));
         let turn = Turn {
-            edits: current.wish.edits,
+            edits,
+            list_end: list_change.map(|change| change.end),
             expiry: current.wish.expiry,
             during: current.began.saturating_sub(error) / MS
                 ..=(self.queue.now() + error).div_ceil(MS),

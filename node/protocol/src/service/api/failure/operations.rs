@@ -243,6 +243,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             FailureCode::KEY_MISSING,
             refused(FailureKind::NotCurrent, KEY_MISSING),
         ),
+        Rejected::ValueExpires => Failure::value_expires(),
         Rejected::CounterChanged => refused(FailureKind::NotCurrent, COUNTER_CHANGED),
         Rejected::OldContext => with_code(
             FailureCode::OLD_CONTEXT,

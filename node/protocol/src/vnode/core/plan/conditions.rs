@@ -2,12 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use crate::base::command::{Rejected, Requirement, Target};
+use crate::base::command::{Command, QuorumClocks, Rejected, Requirement, Target};
 use crate::base::excerpts::Shown;
 use crate::base::fingerprint::{shows_something, with_row};
 use crate::base::keys::{Bounds, RowKey};
 use crate::base::messages::Excerpt;
 use crate::base::storage::SourceError;
+use crate::mutants::mutant;
 use crate::vnode::core::plan::{Checked, Planner};
 use crdt::Row;
 use crdt::kinds::counter::Share;
@@ -16,22 +17,37 @@ use crdt::kinds::{Leaf, value};
 use wire::NOTHING_SHOWN;
 
 impl Planner<'_> {
-    pub(super) fn check_conditions(&self, target: &Target) -> Checked<()> {
+    pub(super) fn check_conditions(&self, command: &Command, target: &Target) -> Checked<()> {
+        Ok(match self.refusal_of(target)? {
+            None => Ok(()),
+            Some(_) if self.must_fetch_context(command, target) => Err(Rejected::Unheard),
+            Some(refusal) => Err(refusal),
+        })
+    }
+
+    /// Returns true if the client has read events that are not here, and the coordinator has not
+    /// searched for them yet. The condition may fail only for that reason.
+    fn must_fetch_context(&self, command: &Command, target: &Target) -> bool {
+        mutant!(ConditionIgnoresContext => return false);
+        let has_sought = |heard: &QuorumClocks| heard.is_second || !command.can_hear;
+        !self.heard.is_some_and(has_sought)
+            && !self.vnode.clock.dots().covers(target.context.dots())
+    }
+
+    fn refusal_of(&self, target: &Target) -> Result<Option<Rejected>, SourceError> {
         for requirement in &target.requirements {
             if !self.meets(target, requirement)? {
-                return Ok(Err(if *requirement == Requirement::Exists {
+                return Ok(Some(if *requirement == Requirement::Exists {
                     Rejected::KeyMissing
+                } else if *requirement == Requirement::NoOwnExpiry {
+                    Rejected::ValueExpires
                 } else {
                     Rejected::NotCurrent
                 }));
             }
         }
         let is_met = !target.only_if_current || self.is_current(target)?;
-        Ok(if is_met {
-            Ok(())
-        } else {
-            Err(Rejected::NotCurrent)
-        })
+        Ok((!is_met).then_some(Rejected::NotCurrent))
     }
 
     /// Returns true if the key is unchanged since the client's read: the fingerprint matches or, if
@@ -90,6 +106,18 @@ impl Planner<'_> {
                 })?;
                 Ok(shown == *hash)
             }
+            Requirement::Counter(path, allowed) => {
+                let mut counter = 0_i128;
+                let is_damaged =
+                    self.find(&target.prefix.leaf_range(path, Leaf::Share), |_, row| {
+                        let add = |share: Share| counter = counter.saturating_add(share.value());
+                        Share::of(row).map(add).is_err()
+                    })?;
+                Ok(!is_damaged && i64::try_from(counter).is_ok_and(|it| allowed.contains(&it)))
+            }
+            Requirement::NoOwnExpiry => {
+                Ok(self.ends_of_values(target)?.iter().all(Option::is_none))
+            }
             Requirement::NotAlone(path) => {
                 let (from, to) = field(path);
                 let is_other = |key: &RowKey, row: &Row| {
@@ -119,7 +147,7 @@ impl Planner<'_> {
 
     /// Visits the visible rows of a range until `is_sought` accepts a row. Returns true in that
     /// case.
-    fn find(
+    pub(super) fn find(
         &self,
         (from, to): &Bounds,
         mut is_sought: impl FnMut(&RowKey, &Row) -> bool,

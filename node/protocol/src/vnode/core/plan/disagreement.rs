@@ -81,7 +81,8 @@ impl Planner<'_> {
             return;
         };
         for plan in &mut self.plans {
-            let has_ttl = command.ttl_ms.is_some() && matches!(plan.body, Body::Bytes(_));
+            let has_ttl = (command.ttl_ms.is_some() || plan.kept_ttl.is_some())
+                && matches!(plan.body, Body::Bytes(_));
             let current = || plan.before.versions().keys().copied();
             if (has_ttl || plan.row.lifetime().is_some())
                 && current().any(|dot| disagreement.lacking_there.contains(dot))

@@ -223,7 +223,7 @@ impl Planner<'_> {
 /// Returns the end of a new key. The write was first tried at `began_ms`.
 fn first_end(expiry: Expiry, began_ms: u64) -> End {
     match expiry {
-        Expiry::Default => End::UNSET,
+        Expiry::Default | Expiry::Keep => End::UNSET,
         Expiry::After(ttl_ms) | Expiry::IfNone(ttl_ms) | Expiry::AtLeast(ttl_ms) => {
             End::at(began_ms.saturating_add(ttl_ms))
         }
@@ -236,7 +236,9 @@ fn first_end(expiry: Expiry, began_ms: u64) -> End {
 fn changed_end(end: End, last_ms: Option<u64>, expiry: Expiry, began_ms: u64) -> End {
     let asked = first_end(expiry, began_ms);
     match (expiry, end.time_ms()) {
-        (Expiry::Default, _) | (Expiry::IfNone(_), Some(_)) | (Expiry::AtLeast(_), None) => end,
+        (Expiry::Default | Expiry::Keep, _)
+        | (Expiry::IfNone(_), Some(_))
+        | (Expiry::AtLeast(_), None) => end,
         (Expiry::AtLeast(_), Some(time_ms)) => asked.max(End::at(last_ms.unwrap_or(time_ms))),
         (Expiry::After(_) | Expiry::IfNone(_) | Expiry::At(_) | Expiry::Never, _) => asked,
     }

@@ -12,6 +12,7 @@ mod clear;
 mod conditions;
 mod defaults;
 mod disagreement;
+mod kept_ttl;
 mod late_attempts;
 mod lifetimes;
 mod offers;
@@ -46,6 +47,7 @@ use crdt::kinds::{Edit, Leaf};
 use crdt::window::Window as Lifetime;
 use crdt::{Context, Dot, Hlc, Row, Version};
 use disagreement::Disagreement;
+use kept_ttl::KeptTtl;
 use lifetimes::KeyLifetimes;
 use siblings::Put;
 use wire::Siblings;
@@ -71,6 +73,8 @@ pub(crate) struct Plan {
     pub(super) result: Option<i64>,
     /// The timestamp of the version, if the change is a default write.
     pub(super) default_timestamp: Option<Hlc>,
+    /// Takes the place of the command's time to live.
+    pub(super) kept_ttl: Option<KeptTtl>,
 }
 
 /// The version that a change writes.
@@ -271,7 +275,7 @@ impl<'a> Planner<'a> {
                     return Ok(Err(rejected));
                 }
             }
-            if let Err(rejected) = self.check_conditions(target)? {
+            if let Err(rejected) = self.check_conditions(command, target)? {
                 return Ok(Err(rejected));
             }
             for edit in &target.edits {
@@ -284,6 +288,9 @@ impl<'a> Planner<'a> {
             }
             if let Err(rejected) = self.check_old_context(command, target)? {
                 return Ok(Err(rejected));
+            }
+            if target.keeps_ttl {
+                self.keep_ttl(target)?;
             }
             if command.keeps_results {
                 self.add_results(target)?;
@@ -544,6 +551,7 @@ impl<'a> Planner<'a> {
             lifetime: self.lifetimes.joined,
             result: None,
             default_timestamp: None,
+            kept_ttl: None,
         });
     }
 

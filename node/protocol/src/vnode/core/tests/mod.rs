@@ -344,6 +344,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         has_context: false,
         omitted: DotSet::default(),
         follows_removal: false,
+        keeps_ttl: false,
         only_if_current: false,
         siblings: Siblings::default(),
         edits,
