@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use serde_bytes::ByteBuf;
@@ -10,11 +11,11 @@ use serde_bytes::ByteBuf;
 use super::Query;
 use super::options::{sloppy_options, write_options};
 use super::send::{Condition, Draft, WriteOptions, send};
-use crate::answers::{Items, Written};
+use crate::answers::{ReadAnswer, Written};
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::{IntoBytes, KeyTarget, OperationFuture};
-use wire::{Edit, Kind, Mutation, Outcome, Page, Part, Pick, Requirement};
+use wire::{Edit, EndSearch, Kind, Mutation, Outcome, Part, Pick, Requirement, State};
 
 /// A write, which is sent when awaited. An operation id lets automatic retries count once. The
 /// changes of one write are atomic: a reader sees all or none.
@@ -263,22 +264,27 @@ async fn find_gap(
     let timeout = options
         .timeout
         .unwrap_or_else(|| target.client.profile().default_timeout());
-    let page = Page {
-        reverse: end == ListEnd::Back,
-        limit: 1,
-        ..Page::default()
+    let left = || timeout.saturating_sub(clock.now().saturating_sub(began));
+    let mut search = EndSearch::new(end == ListEnd::Back);
+    let position = loop {
+        let page = Part::Page(search.page());
+        let read = Query::new(target.clone(), Kind::List, page, Ok);
+        let ReadAnswer { node, response, .. } = read.timeout(left()).await?;
+        let State::List(items) = response.state else {
+            return Err(Error::unexpected(node, Outcome::NotApplied));
+        };
+        if let ControlFlow::Break(position) = search.handle_page(&items, response.next) {
+            break position;
+        }
     };
-    let read =
-        Query::new(target.clone(), Kind::List, Part::Page(page), Items::new).timeout(timeout);
-    let items = read.await?;
-    options.timeout = Some(timeout.saturating_sub(clock.now().saturating_sub(began)));
+    options.timeout = Some(left());
     if let Some(Edit {
         mutation: Mutation::Insert { after, before, .. },
         ..
     }) = draft.edits.first_mut()
     {
         let neighbour = if end == ListEnd::Back { after } else { before };
-        *neighbour = items.items().first().map(|item| item.position.to_wire());
+        *neighbour = position;
     }
     Ok(())
 }
