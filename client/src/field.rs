@@ -8,7 +8,7 @@
 //! | [`Flag`], [`DisableFlag`] | enabling wins; disabling wins |
 //! | [`Max`], [`Min`] | the larger or smaller number wins |
 //! | a struct or a map | each field merges separately |
-//! | [`Whole`], a `Vec`, and every other type | the later write wins |
+//! | [`Whole`], a `Vec`, and all others | a closure runs again; of saves, the later wins |
 //!
 //! In other formats, such as JSON, these types look like their contents.
 

@@ -246,7 +246,7 @@ pub use answers::{
     Position, Read, Written,
 };
 pub use bucket::documents::{
-    Document, DocumentEdit, DocumentWrite, Documents, Find, Listing, Replace, Save,
+    Document, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing, Replace, Save,
     check_document_size,
 };
 pub use bucket::strong::{

@@ -174,6 +174,7 @@ async fn updates_take_turns_and_a_repeated_write_counts_once() -> anyhow::Result
         ensure!(
             strong
                 .try_update("stock", sell)
+                .keep_ttl()
                 .idempotency_key(order)
                 .await?
                 .map(|left| left.value)

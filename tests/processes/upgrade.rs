@@ -14,6 +14,7 @@ use anyhow::{Context, ensure};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
+use starling::field::Counter;
 use starling::{FailureCode, Kind};
 use starling_tests::cluster::{Cluster, Options, starling};
 use starling_tests::environment::number;
@@ -193,17 +194,47 @@ async fn change_a_bucket(cluster: &Cluster, name: &str, format: u64) -> anyhow::
     Ok(())
 }
 
-/// An edit works in every format. Defaults, `update` and plain indexes begin with format 7.
+/// No update removes an expiry unasked, whichever release coordinates it.
+async fn update_an_expiring_value(client: &starling::Client, key: &str) -> anyhow::Result<()> {
+    let (values, hour) = (client.bucket("commands"), Duration::from_secs(3_600));
+    let update = || values.update(key, |_| "seat");
+    update().await?;
+    update().ttl(hour).idempotency_key("hold").await?;
+    let refusal = update().await.err().context("the expiry is gone")?;
+    ensure!(
+        refusal.code() == Some(&FailureCode::VALUE_EXPIRES),
+        "{refusal}"
+    );
+    if let Err(refusal) = update().keep_ttl().await {
+        ensure!(
+            refusal.to_string().contains("upgrade all nodes"),
+            "{refusal}"
+        );
+    }
+    update().no_ttl().await?;
+    Ok(())
+}
+
+/// An edit needs the conditions of format 4. Defaults, `update` and plain indexes begin with format 7.
 async fn use_a_document(client: &starling::Client, key: &str, format: u64) -> anyhow::Result<()> {
     #[derive(Default, serde::Serialize, serde::Deserialize)]
     #[serde(default)]
     struct Account {
         age: u8,
         newsletter: bool,
+        visits: Counter,
     }
 
     let accounts = client.documents::<Account>("accounts");
-    accounts.edit(key, |account| account.age = 36).await?;
+    accounts.edit(key, |account| account.visits += 1).await?;
+    let edited = accounts.edit(key, |account| account.age = 36).await;
+    ensure!(edited.is_ok() == (format >= 4));
+    if format < 4 {
+        return Ok(());
+    }
+    let reset = accounts.edit(key, |account| account.visits = Counter(0));
+    ensure!(reset.await?.visits == 0);
+    update_an_expiring_value(client, key).await?;
     let stored = accounts.raw().map(key).read().await?.into_value();
     ensure!(stored.contains("age") && stored.is_default("newsletter") == (format >= 7));
     let refusal = accounts.update(key, |account| account.age += 1).await.err();

@@ -9,7 +9,7 @@ use tower_sessions_core::session::{Id, Record};
 use tower_sessions_core::session_store::{Error, Result, SessionStore};
 
 use starling::field::Whole;
-use starling::{Client, Documents, KeyExpiry, Kind};
+use starling::{Client, Documents, ErrorKind, KeyExpiry, Kind};
 
 #[derive(Debug, Clone)]
 pub struct StarlingStore(Documents<Login>);
@@ -17,8 +17,8 @@ pub struct StarlingStore(Documents<Login>);
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Login {
-    /// Only `create` writes this field. A save that is concurrent with a logout leaves the record
-    /// without this mark, so the user stays logged out.
+    /// Only `create` writes this field. If a save passes a logout during a failover, it leaves the
+    /// record without this mark, so the user stays logged out.
     is_open: bool,
     record: Option<Whole<Record>>,
 }
@@ -65,12 +65,11 @@ impl SessionStore for StarlingStore {
             return Ok(());
         };
         login.record = Some(Whole(record.clone()));
-        login
-            .save()
-            .ttl(time_left(record))
-            .await
-            .map(drop)
-            .map_err(backend)
+        match login.save().ttl(time_left(record)).await {
+            // The user has logged out since the read.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            saved => saved.map(drop).map_err(backend),
+        }
     }
 
     async fn load(&self, id: &Id) -> Result<Option<Record>> {

@@ -67,6 +67,10 @@ impl Turn {
         }
     }
 
+    pub(crate) fn is_taken(client: &ClientCore, name: &(String, Key)) -> bool {
+        lock(&client.turns).contains_key(name)
+    }
+
     pub(crate) fn handle_success(&self) {
         self.with_queue(|queue| queue.last_success = self.client.clock().now());
     }

@@ -66,6 +66,11 @@ impl KeyTarget {
         ))
     }
 
+    /// Returns whether one of this client's updates of the key has its turn.
+    pub(crate) fn has_queue(&self) -> bool {
+        Turn::is_taken(&self.client, &(self.bucket.clone(), self.key.clone()))
+    }
+
     /// Returns the key with the same partition key and another sort key.
     pub(crate) fn sibling(&self, sort: &ByteBuf) -> Key {
         Key {

@@ -62,6 +62,8 @@ pub(crate) struct WriteOptions {
     pub(crate) element_ttl: Option<Duration>,
     /// How long before this call the operation was first tried.
     pub(crate) tried_before: Duration,
+    /// The only node to ask. `None` for the owners.
+    pub(crate) node: Option<NodeId>,
 }
 
 /// The context of each key after a write, by sort key, in the order of the request.
@@ -162,6 +164,7 @@ impl WriteOptions {
             ttl: Ttl::Default,
             element_ttl: None,
             tried_before: Duration::ZERO,
+            node: None,
         }
     }
 }
@@ -191,7 +194,7 @@ pub(crate) async fn send(
         request.finished = target.client.finished();
     }
     let call_options = CallOptions {
-        route: Route::Owners,
+        route: options.node.map_or(Route::Owners, Route::Node),
         access: Access::Write,
         timeout,
         grace: options.grace,

@@ -13,6 +13,8 @@ pub(crate) enum Ttl {
     Set(Duration),
     IfNone(Duration),
     Never,
+    /// That of the value which the write replaces.
+    Keep,
 }
 
 type EncodedTtl = (Option<u64>, Option<Expiry>);
@@ -27,6 +29,7 @@ impl Ttl {
             Self::Set(ttl) => Expiry::After(ttl_ms(ttl)?),
             Self::IfNone(ttl) => Expiry::IfNone(ttl_ms(ttl)?),
             Self::Never => Expiry::Never,
+            Self::Keep => Expiry::Keep,
         };
         Ok(match (expiry, of_elements) {
             (Expiry::Default, None) => (None, None),

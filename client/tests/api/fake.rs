@@ -451,7 +451,9 @@ pub(crate) fn page(state: State, context: &[u8], next: Option<&[u8]>) -> Action 
 /// Returns the only mutation of a write.
 pub(crate) fn mutation(write: &WriteRequest) -> &Mutation {
     assert_eq!(write.items.len(), 1, "the write has one key");
-    assert_eq!(write.items[0].edits.len(), 1, "the key has one change");
+    let changes = write.items[0].edits.iter();
+    let changes = changes.filter(|edit| edit.expiry() != Some(starling::wire::Expiry::Keep));
+    assert_eq!(changes.count(), 1, "the key has one change");
     &write.items[0].edits[0].mutation
 }
 

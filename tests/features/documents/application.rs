@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster_with_orders;
 use starling::field::{Counter, DisableFlag, Flag, List, Max, Set, Whole};
 use starling::{Client, ErrorKind, Event, Key};
+use starling_tests::cluster::block_on;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -58,8 +59,7 @@ async fn create_and_update_require_a_missing_and_an_existing_document() -> anyho
     ensure!(orders.try_update("17", |_| Err("no")).await? == Err("no"));
 
     let late_view = orders.update("17", |order| {
-        let delete = orders.delete("17").into_future();
-        tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(delete)).unwrap();
+        block_on(orders.delete("17")).unwrap();
         order.views += 1;
     });
     ensure!(late_view.await.unwrap_err().kind() == ErrorKind::NotFound);

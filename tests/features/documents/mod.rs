@@ -3,7 +3,9 @@
 mod application;
 mod concurrent;
 mod defaults;
+mod doubts;
 mod limits;
+mod races;
 mod spellings;
 #[path = "../../../client/examples/tower_sessions/store.rs"]
 mod store;

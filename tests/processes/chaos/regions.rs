@@ -4,6 +4,7 @@
 //! same keys, and that of both with a quorum in each region. Only in the third may a read miss a
 //! write. Strong keys are used from both regions.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
@@ -12,12 +13,14 @@ use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 
 use super::{is_inside, strong_keys};
-use starling::{Client, ErrorKind, Scope};
+use starling::{Client, ErrorKind, Kind, Scope};
 use starling_tests::cluster::{
     Certificates, Cluster, Engine, LaunchOptions, Node, PATIENCE, until,
 };
 use starling_tests::netns::{Endpoint, Links, Network};
 use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients_in, make_bucket};
+
+type Page = BTreeMap<String, u32>;
 
 #[test]
 fn two_regions_take_writes_during_a_cut_and_converge_afterwards() -> anyhow::Result<()> {
@@ -39,6 +42,10 @@ async fn run() -> anyhow::Result<()> {
         make_bucket(&cluster, &east, bucket, *kind).await?;
     }
     east.create_bucket(strong_keys::BUCKET).strong().await?;
+    east.create_bucket("pages").kind(Kind::Map).await?;
+    let page = Page::from([("draft".to_owned(), 0)]);
+    let pages = east.documents::<Page>("pages");
+    pages.create("home", page).scope(Scope::Each).await?;
     let mut sessions = JoinSet::new();
     let histories = start_sessions(&cluster, seed, &mut sessions).await?;
     let both = [east.clone(), west.clone()];
@@ -168,6 +175,15 @@ async fn check_cut(cluster: &Cluster, clients: [&Client; 2]) -> anyhow::Result<(
             .context("a strong key was written during the cut")?
             .kind();
         ensure!(kind != ErrorKind::BadRequest, "{kind:?}");
+        let publish = |page: &mut Page| {
+            let draft = page.remove("draft").ok_or("no draft")?;
+            page.insert("published".to_owned(), draft);
+            Ok::<_, &str>(())
+        };
+        let pages = client.documents::<Page>("pages");
+        ensure!(pages.try_update("home", publish).await?.is_ok());
+        let revise = |page: &mut Page| *page.entry("published".to_owned()).or_default() += 1;
+        ensure!(pages.update("home", revise).await?["published"] == 1);
     }
     Ok(())
 }

@@ -375,6 +375,13 @@ where
     answer.with_context(|| format!("not within {PATIENCE:?}: {what}"))
 }
 
+/// Runs an operation from inside a closure that the client has called, so between that client's
+/// read and its write. Needs a runtime with several threads.
+pub fn block_on<F: IntoFuture>(operation: F) -> F::Output {
+    let runtime = tokio::runtime::Handle::current();
+    tokio::task::block_in_place(|| runtime.block_on(operation.into_future()))
+}
+
 /// Returns the environment variable that gives a command the timeout [`TIMEOUT`].
 pub fn timeout_variable() -> [(&'static str, String); 1] {
     [("STARLING_TIMEOUT", format!("{}s", TIMEOUT.as_secs()))]

@@ -15,6 +15,7 @@ use crate::answers::{Found, MapState, ReadAnswer};
 use crate::context::Context;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
+use wire::{Edit, Requirement};
 
 /// A document that was read. It dereferences to your struct: change that, and call
 /// [`save`](Self::save).
@@ -42,10 +43,18 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     /// Writes the changes since the read, atomically. This consumes the document, so that no change
     /// is sent twice. [`Save`] says which concurrent changes make it fail.
     pub fn save(self) -> Save {
-        self.into_save().0
+        // The changed fields alone would be a document that nobody has written.
+        let must_exist = self.exists() && wire::has_format_7(self.context().token());
+        let mut save = self.into_save(Difference::guards_of_save).0;
+        save.require(must_exist.then_some(Requirement::Exists));
+        save
     }
 
-    pub(super) fn into_save(self) -> (Save, T) {
+    /// Returns the write of the changes, with the requirements that `guards` chooses for its edits.
+    pub(super) fn into_save(
+        self,
+        guards: fn(&Difference, &[Edit]) -> Vec<Requirement>,
+    ) -> (Save, T) {
         let context = self.context().clone();
         let rules = if wire::has_format_7(context.token()) {
             Rules::Edit
@@ -75,11 +84,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
             }
         };
         warnings::check_edits::<T>(&target.client, &difference, &edits);
-        let guards = if rules == Rules::Edit {
-            difference.guards(&edits)
-        } else {
-            Vec::new()
-        };
+        let guards = guards(&difference, &edits);
         let edits = match check_size(&target, &difference.stored, &edits) {
             Ok(()) => Ok(edits),
             Err(error) => difference
@@ -88,7 +93,11 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
                 .ok_or(error),
         };
         let mut save = Save::new(target, edits, Some(context));
-        save.requirements = guards;
+        // Nodes take no guards before format 7.
+        if rules == Rules::Format6 && !guards.is_empty() {
+            save = save.only_if_unchanged();
+        }
+        save.require(guards);
         save.difference = Some(Arc::new(difference));
         (save, value)
     }

@@ -8,18 +8,21 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Document;
+use super::mapping::Difference;
 use super::refusals::{not_found, require_format_7};
 use super::rounds::Rounds;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
 use crate::operations::{WriteOptions, quorum_and_ttl_options};
-use wire::Requirement;
+use wire::{FailureCode, Outcome, Requirement};
 
 /// An edit of a document, which runs when awaited. The timeout covers the read and the write.
 ///
-/// The edit reads again and repeats its closure if its [condition](Self::only_if_unchanged) fails,
-/// if it removes a counter that has changed since the read, or if it overwrites a changed register
-/// that holds a merging type. The edit does so only if its write was certainly not applied.
+/// The edit reads again and repeats its closure if another writer has changed a register that the
+/// closure assigns or removes, or a counter that it removes or takes to zero. Other changes of
+/// counters, sets and lists merge, and need no second round. A closure that may refuse is repeated
+/// after [any change](Self::allow_other_changes) of the document. No closure is repeated while its
+/// write may have been applied.
 ///
 /// There is no idempotency key, because a second run could compute another change. After an
 /// error, use [`resend`](super::Documents::resend).
@@ -33,6 +36,21 @@ pub struct DocumentEdit<'a, T, O = T> {
     is_conditional: bool,
     must_exist: bool,
 }
+
+/// What the closure of an [`edit`](super::Documents::edit) may return: nothing, or the `bool` or
+/// `Option` of a collection's `insert` or `remove`. The edit ignores this value, so it must not be
+/// an error.
+#[diagnostic::on_unimplemented(
+    message = "the closure of `edit` returns `{Self}`, and the edit would be saved regardless",
+    label = "use `try_edit` if this closure may refuse",
+    note = "`try_edit` saves nothing after an `Err`; to ignore another value, end the closure's \
+            last statement with `;`"
+)]
+pub trait Ignorable {}
+
+impl Ignorable for () {}
+impl Ignorable for bool {}
+impl<T> Ignorable for Option<T> {}
 
 /// Breaks with the edit's output if the program refuses.
 type Change<'a, T, O> = Box<dyn FnMut(&mut T) -> ControlFlow<O> + Send + 'a>;
@@ -64,10 +82,20 @@ impl<'a, T, O> DocumentEdit<'a, T, O> {
         self
     }
 
-    /// Starts again if the document has changed between the read and the write: see
+    /// Starts again if any field has changed between the read and the write: see
     /// [`Write::only_if_unchanged`](crate::Write::only_if_unchanged).
     pub fn only_if_unchanged(mut self) -> Self {
         self.is_conditional = true;
+        self
+    }
+}
+
+impl<T, E> DocumentEdit<'_, T, Result<T, E>> {
+    /// Guards only the fields that the closure changes, as [`edit`](super::Documents::edit) does.
+    /// This is for a document with a counter that changes so often that no round gets through. A
+    /// check of a field that the closure does not assign may then be outdated at the write.
+    pub fn allow_other_changes(mut self) -> Self {
+        self.is_conditional = false;
         self
     }
 }
@@ -95,19 +123,30 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
                 if let ControlFlow::Break(refusal) = (self.change)(&mut document) {
                     return Ok(refusal);
                 }
-                let (mut save, value) = document.into_save();
+                let (mut save, value) = document.into_save(Difference::guards_of_closure);
                 if self.is_conditional {
                     save = save.only_if_unchanged();
                 }
-                save.requirements
-                    .extend(self.must_exist.then_some(Requirement::Exists));
+                save.require(self.must_exist.then_some(Requirement::Exists));
+                if save.is_guarded() && rounds.would_jump_queue() {
+                    rounds.take_turn().await?;
+                    continue;
+                }
                 match rounds.write(save).await {
                     Ok(_) => return Ok((self.finish)(value)),
+                    Err(error) if is_unknown_guard(&error) && !self.is_conditional => {
+                        self.is_conditional = true;
+                    }
                     Err(error) => rounds.handle_failure(error).await?,
                 }
             }
         })
     }
+}
+
+/// Returns whether a node of 0.6.0 has refused the guard of a counter.
+fn is_unknown_guard(error: &Error) -> bool {
+    error.code() == Some(&FailureCode::UNKNOWN_REQUEST) && error.outcome() == Outcome::NotApplied
 }
 
 impl<T, O> fmt::Debug for DocumentEdit<'_, T, O> {

@@ -11,14 +11,14 @@ use std::time::Duration;
 use super::mapping::{Difference, check_size};
 use super::refusals::require_format_7;
 use super::rounds::Rounds;
-use super::save::{Save, no_change};
+use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operation_id::of_update;
 use crate::operations::{Ttl, WriteOptions};
-use wire::{Edit, Outcome, Requirement, hash_of_value};
+use wire::{Edit, Outcome, Requirement, hash_of_value, no_change};
 
 /// One submission of a form.
 pub(super) struct Form<'a> {
@@ -30,7 +30,7 @@ pub(super) struct Form<'a> {
 
 impl Form<'_> {
     pub(super) async fn save(
-        &self,
+        &mut self,
         difference: &Difference,
         edits: Vec<Edit>,
     ) -> Result<Written, Error> {
@@ -46,9 +46,9 @@ impl Form<'_> {
         let mut requirements = vec![Requirement::Exists];
         requirements.extend(fitted.guards);
         requirements.extend(too_large.is_some().then_some(NEVER_MET));
+        let (target, context) = (self.target, self.context.clone());
         let save = |edits: &[Edit]| {
-            let context = Some(self.context.clone());
-            let mut save = Save::new(self.target.clone(), Ok(edits.to_vec()), context);
+            let mut save = Save::new(target.clone(), Ok(edits.to_vec()), Some(context.clone()));
             save.requirements.clone_from(&requirements);
             save
         };
@@ -72,7 +72,7 @@ impl Form<'_> {
     }
 
     /// Returns the result of an earlier submission that has met no other spelling. Writes nothing.
-    async fn find_earlier(&self, mut plain: Save) -> Result<Option<Written>, Error> {
+    async fn find_earlier(&mut self, mut plain: Save) -> Result<Option<Written>, Error> {
         plain.requirements = vec![Requirement::Exists, NEVER_MET];
         match self.rounds.write(plain).await {
             Ok(written) => Ok(Some(written)),
@@ -81,7 +81,7 @@ impl Form<'_> {
         }
     }
 
-    async fn claim_and_write(&self, claim: Save, save: Save) -> Result<Written, Error> {
+    async fn claim_and_write(&mut self, claim: Save, save: Save) -> Result<Written, Error> {
         let of_claim = WriteOptions {
             ttl: Ttl::Default,
             element_ttl: None,

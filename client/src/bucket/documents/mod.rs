@@ -1,5 +1,6 @@
 //! Documents: serde structs that are stored as maps, and so merge field by field.
 
+mod attempts;
 mod document;
 mod edit;
 mod find;
@@ -32,7 +33,7 @@ use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Write};
 use wire::{Key, Kind, State, WatchScope};
 
 pub use document::Document;
-pub use edit::DocumentEdit;
+pub use edit::{DocumentEdit, Ignorable};
 pub use find::Find;
 pub use listing::Listing;
 pub use mapping::check_document_size;
@@ -68,12 +69,14 @@ pub use write::DocumentWrite;
 /// # }
 /// ```
 ///
-/// An edit is not a transaction: two closures can both see a balance of 1, and both subtract. Use a
-/// [`BoundedCounter`](crate::BoundedCounter) or a [strong key](crate::StrongBucket) for that.
+/// A closure runs again if another writer has changed [what it overwrites](DocumentEdit). But
+/// during a failover, or in two regions, two coordinators can both pass a condition. Where that
+/// must never happen, use a [`BoundedCounter`](crate::BoundedCounter) or a
+/// [strong key](crate::StrongBucket).
 ///
-/// An edit that is concurrent with a delete leaves only the edited fields, so every struct needs
-/// `#[serde(default)]`. Fields that `T` does not know stay untouched. A value that would not read
-/// back equal is refused with [`Codec`](crate::ErrorKind::Codec) before anything is sent.
+/// Any field may be missing from the stored map, so every struct needs `#[serde(default)]`. Fields
+/// that `T` does not know stay untouched. A value that would not read back equal is refused with
+/// [`Codec`](crate::ErrorKind::Codec) before anything is sent.
 pub struct Documents<T> {
     bucket: Bucket,
     marker: PhantomData<fn() -> T>,
@@ -191,8 +194,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 
     /// Works like [`edit`](Self::edit), but fails with [`NotFound`](crate::ErrorKind::NotFound) if
-    /// the document is missing at the read or at the write. Other edits do not disturb it. A
-    /// concurrent delete through another coordinator can still leave the changed fields.
+    /// the document is missing at the read or at the write.
     ///
     /// The closure returns nothing, so that no error can be ignored:
     ///
@@ -209,8 +211,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
         self.edit(key, change).only_if_exists()
     }
 
-    /// Works like [`update`](Self::update), but `change` may refuse. Then nothing is written, and
-    /// the inner result is the refusal.
+    /// Works like [`try_edit`](Self::try_edit), but fails with
+    /// [`NotFound`](crate::ErrorKind::NotFound) if the document is missing.
     pub fn try_update<'a, E>(
         &self,
         key: impl Into<Key>,
@@ -243,9 +245,16 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 
     /// Reads a document or its default, calls `change`, and saves the difference. Returns the
-    /// edited struct, without concurrent edits. `change` may run [more than once](DocumentEdit),
-    /// and **its result is ignored, even an error**: use [`try_edit`](Self::try_edit) for that.
-    pub fn edit<'a, R>(
+    /// edited struct, without concurrent edits. `change` may run [more than once](DocumentEdit).
+    ///
+    /// A closure that may refuse needs [`try_edit`](Self::try_edit):
+    ///
+    /// ```compile_fail,E0277
+    /// # fn run(pages: starling::Documents<std::collections::BTreeMap<String, String>>) {
+    /// pages.edit("home", |page| page.remove("draft").ok_or("no draft"));
+    /// # }
+    /// ```
+    pub fn edit<'a, R: Ignorable>(
         &self,
         key: impl Into<Key>,
         mut change: impl FnMut(&mut T) -> R + Send + 'a,
@@ -258,7 +267,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     }
 
     /// Works like [`edit`](Self::edit), but `change` may refuse. Then nothing is written, and the
-    /// inner result is the refusal.
+    /// inner result is the refusal. Otherwise the write applies only if the whole document is still
+    /// as `change` has seen it, so the closure's checks hold.
     pub fn try_edit<'a, E>(
         &self,
         key: impl Into<Key>,
@@ -268,12 +278,15 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
             Ok(()) => ControlFlow::Continue(()),
             Err(refusal) => ControlFlow::Break(Err(refusal)),
         };
-        DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok)
+        DocumentEdit::new(self.bucket.target(key), Box::new(change), Ok).only_if_unchanged()
     }
 
     /// Returns the write of a failed save or edit, with its operation id and options. The change
     /// counts once, however often you resend it within 15 minutes. Returns `None` if the error came
     /// before the write, in which case a new edit is safe.
+    ///
+    /// Once the owners that have left an attempt unanswered are back, the resent write succeeds, or
+    /// fails as [`NotApplied`](crate::Outcome::NotApplied). A new edit is then safe too.
     pub fn resend(&self, error: &Error) -> Option<Save> {
         error.attachment().map(Save::duplicate)
     }

@@ -1,9 +1,9 @@
-//! The errors for documents that are missing, exist already, or need a newer cluster.
+//! The errors for documents that are missing, exist already, are in doubt, or need a newer cluster.
 
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use wire::FailureCode;
+use wire::{FailureCode, Outcome};
 
 pub(super) fn not_found(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
     let message = format!(
@@ -19,6 +19,19 @@ pub(super) fn already_exists(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error
          key, or use `replace`"
     );
     Error::local(ErrorKind::AlreadyExists, message)
+}
+
+/// Returns the error of a refused save that an owner in doubt has not settled.
+pub(super) fn unsettled(KeyTarget { bucket, key, .. }: &KeyTarget, error: Error) -> Error {
+    error.with(|details| {
+        details.outcome = Outcome::MaybeApplied;
+        details.message = format!(
+            "document {key} of bucket {bucket} has changed since it was read, but an owner may \
+             have applied this write before that; call `resend` until that owner answers. Asking \
+             it has failed: {}",
+            details.message
+        );
+    })
 }
 
 /// Fails unless the read with this context has met a cluster in format 7.

@@ -6,17 +6,20 @@ use std::time::Duration;
 use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
 use crate::call::Turn;
+use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
-use crate::operations::{Query, WriteOptions, conflict_pause};
-use wire::Outcome;
+use crate::operations::{Query, WriteOptions, after_conflicts};
+use wire::{Contention, Outcome};
 
 pub(super) struct Rounds<'a> {
     target: &'a KeyTarget,
     options: &'a WriteOptions,
     deadline: Duration,
     turn: Option<Turn>,
-    conflicts: u32,
+    contention: Contention,
+    /// When the last read began.
+    round_began: Duration,
 }
 
 impl<'a> Rounds<'a> {
@@ -29,7 +32,8 @@ impl<'a> Rounds<'a> {
             options,
             deadline: target.client.clock().now().saturating_add(timeout),
             turn: None,
-            conflicts: 0,
+            contention: Contention::new(timeout),
+            round_began: Duration::ZERO,
         }
     }
 
@@ -43,25 +47,33 @@ impl<'a> Rounds<'a> {
         Ok(())
     }
 
+    /// Returns whether this client's other writes of the key take turns, and this one does not.
+    pub(super) fn would_jump_queue(&self) -> bool {
+        self.turn.is_none() && self.target.has_queue()
+    }
+
     pub(super) fn read<T>(
-        &self,
+        &mut self,
         r: Option<u8>,
         finish: fn(ReadAnswer) -> Result<T, Error>,
     ) -> Query<T> {
+        self.round_began = self.target.client.clock().now();
         Query::of_document(self.target, finish).with_options(r, Some(self.time_left()))
     }
 
-    pub(super) async fn write(&self, save: Save) -> Result<Written, Error> {
+    pub(super) async fn write(&mut self, save: Save) -> Result<Written, Error> {
         self.write_with(self.options.clone(), save).await
     }
 
     pub(super) async fn write_with(
-        &self,
+        &mut self,
         options: WriteOptions,
         mut save: Save,
     ) -> Result<Written, Error> {
         save.options = options;
-        let written = save.run(Some(self.time_left())).await?;
+        let time_left = self.time_left();
+        // The wait for an owner that is down must not hold up the other writes of the key.
+        let written = save.run(Some(time_left), || self.turn = None).await?;
         self.turn.iter().for_each(Turn::handle_success);
         Ok(written)
     }
@@ -69,14 +81,14 @@ impl<'a> Rounds<'a> {
     /// Waits for the next round. Returns the error unless it is a conflict that has changed
     /// nothing.
     pub(super) async fn handle_failure(&mut self, error: Error) -> Result<(), Error> {
-        let pause = conflict_pause(self.conflicts);
-        if error.kind() != ErrorKind::NotCurrent
-            || error.outcome() != Outcome::NotApplied
-            || pause >= self.time_left()
-        {
+        if error.kind() != ErrorKind::NotCurrent || error.outcome() != Outcome::NotApplied {
             return Err(error);
         }
-        self.conflicts += 1;
+        let round = (self.target.client.clock().now()).saturating_sub(self.round_began);
+        let pause = self
+            .contention
+            .pause(round, self.time_left(), random_fraction());
+        let pause = pause.ok_or_else(|| after_conflicts(error, self.contention))?;
         tokio::time::sleep(pause).await;
         self.take_turn().await
     }

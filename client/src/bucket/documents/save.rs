@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::attempts::Attempts;
 use super::mapping::Difference;
-use super::refusals::{already_exists, not_found};
+use super::refusals::{already_exists, not_found, unsettled};
 use crate::answers::{ReadAnswer, Written};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
@@ -13,14 +14,22 @@ use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operations::{
     Draft, Plain, Query, Ttl, Write, WriteOptions, quorum_and_ttl_options, ttl_ms,
 };
-use wire::{Edit, Expiry, FailureCode, Kind, Mutation, Outcome, Requirement};
+use ring::NodeId;
+use wire::{
+    Edit, Expiry, FailureCode, MAX_REQUIREMENTS, Outcome, Requirement, Withdrawal, WithdrawalStep,
+    no_change,
+};
 
 /// The changes to a [`Document`](super::Document), which are sent when awaited. After an error,
 /// [`resend`](super::Documents::resend) returns the same write.
 ///
-/// A save fails with [`NotCurrent`](crate::ErrorKind::NotCurrent) if it removes a counter that has
-/// changed since the read, or overwrites a changed register that holds a merging type, such as a
-/// `Vec<Counter>`. Read the document again then. A time to live needs a bucket with
+/// Of two saves that assign one field, the later wins. To compute a field from its old value, use
+/// [`update`](super::Documents::update).
+///
+/// A save fails with [`NotFound`](crate::ErrorKind::NotFound) if the document was deleted or has
+/// expired since the read. It fails with [`NotCurrent`](crate::ErrorKind::NotCurrent) if it removes
+/// a counter that has changed, or overwrites a changed register that holds a merging type, such as
+/// a `Vec<Counter>`. Read the document again then. A time to live needs a bucket with
 /// [`key_expiry`](crate::NewBucket::key_expiry).
 #[must_use = "nothing is saved until this is awaited"]
 pub struct Save {
@@ -32,9 +41,12 @@ pub struct Save {
     /// The source of the edits, in case their defaults do not fit into one write.
     pub(super) difference: Option<Arc<Difference>>,
     pub(super) options: WriteOptions,
-    pub(super) is_conditional: bool,
+    is_conditional: bool,
     /// When an attempt began that may have been applied.
     first_try: Option<Duration>,
+    /// `None` before the first attempt, and if the program has named the operation. Other processes
+    /// may then have sent attempts too, so this one cannot withdraw them all.
+    attempts: Option<Attempts>,
 }
 
 impl Save {
@@ -52,6 +64,7 @@ impl Save {
             requirements: Vec::new(),
             difference: None,
             first_try: None,
+            attempts: None,
         }
     }
 
@@ -60,10 +73,24 @@ impl Save {
     /// Saves only if the document is as it was read: see [`Write::only_if_unchanged`].
     pub fn only_if_unchanged(mut self) -> Self {
         self.is_conditional = true;
-        // The condition covers every register, and allows more edits than there may be guards.
-        self.requirements
-            .retain(|requirement| !matches!(requirement, Requirement::Register(..)));
+        self.requirements.clear();
         self
+    }
+
+    /// Adds guards. The condition on the whole document implies them all, and takes their place if
+    /// they are too many.
+    pub(super) fn require(&mut self, guards: impl IntoIterator<Item = Requirement>) {
+        self.requirements.extend(guards);
+        self.is_conditional |= self.requirements.len() > MAX_REQUIREMENTS;
+        if self.is_conditional {
+            self.requirements.clear();
+        }
+    }
+
+    /// Returns whether a concurrent change of a field can fail this save.
+    pub(super) fn is_guarded(&self) -> bool {
+        let is_guard = |requirement: &Requirement| *requirement != Requirement::Exists;
+        self.is_conditional || self.requirements.iter().any(is_guard)
     }
 
     /// Not `Clone`: before the first attempt there is no operation id, so two copies would both
@@ -76,48 +103,116 @@ impl Save {
             options: self.options.clone(),
             requirements: self.requirements.clone(),
             difference: self.difference.clone(),
+            attempts: self.attempts.clone(),
             ..*self
         }
     }
 
-    /// `time_left` replaces the timeout for this attempt, but not for a resent write.
-    pub(super) async fn run(mut self, time_left: Option<Duration>) -> Result<Written, Error> {
+    /// `time_left` replaces the timeout for this attempt, but not for a resent write. `on_doubt`
+    /// runs before the save waits for an owner that has not answered.
+    pub(super) async fn run(
+        mut self,
+        time_left: Option<Duration>,
+        on_doubt: impl FnOnce(),
+    ) -> Result<Written, Error> {
+        self.edits.as_ref().map_err(Error::clone)?;
         let client = Arc::clone(&self.target.client);
-        let began = client.clock().uptime();
         let timeout = time_left
             .or(self.options.timeout)
             .unwrap_or_else(|| client.profile().default_timeout());
-        let mut result = self.send(self.edits.clone()?, began, timeout).await;
+        let deadline = client.clock().uptime().saturating_add(timeout);
+        if self.options.operation.is_none() {
+            self.attempts = Some(Attempts::default());
+        }
+        let (refusal, withdrawal) = match self.attempts.as_ref().and_then(Attempts::begin_call) {
+            Some(begun) => begun,
+            None => match self.send_to_owners(deadline).await {
+                Ok(written) => return Ok(written),
+                Err(error) => match self.attempts.as_ref().and_then(Attempts::withdrawal) {
+                    Some(begun) => begun,
+                    None => return Err(self.report(error)),
+                },
+            },
+        };
+        on_doubt();
+        let settled = Box::pin(self.withdraw(refusal, withdrawal, deadline)).await;
+        settled.map_err(|error| self.report(error))
+    }
+
+    /// Sends the save like any write, and records what a resent copy must know.
+    async fn send_to_owners(&mut self, deadline: Duration) -> Result<Written, Error> {
+        let began = self.target.client.clock().uptime();
+        let mut result = self.send(None, deadline).await;
         if let Err(error) = &result
             && let Some(fewer) = self.with_fewer_defaults(error)
         {
-            self.edits = Ok(fewer.clone());
-            result = self.send(fewer, began, timeout).await;
+            self.edits = Ok(fewer);
+            result = self.send(None, deadline).await;
         }
-        let error = match result {
-            Ok(written) => return Ok(written),
-            Err(error) if error.code() == Some(&FailureCode::KEY_MISSING) => {
-                error.reworded_as(not_found(&self.target))
+        result.inspect_err(|error| {
+            if error.outcome() == Outcome::NotApplied {
+                let new_id = || self.target.client.next_operation();
+                self.options.operation.get_or_insert_with(new_id);
+            } else {
+                self.options.operation = self.options.operation.or_else(|| error.operation());
+                self.first_try.get_or_insert(began);
             }
-            Err(error) if error.kind() == ErrorKind::NotCurrent && self.context.is_none() => {
-                error.reworded_as(already_exists(&self.target))
+            if let Some(attempts) = &self.attempts {
+                attempts.handle_failure(error);
             }
-            Err(error) => error,
-        };
-        if error.outcome() == Outcome::NotApplied {
-            self.options
-                .operation
-                .get_or_insert_with(|| client.next_operation());
+        })
+    }
+
+    /// Asks the owners that have left an attempt unanswered. Succeeds if one has applied the save.
+    async fn withdraw(
+        &self,
+        refusal: Error,
+        mut withdrawal: Withdrawal,
+        deadline: Duration,
+    ) -> Result<Written, Error> {
+        loop {
+            let node = match withdrawal.step() {
+                WithdrawalStep::Withdraw(node) => node,
+                WithdrawalStep::Confirm(node) => {
+                    let confirmed = self.send(Some(node), deadline).await;
+                    return confirmed.map_err(|error| unsettled(&self.target, error));
+                }
+                WithdrawalStep::NotApplied => {
+                    return Err(refusal.with(|details| details.outcome = Outcome::NotApplied));
+                }
+            };
+            let options = WriteOptions {
+                ttl: Ttl::Default,
+                element_ttl: None,
+                ..self.options_until(Some(node), deadline)
+            };
+            let draft = Draft::new(vec![Withdrawal::edit()]);
+            let write = Write::<Plain>::of_draft(self.target.clone(), draft);
+            match write.with_options(options).await {
+                Ok(_) => withdrawal.handle_withdrawn(node),
+                Err(error) if error.kind() == ErrorKind::BadOperation => {
+                    withdrawal.handle_used_id(node);
+                }
+                Err(error) => return Err(unsettled(&self.target, error)),
+            }
+        }
+    }
+
+    /// Names a refusal in the terms of documents, and attaches this save for resending.
+    fn report(self, error: Error) -> Error {
+        let error = if error.code() == Some(&FailureCode::KEY_MISSING) {
+            error.reworded_as(not_found(&self.target))
+        } else if error.kind() == ErrorKind::NotCurrent && self.context.is_none() {
+            error.reworded_as(already_exists(&self.target))
         } else {
-            self.options.operation = self.options.operation.or_else(|| error.operation());
-            self.first_try.get_or_insert(began);
-        }
+            error
+        };
         // Without its id, a write that may have been applied must not be sent again.
-        Err(if self.options.operation.is_some() {
+        if self.options.operation.is_some() {
             error.with_attachment(Arc::new(self))
         } else {
             error
-        })
+        }
     }
 
     /// Returns other edits to try, if this write has broken a limit and was never applied. The
@@ -132,31 +227,32 @@ impl Save {
             .with_fewer_defaults(self.edits.as_ref().ok()?)
     }
 
-    async fn send(
-        &self,
-        mut edits: Vec<Edit>,
-        began: Duration,
-        timeout: Duration,
-    ) -> Result<Written, Error> {
-        let mut options = self.options.clone();
-        if let Some(first_try) = self.first_try {
-            options.tried_before = began
-                .saturating_sub(first_try)
-                .max(Duration::from_millis(1));
+    /// Returns the options of a call that begins now, to one node or to the owners.
+    fn options_until(&self, node: Option<NodeId>, deadline: Duration) -> WriteOptions {
+        let now = self.target.client.clock().uptime();
+        let age = |first_try| now.saturating_sub(first_try).max(Duration::from_millis(1));
+        WriteOptions {
+            node,
+            timeout: Some(deadline.saturating_sub(now)),
+            tried_before: self.first_try.map_or(self.options.tried_before, age),
+            ..self.options.clone()
         }
+    }
+
+    async fn send(&self, node: Option<NodeId>, deadline: Duration) -> Result<Written, Error> {
+        let mut edits = self.edits.clone()?;
         if edits.is_empty() {
-            self.confirm(timeout).await?;
+            self.confirm(deadline).await?;
             // Conditions and expiry need a write, even if nothing changes.
             edits.push(no_change(b"unchanged"));
         }
+        let mut options = self.options_until(node, deadline);
         if let Ttl::Set(ttl) = options.ttl {
             // Without key expiry, a plain time to live would expire only the changed fields. Nodes
             // refuse this explicit form there.
             edits.push(Edit::of_expiry(Expiry::After(ttl_ms(ttl)?)));
             options.ttl = Ttl::Default;
         }
-        options.timeout =
-            Some(timeout.saturating_sub(self.target.client.clock().uptime().saturating_sub(began)));
         let draft = Draft {
             context: self.context.clone(),
             requirements: self.requirements.clone(),
@@ -172,7 +268,7 @@ impl Save {
     }
 
     /// Brings w owners to the state that was read, which perhaps only one owner has.
-    async fn confirm(&self, timeout: Duration) -> Result<(), Error> {
+    async fn confirm(&self, deadline: Duration) -> Result<(), Error> {
         let KeyTarget { client, bucket, .. } = &self.target;
         let w = self
             .options
@@ -183,7 +279,7 @@ impl Save {
             Query::of_document(&self.target, ReadAnswer::any)
                 .monotonic()
                 .r(w)
-                .timeout(timeout)
+                .timeout(deadline.saturating_sub(client.clock().uptime()))
                 .await?;
         }
         Ok(())
@@ -195,7 +291,7 @@ impl IntoFuture for Save {
     type IntoFuture = OperationFuture<Written>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run(None))
+        Box::pin(self.run(None, || ()))
     }
 }
 
@@ -207,14 +303,3 @@ impl fmt::Debug for Save {
             .finish_non_exhaustive()
     }
 }
-
-/// Returns an edit that deletes a field that cannot exist. `label` tells such edits apart.
-pub(super) fn no_change(label: &[u8]) -> Edit {
-    Edit {
-        path: vec![[NOT_UTF8, label].concat().into()],
-        kind: Kind::Map,
-        mutation: Mutation::Delete,
-    }
-}
-
-const NOT_UTF8: &[u8] = b"\xff\xfe";

@@ -74,7 +74,7 @@ impl DocumentWrite {
 
     async fn run(self) -> Result<Written, Error> {
         let target = &self.target;
-        let rounds = Rounds::new(target, &self.options);
+        let mut rounds = Rounds::new(target, &self.options);
         let (edits, difference, context) = match self.plan {
             Err(mismatch) => return Err(mismatch.into_error(target, "saved")),
             Ok(Plan::Creation(edits)) => {
@@ -85,7 +85,7 @@ impl DocumentWrite {
             }
             Ok(Plan::Form(edits, difference, context)) => (edits, difference, context),
         };
-        let form = Form {
+        let mut form = Form {
             target,
             options: &self.options,
             rounds,

@@ -56,7 +56,7 @@ pub struct Versioned<T = Bytes> {
 }
 
 /// The value of a strong key, and the time that it has left.
-type WithTtl = (Versioned, Option<Duration>);
+type WithTtl<T = Bytes> = (Versioned<T>, Option<Duration>);
 
 /// A write to a strong key that was applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,14 +99,7 @@ impl StrongBucket {
     /// Reads a key like [`get`](Self::get), together with the remaining [time to
     /// live](StrongCall::ttl).
     pub fn get_with_ttl(&self, key: impl Into<Key>) -> StrongCall<Option<WithTtl>> {
-        StrongCall::new(self.target(key), Ok(StrongAction::Get), |_, response| {
-            let ttl = response.ttl_ms().map(Duration::from_millis);
-            let StrongResponse::Entry { value, version, .. } = response else {
-                return None;
-            };
-            let value = value.map(|value| Bytes::from(value.into_vec()));
-            Some(Ok(value.map(|value| (Versioned { value, version }, ttl))))
-        })
+        get_with_ttl(self.target(key), |_, value| Ok(value))
     }
 
     /// Writes a value, whatever the key holds.
@@ -135,12 +128,12 @@ impl StrongBucket {
     }
 
     /// Reads a key, and writes the result of `change`. If another write came between, the update
-    /// starts again after a random pause, for up to a minute. Returns the written value, which does
-    /// not expire.
+    /// starts again after a random pause, for up to a minute. Returns the written value.
     ///
     /// # Errors
-    /// As for a write. If the [outcome](Error::outcome) is unknown, a second `update` may count
-    /// twice. Pass the error's operation id to [`modify`](Self::modify) instead.
+    /// As for a write, and if the key has a time to live: use [`modify`](Self::modify) then. If the
+    /// [outcome](Error::outcome) is unknown, a second `update` may count twice. Pass the error's
+    /// operation id to `modify` instead.
     pub async fn update<V: IntoBytes>(
         &self,
         key: impl Into<Key>,
@@ -253,16 +246,33 @@ pub(super) fn get<T: 'static>(
     decode: Decode<T>,
 ) -> StrongCall<Option<Versioned<T>>> {
     StrongCall::new(target, Ok(StrongAction::Get), move |target, response| {
-        let StrongResponse::Entry { value, version, .. } = response else {
-            return None;
-        };
-        let value = value.map(|value| decode(target, value.into_vec().into()));
-        Some(
-            value
-                .transpose()
-                .map(|value| value.map(|value| Versioned { value, version })),
-        )
+        let entry = entry_of(target, response, decode)?;
+        Some(entry.map(|entry| entry.map(|(value, _)| value)))
     })
+}
+
+fn get_with_ttl<T: 'static>(
+    target: KeyTarget,
+    decode: Decode<T>,
+) -> StrongCall<Option<WithTtl<T>>> {
+    StrongCall::new(target, Ok(StrongAction::Get), move |target, response| {
+        entry_of(target, response, decode)
+    })
+}
+
+/// Decodes the answer to a read. Returns `None` for any other answer.
+fn entry_of<T>(
+    target: &KeyTarget,
+    response: StrongResponse,
+    decode: Decode<T>,
+) -> Option<Result<Option<WithTtl<T>>, Error>> {
+    let ttl = response.ttl_ms().map(Duration::from_millis);
+    let StrongResponse::Entry { value, version, .. } = response else {
+        return None;
+    };
+    let value = value.map(|value| decode(target, value.into_vec().into()));
+    let with_ttl = |value| (Versioned { value, version }, ttl);
+    Some(value.transpose().map(|value| value.map(with_ttl)))
 }
 
 /// Returns the value of a strong key that a watch has read.

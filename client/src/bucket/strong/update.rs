@@ -10,17 +10,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::{Decode, StrongCall, Versioned, get, not_current};
+use super::{Decode, StrongCall, Versioned, get, get_with_ttl, not_current};
 use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use crate::operation_id::{of_idempotency_key, of_round};
-use wire::{OperationId, Outcome, Precondition, StrongAction, StrongResponse, StrongTtl};
+use wire::{
+    FailureCode, OperationId, Outcome, Precondition, StrongAction, StrongResponse, StrongTtl,
+};
 
 /// An update of a strong key with options, which runs when awaited.
 ///
 /// After an error, repeat the update with the error's [operation id](Error::operation) within 15
 /// minutes. The change then counts once, and a repeated update returns the current value.
+///
+/// If the key has a time to live, the update must choose [`keep_ttl`](Self::keep_ttl),
+/// [`ttl`](Self::ttl) or [`no_ttl`](Self::no_ttl). Otherwise it fails with the code
+/// [`VALUE_EXPIRES`](FailureCode::VALUE_EXPIRES).
 #[must_use = "an update does nothing until it is awaited"]
 pub struct StrongUpdate<'a, T = Bytes, O = Versioned<T>> {
     rounds: Rounds<T>,
@@ -38,6 +44,8 @@ pub(in crate::bucket) struct Rounds<T> {
     encode: Encode<T>,
     operation: Option<OperationId>,
     ttl: Option<StrongTtl>,
+    /// Whether the program has said that the new value does not expire.
+    may_remove_ttl: bool,
     timeout: Duration,
 }
 
@@ -62,7 +70,7 @@ impl<T, O> StrongUpdate<'_, T, O> {
         self.operation_id(operation)
     }
 
-    /// Keeps the key's time to live. By default, the new value does not expire.
+    /// Lets the new value expire when the old one would have, if at all.
     pub fn keep_ttl(mut self) -> Self {
         self.rounds.ttl = Some(StrongTtl::Keep);
         self
@@ -73,6 +81,13 @@ impl<T, O> StrongUpdate<'_, T, O> {
         self.rounds.ttl = Some(StrongTtl::After(
             u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
         ));
+        self
+    }
+
+    /// Writes a value that does not expire, even if the old one did.
+    pub fn no_ttl(mut self) -> Self {
+        self.rounds.ttl = None;
+        self.rounds.may_remove_ttl = true;
         self
     }
 
@@ -100,6 +115,7 @@ impl<T: 'static> Rounds<T> {
             encode,
             operation: None,
             ttl: None,
+            may_remove_ttl: false,
             timeout: LONGEST_UPDATE,
         }
     }
@@ -155,16 +171,23 @@ impl<T: 'static> Rounds<T> {
         let mut round = 0;
         loop {
             let began = clock.now();
-            let old = read().await?;
+            let old = get_with_ttl(self.target.clone(), self.decode).timeout(left());
+            let (old, ttl) = old.await?.unzip();
             let condition = old.as_ref().map_or(Precondition::Absent, |old| {
                 Precondition::Version(old.version)
             });
-            let (new, bytes, condition) = match change(old.map(|old| old.value)) {
+            let changed = match change(old.map(|old| old.value)) {
+                ControlFlow::Continue(_) if ttl.flatten().is_some() && self.is_ttl_undecided() => {
+                    ControlFlow::Break(Err(expiring_key(&self.target)))
+                }
+                changed => changed.map_break(Ok),
+            };
+            let (new, bytes, condition) = match changed {
                 ControlFlow::Continue(value) => {
                     let bytes = (self.encode)(&self.target, &value)?;
                     (Ok(value), bytes, condition)
                 }
-                ControlFlow::Break(refusal) if self.operation.is_none() => return Ok(refusal),
+                ControlFlow::Break(refusal) if self.operation.is_none() => return refusal,
                 // The closure may refuse only because an earlier call has made its change. A write
                 // that cannot succeed finds out.
                 ControlFlow::Break(refusal) => {
@@ -203,7 +226,7 @@ impl<T: 'static> Rounds<T> {
                     return value.map(finish).ok_or_else(Error::applied_and_deleted);
                 }
                 Ok(value) if is_applied => return Ok(finish(Versioned { value, version })),
-                Err(refusal) if !is_repeated => return Ok(refusal),
+                Err(refusal) if !is_repeated => return refusal,
                 Ok(_) | Err(_) => round += 1,
             }
             if !is_repeated {
@@ -219,6 +242,10 @@ impl<T: 'static> Rounds<T> {
                 tokio::time::sleep(pause).await;
             }
         }
+    }
+
+    fn is_ttl_undecided(&self) -> bool {
+        self.ttl.is_none() && !self.may_remove_ttl
     }
 
     fn write(&self, bytes: Bytes, condition: Precondition) -> StrongCall<Decided> {
@@ -248,6 +275,15 @@ impl<T: 'static> Rounds<T> {
             },
         )
     }
+}
+
+fn expiring_key(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
+    let message = format!(
+        "key {key} of bucket {bucket} has a time to live, which this update would remove; nothing \
+         was written: use `modify` or `try_update` with `keep_ttl`, `ttl` or `no_ttl`"
+    );
+    Error::local(ErrorKind::BadRequest, message)
+        .with(|details| details.code = Some(FailureCode::VALUE_EXPIRES))
 }
 
 /// Replaces the id of a round by the id of its update.

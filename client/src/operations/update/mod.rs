@@ -1,6 +1,7 @@
 //! Read-modify-write of a value, which starts again after a conflict.
 
 mod modify;
+mod put;
 mod rounds;
 
 use std::fmt;
@@ -10,16 +11,21 @@ use std::pin::Pin;
 use std::task::{self, Poll};
 
 use super::options::write_options;
+use super::ttl::Ttl;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
 use rounds::{UpdateRounds, UpdateStage};
 
 pub use modify::{Modify, ModifyBytes, TryModifyBytes};
-pub(crate) use rounds::conflict_pause;
+pub(crate) use rounds::after_conflicts;
 
-/// A read-modify-write of one value. Await it to run it. If another write changes the value between
-/// the read and the write, the update starts again after a random pause, which grows with each
-/// round, until its timeout. One client's updates of a key take turns.
+/// A read-modify-write of one value. Await it to run it. If the value is changed, is deleted or
+/// expires between the read and the write, the update starts again after a random pause, until its
+/// timeout. One client's updates of a key take turns.
+///
+/// If the value has a time to live, and its bucket has neither a default one nor key expiry, the
+/// update must choose [`keep_ttl`](Self::keep_ttl), [`ttl`](Self::ttl) or [`no_ttl`](Self::no_ttl).
+/// Otherwise it fails with the code [`VALUE_EXPIRES`](crate::FailureCode::VALUE_EXPIRES).
 ///
 /// ```no_run
 /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {
@@ -73,6 +79,13 @@ impl<M: Modify> Update<M> {
 
     write_options!(rounds.options, rounds.target);
 
+    /// Lets the new value expire when the old one would have, if at all. A new key gets the
+    /// bucket's default.
+    pub fn keep_ttl(mut self) -> Self {
+        self.rounds.options.ttl = Ttl::Keep;
+        self
+    }
+
     /// Sets how many replicas must answer each read.
     pub fn r(mut self, r: u8) -> Self {
         self.rounds.r = Some(r);
@@ -113,7 +126,8 @@ impl<M: Modify> Future for Update<M> {
                     match write.as_mut().poll(context) {
                         // The change was made by the first write, even if the second one failed.
                         Poll::Ready(second) => {
-                            ControlFlow::Break(Ok(M::finish(kept, second.unwrap_or(first))))
+                            let written = second.ok().flatten().unwrap_or(first);
+                            ControlFlow::Break(Ok(M::finish(kept, written)))
                         }
                         Poll::Pending => {
                             return this.wait(UpdateStage::Rewriting(write, first, kept));

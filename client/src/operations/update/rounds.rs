@@ -28,16 +28,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Modify;
+use super::put::ValuePut;
 use crate::answers::{Read, WriteInfo, Written};
 use crate::call::Turn;
 use crate::clock;
-use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::{KeyTarget, OperationFuture, SessionState};
 use crate::operations::read::Query;
-use crate::operations::send::{Draft, WriteOptions};
-use crate::operations::write::{Plain, Write, buffer};
-use wire::{Edit, Kind, Mutation, OperationId, Outcome};
+use crate::operations::send::WriteOptions;
+use wire::{Contention, Kind, OperationId, Outcome};
 
 /// What an update keeps from one round to the next.
 pub(super) struct UpdateRounds<M> {
@@ -48,8 +47,9 @@ pub(super) struct UpdateRounds<M> {
     modify: M,
     deadline: Duration,
     turn: Option<Turn>,
-    /// How many rounds ended because another write came first.
-    conflicts: u32,
+    contention: Contention,
+    /// When the last read began.
+    round_began: Duration,
     last_conflict: Option<Error>,
     /// The operation id of the last round.
     operation: Option<OperationId>,
@@ -68,7 +68,7 @@ pub(super) enum UpdateStage<K> {
     Probing(OperationFuture<Written>, Written, K),
     Writing(OperationFuture<Written>, NewValue<K>),
     /// The second write of an update with an operation id, and the result of the first.
-    Rewriting(OperationFuture<Written>, Written, K),
+    Rewriting(OperationFuture<Option<Written>>, Written, K),
     /// A read of the value after an earlier call has made the change.
     ReadingApplied(OperationFuture<Read>, K),
     Finished,
@@ -92,7 +92,8 @@ impl<M: Modify> UpdateRounds<M> {
             modify,
             deadline: Duration::ZERO,
             turn: None,
-            conflicts: 0,
+            contention: Contention::new(Duration::ZERO),
+            round_began: Duration::ZERO,
             last_conflict: None,
             operation: None,
             is_in_doubt: false,
@@ -102,6 +103,7 @@ impl<M: Modify> UpdateRounds<M> {
     pub(super) fn begin(&mut self) -> NextStage<M> {
         let default = self.target.client.profile().default_timeout();
         let timeout = self.options.timeout.unwrap_or(default);
+        self.contention = Contention::new(timeout);
         ControlFlow::Continue(UpdateStage::Queued(self.target.wait_for_turn(timeout)))
     }
 
@@ -131,13 +133,13 @@ impl<M: Modify> UpdateRounds<M> {
             .get_or_insert_with(|| SessionState::new(Arc::clone(client)));
     }
 
-    pub(super) fn read(&self) -> UpdateStage<M::Kept> {
-        let read = Query::whole(&self.target, Kind::Value, Read::new);
-        let mut read = read.timeout(self.left());
-        if let Some(r) = self.r {
-            read = read.r(r);
-        }
-        UpdateStage::Reading(read.into_future())
+    pub(super) fn read(&mut self) -> UpdateStage<M::Kept> {
+        self.round_began = self.now();
+        UpdateStage::Reading(self.query().into_future())
+    }
+
+    fn query(&self) -> Query<Read> {
+        Query::whole(&self.target, Kind::Value, Read::new).with_options(self.r, Some(self.left()))
     }
 
     pub(super) fn handle_read(&mut self, read: Result<Read, Error>) -> NextStage<M> {
@@ -157,20 +159,16 @@ impl<M: Modify> UpdateRounds<M> {
         let operation = operation.unwrap_or_else(|| client.next_operation());
         self.operation = Some(operation);
         let KeyTarget { bucket, key, .. } = &self.target;
-        let write = self.write(
+        let put = self.put(
             bytes.clone(),
-            unwritten.context(),
             crate::operation_id::of_update(operation, bucket, key),
         );
+        let context = unwritten.context().clone();
         ControlFlow::Continue(if M::is_refusal(&kept) {
             // The closure may refuse only because an earlier call has made its change.
-            UpdateStage::Probing(
-                write.only_if_fingerprint(fastrand::u64(..)).into_future(),
-                unwritten,
-                kept,
-            )
+            UpdateStage::Probing(put.probe(&context).into_future(), unwritten, kept)
         } else {
-            UpdateStage::Writing(write.into_future(), NewValue { bytes, kept })
+            UpdateStage::Writing(Box::pin(put.replace(context)), NewValue { bytes, kept })
         })
     }
 
@@ -193,16 +191,16 @@ impl<M: Modify> UpdateRounds<M> {
         }
     }
 
-    fn write(&self, bytes: Bytes, context: &Context, operation: OperationId) -> Write<Plain> {
-        let put = Edit::of_key(Kind::Value, Mutation::Put(buffer(bytes)));
-        let options = WriteOptions {
-            operation: Some(operation),
-            timeout: Some(self.left()),
-            ..self.options.clone()
-        };
-        let write: Write<Plain> = Write::of_draft(self.target.clone(), Draft::new(vec![put]));
-        let write = write.with_options(options).context(context);
-        write.only_if_current()
+    fn put(&self, bytes: Bytes, operation: OperationId) -> ValuePut {
+        ValuePut {
+            target: self.target.clone(),
+            bytes,
+            options: WriteOptions {
+                operation: Some(operation),
+                ..self.options.clone()
+            },
+            deadline: self.deadline,
+        }
     }
 
     pub(super) fn handle_written(
@@ -215,10 +213,8 @@ impl<M: Modify> UpdateRounds<M> {
                 ControlFlow::Break(Ok(M::finish(kept, written)))
             }
             Ok(written) => {
-                let operation = self.target.client.next_operation();
-                let write = self
-                    .write(bytes, written.context(), operation)
-                    .into_future();
+                let put = self.put(bytes, self.target.client.next_operation());
+                let write = Box::pin(put.rewrite(self.query()));
                 ControlFlow::Continue(UpdateStage::Rewriting(write, written, kept))
             }
             Err(error) => self.handle_write_error(error, kept),
@@ -259,14 +255,13 @@ impl<M: Modify> UpdateRounds<M> {
 
     /// Pauses before the next round, if there is time for one.
     fn pause(&mut self, error: Error) -> NextStage<M> {
-        let pause = conflict_pause(self.conflicts);
-        self.conflicts = self.conflicts.saturating_add(1);
-        self.last_conflict = Some(error.clone());
-
-        let at = self.now().saturating_add(pause);
-        if at >= self.deadline {
+        let round = self.now().saturating_sub(self.round_began);
+        let pause = (self.contention).pause(round, self.left(), clock::random_fraction());
+        let Some(pause) = pause else {
             return ControlFlow::Break(Err(self.report(error)));
-        }
+        };
+        self.last_conflict = Some(error);
+        let at = self.now().saturating_add(pause);
         let clock = self.target.client.clock();
         let pause = async move { clock.sleep_until(at).await };
         ControlFlow::Continue(UpdateStage::Pausing(Box::pin(pause)))
@@ -311,14 +306,9 @@ impl<M: Modify> UpdateRounds<M> {
         let is_timeout =
             error.kind() == ErrorKind::Timeout && error.outcome() == Outcome::NotApplied;
         let error = last_conflict.filter(|_| is_timeout).unwrap_or(error);
-        let conflicts = self.conflicts;
         let operation = self.operation;
         let is_in_doubt = self.is_in_doubt;
-        error.with(|details| {
-            if details.kind == ErrorKind::NotCurrent {
-                let reason = format!("; other writes came first in {conflicts} rounds");
-                details.message.push_str(&reason);
-            }
+        after_conflicts(error, self.contention).with(|details| {
             if is_in_doubt && details.outcome == Outcome::NotApplied {
                 details.outcome = Outcome::MaybeApplied;
             }
@@ -337,15 +327,13 @@ impl<M: Modify> UpdateRounds<M> {
     }
 }
 
-/// Returns a random pause before the next round, after this many earlier conflicts.
-pub(crate) fn conflict_pause(conflicts: u32) -> Duration {
-    FIRST_PAUSE
-        .saturating_mul(1 << conflicts.min(10))
-        .min(LONGEST_PAUSE)
-        .mul_f64(clock::random_fraction())
+/// Adds the number of lost rounds to the error of a conflict.
+pub(crate) fn after_conflicts(error: Error, contention: Contention) -> Error {
+    error.with(|details| {
+        if details.kind == ErrorKind::NotCurrent {
+            let conflicts = contention.conflicts();
+            let reason = format!("; other writes came first in {conflicts} rounds");
+            details.message.push_str(&reason);
+        }
+    })
 }
-
-/// The longest pause after the first round. It doubles with each further round.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// Caps the exponential back-off, so that a writer that has lost often still gets its turns.
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);

@@ -10,12 +10,13 @@ use super::changes::{Comparison, Rules};
 use super::defaults::missing_defaults;
 use super::edit_list::EditList;
 use super::encode::{Field, Fields, Leaf, field_at};
+use super::guards::{hash_at, unchanged};
 use super::mismatch::Mismatch;
 use super::reading::{Reader, Reading};
 use super::replacement::stored_form;
 use super::verify::verify;
 use crate::answers::{FieldState, MapState};
-use wire::{Edit, Kind, Mutation, Requirement, hash_of_value};
+use wire::{Edit, Kind, Mutation, Requirement};
 
 /// A document as it was read, and as the program wants it.
 pub(crate) struct Difference {
@@ -115,14 +116,6 @@ impl Difference {
         self.assigned(edits, Leaf::hides_merging_type)
     }
 
-    /// Returns the requirements without which the edits could overwrite a concurrent increment:
-    /// that the registers around such counters are as they were read.
-    pub(crate) fn guards(&self, edits: &[Edit]) -> Vec<Requirement> {
-        self.assigned(edits, Leaf::needs_guard)
-            .flat_map(|path| unchanged(&self.stored, &self.before, &path))
-            .collect()
-    }
-
     /// Fits the edits of a form to the document as it is now.
     pub(crate) fn fit_form(
         &self,
@@ -174,7 +167,11 @@ impl Difference {
     }
 
     /// Returns the shown paths of the assigned registers whose old or new value is sought.
-    fn assigned(&self, edits: &[Edit], is_sought: fn(&Leaf) -> bool) -> impl Iterator<Item = Path> {
+    pub(super) fn assigned(
+        &self,
+        edits: &[Edit],
+        is_sought: fn(&Leaf) -> bool,
+    ) -> impl Iterator<Item = Path> {
         let assigned = edits
             .iter()
             .filter(|edit| matches!(edit.mutation, Mutation::Put(_)));
@@ -290,23 +287,6 @@ fn take_nearest_defaults(edits: &mut Vec<Edit>, path: &Path) -> Vec<Path> {
         }
     }
     Vec::new()
-}
-
-/// Returns the requirements that a register is as in `stored`, under all of its names.
-fn unchanged(stored: &MapState, reading: &Reading, path: &Path) -> Vec<Requirement> {
-    let requirement = |path: Path| {
-        let hash = hash_at(stored, &path);
-        Requirement::Register(path, hash)
-    };
-    let paths = reading.names.aliases.paths(path);
-    paths.into_iter().map(requirement).collect()
-}
-
-fn hash_at(map: &MapState, path: &Path) -> Option<u64> {
-    match map.at(path, Kind::Register)? {
-        FieldState::Register(value) => value.as_deref().map(hash_of_value),
-        _ => None,
-    }
 }
 
 fn is_default(edit: &Edit) -> bool {

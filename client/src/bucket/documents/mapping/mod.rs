@@ -15,6 +15,7 @@ mod defaults;
 mod difference;
 mod edit_list;
 mod encode;
+mod guards;
 mod hash_sets;
 mod mismatch;
 mod reading;
