@@ -51,7 +51,7 @@ LONG_TESTS := --test processes --test ring_models --test simulation
 LONG_PURE := ring_models simulation
 
 # The commits of earlier releases. A cluster of each must be able to upgrade.
-RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b e56e0deb 44a3ca22 a98782e9
+RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b e56e0deb 44a3ca22 a98782e9 b33fe2e5
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 
