@@ -86,6 +86,7 @@ searches! {
     Node(OffersHaveNoAliases) one_copy 259 [Cuts],
     Node(DoubtfulVersionShown) one_copy 1225 [Cuts],
     Client(EmptyPageEndsList) one_copy 0 [Cuts],
+    Client(RefusalBelieved) one_copy 0 [Pauses],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
     Node(CreatedWithoutBallot) buckets 1234 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
     Node(ChangedWithoutBallot) buckets 875 [Commands],

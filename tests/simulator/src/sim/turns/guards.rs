@@ -11,7 +11,7 @@ use super::Current;
 use crate::sim::calls::CallEnd;
 use wire::{
     FailureKind, Kind, Requirement, Response, Withdrawal, WithdrawalStep, WriteItem,
-    fingerprint_in, has_format_7, hash_of_value,
+    fingerprint_in, hash_of_value,
 };
 
 /// The condition of a write, and the owners that may have applied the write.
@@ -24,10 +24,10 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// Draws the condition of a write that follows the read with this context.
+    /// Draws the condition of a write. `context` is that of the read before, or empty.
     pub(super) fn draw(kind: Kind, context: &[u8], random: &mut Rng) -> Self {
         let mut guard = Self::default();
-        if !has_format_7(context) || random.bool() {
+        if random.u32(..if context.is_empty() { 5 } else { 2 }) > 0 {
             return guard;
         }
         let field = |kind: Kind| vec![kind.name().as_bytes().to_vec().into()];
