@@ -307,7 +307,7 @@ impl ClockQuery {
     fn end_round(&mut self, now: Time, out: &mut Outbox) {
         self.stop_asking(out);
         self.sought_until = None;
-        if self.has_backlog(out) {
+        if self.may_have_backlog() && self.is_far_behind(out) {
             return self.fail(OperationError::Lagging);
         }
         // The best owner comes last, and so is pulled from first.
@@ -317,15 +317,18 @@ impl ClockQuery {
         self.pull(now, out);
     }
 
+    fn may_have_backlog(&self) -> bool {
+        let own = self.replies.get(&self.here);
+        self.backlog_limit.is_some_and(|limit| limit.was_away)
+            || own.is_some_and(|own| own.catching_up)
+    }
+
     /// Returns true if an owner in this region is far ahead of this node. Comparing the sizes of
     /// the clocks ensures that one owner serves, even if all lack each other's events.
-    fn has_backlog(&self, out: &Outbox) -> bool {
+    fn is_far_behind(&self, out: &Outbox) -> bool {
         let (Some(limit), Some(own)) = (self.backlog_limit, self.replies.get(&self.here)) else {
             return false;
         };
-        if !limit.was_away && !own.catching_up {
-            return false;
-        }
         let far_ahead = own.clock.dots().len().saturating_add(limit.events);
         self.replies.iter().any(|(owner, reply)| {
             !out.distant.contains(owner) && reply.clock.dots().len() >= far_ahead
@@ -368,6 +371,11 @@ impl ClockQuery {
         {
             self.stop_asking(out);
             self.pulls.as_mut().and_then(Vec::pop);
+            if !held.is_held && self.source().is_none() && self.is_far_behind(out) {
+                // More is in transit than one pull may fetch. Any other refusal would send a write
+                // that needs one coordinator to the next owner at once.
+                return self.fail(OperationError::Overloaded);
+            }
             self.pull(now, out);
         }
     }

@@ -86,12 +86,13 @@ fn after_absence(events: u64) -> (StepCluster, [NodeId; 3]) {
     (cluster, owners)
 }
 
-/// Writes a batch at `writer`, which has not reached `behind` yet.
+/// Writes a batch at `writer`, which has not reached `behind` yet. No time passes.
 fn write_ahead_of(cluster: &mut StepCluster, behind: NodeId, writer: NodeId, sequence: u64) {
-    cluster.freeze(behind);
+    cluster.cut(behind);
     let batch = add(sequence, 1_000);
     cluster.coordinate(writer, batch, 2, 0, false).unwrap();
     cluster.heal();
+    assert_ne!(cluster.clock(behind), cluster.clock(writer));
 }
 
 #[test]
@@ -101,6 +102,18 @@ fn an_owner_that_is_one_batch_behind_keeps_its_writes() {
     let [first, writer, _] = cluster.nodes();
     write_ahead_of(&mut cluster, first, writer, 1);
     cluster.coordinate(first, delete(), 2, 0, false).unwrap();
+}
+
+#[test]
+fn an_owner_that_lacks_more_than_it_may_pull_asks_for_patience() {
+    let mut config = VnodeManagerConfig::default();
+    config.limits.rows_per_operation = 1_500;
+    let mut cluster = StepCluster::new(3, 3, config);
+    cluster.advance(3);
+    let [first, writer, _] = cluster.nodes();
+    (1..=2).for_each(|sequence| write_ahead_of(&mut cluster, first, writer, sequence));
+    let refused = cluster.coordinate(first, delete(), 2, 0, false);
+    assert_eq!(refused, Err(OperationError::Overloaded));
 }
 
 #[test]
