@@ -28,6 +28,8 @@ pub enum Mutant {
     FirstAnswerBelieved,
     /// A client gives a node its grace although the node's port refuses packets.
     RefusedPortIgnored,
+    /// A client believes a refusal that no witness has confirmed.
+    RefusalUnwitnessed,
     /// A call leaves a silent node for one that it has not heard either.
     SubstituteUnheard,
     /// A refused write counts as not applied, although another owner has an attempt of it.

@@ -15,13 +15,14 @@ fn seeds_that_have_failed_pass() {
 }
 
 #[test]
-fn the_bounds_beside_a_dead_node_notice_a_wait_that_is_too_long() {
+fn the_bounds_beside_a_dead_node_notice_a_wait_that_is_too_long_or_too_short() {
     let are_bounds_kept = || {
         let plans = (0..).map(|seed| World::Proposers.plan(seed));
         let mut plans = plans.filter(|plan| plan.has(Feature::Deaths)).take(60);
         plans.all(|plan| sim::run(plan, false).is_ok())
     };
     wire::mutants::assert_catches(wire::mutants::Mutant::RefusedPortIgnored, are_bounds_kept);
+    wire::mutants::assert_catches(wire::mutants::Mutant::RefusalUnwitnessed, are_bounds_kept);
 }
 
 fn run_all(runs: impl Iterator<Item = (World, u64)>) {

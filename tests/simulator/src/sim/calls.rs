@@ -214,6 +214,7 @@ impl Simulation {
         let first = call.machine.begin_round(now, &call.nodes, ranking);
         let first = first.expect("a caller names a node");
         self.make_attempt(caller, &mut call, first);
+        self.drive_liveness(caller);
         self.await_hedge(caller, call);
     }
 

@@ -200,6 +200,7 @@ impl Liveness {
         let Some(ping) = self.nodes.get_mut(&node).and_then(Contact::unanswered_ping) else {
             return;
         };
+        mutant!(RefusalUnwitnessed => ping.refusal = Some(Refusal::Confirmed));
         if !ping.refusal.is_some_and(Refusal::is_decided) {
             ping.refusal = Some(Refusal::NeedsWitness);
             self.ask_witness(node);

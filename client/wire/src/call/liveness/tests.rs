@@ -189,9 +189,10 @@ fn only_a_node_that_may_still_run_gets_the_grace() {
 
 #[test]
 fn a_refusal_that_the_next_owner_refutes_leaves_the_grace() {
-    let mut client = Client::new([Rejected, Runs, Runs], true, DEFAULT_GRACE);
-    assert_eq!(client.hedge(), Some((B, 1_050)));
-    assert_eq!(client.witnesses, [B]);
+    assert_catches(Mutant::RefusalUnwitnessed, || {
+        let mut client = Client::new([Rejected, Runs, Runs], true, DEFAULT_GRACE);
+        client.hedge() == Some((B, 1_050)) && client.witnesses == [B]
+    });
 }
 
 #[test]
