@@ -275,7 +275,8 @@ fn a_hedge_whose_node_dies_too_is_hedged_again() {
     let mut client = Client::plain([Killed, Runs, Runs]);
     assert_eq!(client.hedge(), Some((B, 50)));
     client.fates = [Killed, Killed, Runs];
-    assert_eq!(client.hedge(), Some((C, 100)));
+    // B is already being pinged as a witness, so only `EARLIEST_WRITE_HEDGE` has to pass.
+    assert_eq!(client.hedge(), Some((C, 90)));
 }
 
 #[test]
