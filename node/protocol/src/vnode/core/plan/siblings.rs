@@ -4,6 +4,7 @@
 //! a restore brings back what was acknowledged before. Copies from other owners are not planned at
 //! all. So a row can pass the limit, and reads return such a row whole.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU8;
 
 use bytes::Bytes;
@@ -52,24 +53,25 @@ impl Planner<'_> {
         let shown = current.versions().iter();
         let shown = shown.filter(|(dot, _)| **dot != PENDING && !ended.contains(**dot));
         let staying = shown.clone().filter(|(dot, _)| !context.contains(**dot));
-        let limit = match self.is_restore {
-            true => usize::from(put.at_most.get()),
-            false => self.limits.siblings.min(usize::from(put.at_most.get())),
-        };
-        if staying.clone().count() >= limit {
-            return Err(Rejected::TooManySiblings { limit });
-        }
         let size = |(_, version): (&Dot, &Version)| version.body.len() + BYTES_PER_VERSION;
         let live = shown.filter(|(_, version)| !version.is_expired(self.now_ms));
         let before: usize = live.map(size).sum();
-        let others: usize = staying.map(size).sum();
+        let others: usize = staying.clone().map(size).sum();
         let after = others + put.value.len() + BYTES_PER_VERSION;
         let limit = self.limits.sibling_bytes;
         let is_new = self.retry.is_none() && !self.is_restore;
         // A put that does not grow the row is a step towards merging the siblings.
-        let is_beyond = others > 0 && after > before && put.key.as_bytes().len() + after > limit;
-        match is_new && is_beyond {
-            true => Err(Rejected::SiblingsTooLarge { limit }),
+        if is_new && others > 0 && after > before && put.key.as_bytes().len() + after > limit {
+            return Err(Rejected::SiblingsTooLarge { limit });
+        }
+        let limit = match self.is_restore {
+            true => usize::from(put.at_most.get()),
+            false => self.limits.siblings.min(usize::from(put.at_most.get())),
+        };
+        // The copies that a retry has left are one sibling, as for a reader.
+        let siblings = staying.map(|(&dot, version)| version.op.ok_or(dot));
+        match siblings.collect::<BTreeSet<_>>().len() >= limit {
+            true => Err(Rejected::TooManySiblings { limit }),
             false => Ok(()),
         }
     }

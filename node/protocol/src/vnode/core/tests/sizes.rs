@@ -91,6 +91,18 @@ fn a_restore_may_bring_more_siblings_than_the_node_allows() {
 }
 
 #[test]
+fn the_copies_of_a_repeated_put_count_as_one_sibling() {
+    let mut owner = Owner::new(NODES[0]);
+    owner.limits.siblings = 2;
+    owner.run(&put(1)).unwrap();
+    let again = Owner::new(NODES[1]).run(&put(1)).unwrap();
+    owner.receive(changes(&again));
+    owner.run(&put(2)).unwrap();
+    let refused = Rejected::TooManySiblings { limit: 2 };
+    assert_eq!(owner.run(&put(3)), Err(refused));
+}
+
+#[test]
 fn a_map_that_a_repeated_write_has_doubled_can_be_read_at_once() {
     let assign = |name| {
         edit(
