@@ -104,7 +104,6 @@ impl ClientApi {
             return Err(failure::mixed_ttls());
         }
         let reports_ttl = report_expiry(&mut targets, returns_value);
-        let kind = location.bucket.kind;
         let defaults = location.bucket.life.defaults;
         let operation = WriteOperation {
             vnode: location.vnode,
@@ -136,7 +135,7 @@ impl ClientApi {
             },
         };
         check_cost(&operation.command)?;
-        let query = StateQuery::new(kind, location.bucket.siblings, now);
+        let query = StateQuery::new(location.bucket.kind, location.bucket.siblings, now);
         Ok(Accepted::operation(
             ClientOperation::Write(operation),
             Answer::Write {
