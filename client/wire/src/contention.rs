@@ -35,11 +35,15 @@ impl Contention {
     /// Returns `None` if the deadline might cut off another round, whose outcome would be unknown.
     pub fn pause(&mut self, round: Duration, left: Duration, fraction: f64) -> Option<Duration> {
         self.conflicts = self.conflicts.saturating_add(1);
-        let growth = 2_u32.saturating_pow(self.conflicts);
-        let grown = round.max(SHORTEST_ROUND).saturating_mul(growth);
-        let longest = self.timeout.min(LONGEST_PAUSE).mul_f64(self.patience(left));
-        let pause = grown.min(longest).mul_f64(fraction);
-        let needed = round.saturating_add(round.min(LARGEST_MARGIN));
+        let round = round.max(SHORTEST_ROUND);
+        let grown = round.saturating_mul(8_u32.saturating_pow(self.conflicts));
+        let for_crowd = round
+            .saturating_mul(CROWD)
+            .clamp(SHORT_PAUSE, LONGEST_PAUSE);
+        let longest = for_crowd.min(self.timeout.mul_f64(0.3));
+        let pause = grown.min(longest.mul_f64(self.patience(left)));
+        let pause = pause.mul_f64(fraction);
+        let needed = round.saturating_mul(2).min(LONGEST_RESERVE);
         (pause.saturating_add(needed) < left).then_some(pause)
     }
 
@@ -51,10 +55,14 @@ impl Contention {
 
 /// Keeps the pauses of a very quick round above the resolution of timers.
 const SHORTEST_ROUND: Duration = Duration::from_millis(2);
-/// The next round may take twice as long as the last, up to this much more.
-const LARGEST_MARGIN: Duration = Duration::from_millis(100);
-/// Some dozen writers that pause for this long leave the key free for most rounds.
-const LONGEST_PAUSE: Duration = Duration::from_millis(400);
+/// The most time that is kept for a last round. A slower round has probably waited for a dead node,
+/// and says nothing about the next.
+const LONGEST_RESERVE: Duration = Duration::from_millis(200);
+/// Pauses grow to this many rounds, so that as many writers leave the key free for most rounds.
+const CROWD: u32 = 32;
+/// The bounds of that pause.
+const SHORT_PAUSE: Duration = Duration::from_millis(200);
+const LONGEST_PAUSE: Duration = Duration::from_millis(1_500);
 
 #[cfg(test)]
 mod tests {
@@ -71,9 +79,15 @@ mod tests {
             pauses.push(pause);
             left -= pause + ROUND;
         }
-        assert!(pauses[0] < pauses[1] && pauses[1] < pauses[2]);
+        assert!(pauses[0] < pauses[1]);
         assert!(pauses[10] > pauses[50] && pauses.len() > 200, "{pauses:?}");
         assert!(left >= ROUND && left <= 3 * ROUND, "{left:?}");
+    }
+
+    #[test]
+    fn a_round_that_has_waited_for_a_dead_node_is_not_the_last() {
+        let (round, left) = (Duration::from_secs(3), Duration::from_secs(2));
+        assert!(Contention::new(TIMEOUT).pause(round, left, 0.9).is_some());
     }
 
     #[test]
