@@ -59,7 +59,11 @@ async fn the_owner_in_the_own_zone_is_asked_while_it_answers_unless_a_write_has_
         assert_eq!(values.put(&key, "x").await.unwrap().node(), NodeId(2));
         assert_eq!(values.get(&key).await.unwrap().node(), NodeId(2));
         let conditional = values.put(&key, "x").only_if_current().await.unwrap();
-        assert_eq!(conditional.node(), client.owners("values", &key)[0].node);
+        let nodes = [
+            conditional.node(),
+            values.delete(&key).await.unwrap().node(),
+        ];
+        assert_eq!(nodes, [client.owners("values", &key)[0].node; 2]);
     }
     fake.node(NodeId(2)).stop().await;
     assert_ne!(values.get("ada").await.unwrap().node(), NodeId(2));

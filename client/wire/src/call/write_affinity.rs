@@ -12,6 +12,7 @@
 //! - sets in which a removal wins and flags in which disabling wins, since writes to these affect
 //!   only what the coordinator has seen;
 //! - conditional writes, since concurrent writers are detected only at a common coordinator;
+//! - deletes of values, since a concurrent update at another coordinator would undo them;
 //! - writes that return their value, since a count is exact only at a common coordinator;
 //! - writes with a time to live, since two coordinators would each begin a life of the key;
 //! - writes with an idempotency key, since the program may repeat them.
@@ -30,21 +31,23 @@ pub(super) fn has_write_affinity(write: &WriteRequest) -> bool {
     write.ttl_ms.is_some_and(|ttl_ms| ttl_ms != NO_TTL)
         || needs_one_coordinator(write)
         || is_of_idempotency_key(write.operation)
+        || (write.items.iter()).any(|item| item.only_if_current || deletes(item, Kind::Value))
         || edits.any(|edit| edit.expiry().is_some() || depends_on_coordinator(edit.kind))
 }
 
 /// Returns whether a write leaves its first owner only if that seems to have failed.
 pub(super) fn needs_one_coordinator(write: &WriteRequest) -> bool {
     let mut items = write.items.iter();
-    write.return_value || items.any(|item| is_conditional(item) || deletes_map(item))
+    write.return_value || items.any(|item| promises_one_winner(item) || deletes(item, Kind::Map))
 }
 
-fn is_conditional(item: &WriteItem) -> bool {
-    item.only_if_current || item.fingerprint.is_some() || !item.requirements.is_empty()
+/// `only_if_current` alone does not: it makes siblings rare, and a second winner only leaves one.
+fn promises_one_winner(item: &WriteItem) -> bool {
+    item.fingerprint.is_some() || !item.requirements.is_empty()
 }
 
-fn deletes_map(item: &WriteItem) -> bool {
-    item.edits == [Edit::of_key(Kind::Map, Mutation::Delete)]
+fn deletes(item: &WriteItem, kind: Kind) -> bool {
+    item.edits == [Edit::of_key(kind, Mutation::Delete)]
 }
 
 fn depends_on_coordinator(kind: Kind) -> bool {

@@ -12,6 +12,7 @@ use crate::{Failure, FailureCode, FailureKind, Mutation, Outcome, Request};
 fn conditional() -> Request {
     let mut write = write(Mutation::Increment(1));
     write.items[0].only_if_current = true;
+    write.items[0].fingerprint = Some(crate::NOTHING_SHOWN);
     Request::Write(write)
 }
 
