@@ -114,7 +114,7 @@ impl Error {
     /// Returns the nodes at which the failed call may take effect, if they are known.
     pub(crate) fn doubtful_nodes(&self) -> Option<&[NodeId]> {
         let nodes = self.extras.doubtful_nodes.as_deref();
-        nodes.or((self.outcome() == Outcome::NotApplied).then_some(&[]))
+        nodes.or_else(|| (self.outcome() == Outcome::NotApplied).then_some(&[]))
     }
 
     /// Returns the same error as one that concerns only the content of this key.

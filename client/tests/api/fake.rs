@@ -452,7 +452,7 @@ pub(crate) fn page(state: State, context: &[u8], next: Option<&[u8]>) -> Action 
 pub(crate) fn mutation(write: &WriteRequest) -> &Mutation {
     assert_eq!(write.items.len(), 1, "the write has one key");
     let changes = write.items[0].edits.iter();
-    let changes = changes.filter(|edit| edit.expiry() != Some(starling::wire::Expiry::Keep));
+    let changes = changes.filter(|edit| edit.expiry() != Some(wire::Expiry::Keep));
     assert_eq!(changes.count(), 1, "the key has one change");
     &write.items[0].edits[0].mutation
 }

@@ -26,6 +26,8 @@ pub struct Document<T> {
     before: Reading,
 }
 
+type Guards = fn(&Difference, &[Edit]) -> Vec<Requirement>;
+
 impl<T: Serialize + DeserializeOwned> Document<T> {
     pub(super) fn new(answer: ReadAnswer) -> Result<Self, Error> {
         let target = answer.target.clone();
@@ -51,10 +53,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Returns the write of the changes, with the requirements that `guards` chooses for its edits.
-    pub(super) fn into_save(
-        self,
-        guards: fn(&Difference, &[Edit]) -> Vec<Requirement>,
-    ) -> (Save, T) {
+    pub(super) fn into_save(self, guards: Guards) -> (Save, T) {
         let context = self.context().clone();
         let rules = if wire::has_format_7(context.token()) {
             Rules::Edit

@@ -27,9 +27,9 @@ pub(super) fn unsettled(KeyTarget { bucket, key, .. }: &KeyTarget, error: Error)
         details.outcome = Outcome::MaybeApplied;
         details.message = format!(
             "document {key} of bucket {bucket} has changed since it was read, but an owner may \
-             have applied this write before that; call `resend` until that owner answers. Asking \
-             it has failed: {}",
-            details.message
+             have applied this write before that, and has not confirmed the outcome ({}); call \
+             `resend` once that owner is back",
+            details.kind
         );
     })
 }

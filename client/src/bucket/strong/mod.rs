@@ -58,6 +58,8 @@ pub struct Versioned<T = Bytes> {
 /// The value of a strong key, and the time that it has left.
 type WithTtl<T = Bytes> = (Versioned<T>, Option<Duration>);
 
+type EntryResult<T> = Result<Option<WithTtl<T>>, Error>;
+
 /// A write to a strong key that was applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StrongWritten {
@@ -265,7 +267,7 @@ fn entry_of<T>(
     target: &KeyTarget,
     response: StrongResponse,
     decode: Decode<T>,
-) -> Option<Result<Option<WithTtl<T>>, Error>> {
+) -> Option<EntryResult<T>> {
     let ttl = response.ttl_ms().map(Duration::from_millis);
     let StrongResponse::Entry { value, version, .. } = response else {
         return None;

@@ -280,7 +280,7 @@ impl<T: 'static> Rounds<T> {
 fn expiring_key(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
     let message = format!(
         "key {key} of bucket {bucket} has a time to live, which this update would remove; nothing \
-         was written: use `modify` or `try_update` with `keep_ttl`, `ttl` or `no_ttl`"
+         was written: add `keep_ttl`, `ttl` or `no_ttl`, which `modify` and `try_update` take"
     );
     Error::local(ErrorKind::BadRequest, message)
         .with(|details| details.code = Some(FailureCode::VALUE_EXPIRES))
