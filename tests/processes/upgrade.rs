@@ -215,7 +215,7 @@ async fn update_an_expiring_value(client: &starling::Client, key: &str) -> anyho
     Ok(())
 }
 
-/// An edit needs the conditions of format 4. Defaults, `update` and plain indexes begin with format 7.
+/// A guarded edit needs format 4. Defaults, `update` and plain indexes begin with format 7.
 async fn use_a_document(client: &starling::Client, key: &str, format: u64) -> anyhow::Result<()> {
     #[derive(Default, serde::Serialize, serde::Deserialize)]
     #[serde(default)]

@@ -6,6 +6,7 @@ use std::fs;
 use anyhow::ensure;
 use tokio::runtime::Builder;
 
+use super::request_titles::name;
 use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
     AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, Condition,
@@ -155,95 +156,6 @@ async fn is_allowed(raw: &Raw, request: &Request) -> anyhow::Result<bool> {
         .any(|start| failure.message.starts_with(start));
     ensure!(is_expected, "{}: {failure:?}", name(request));
     Ok(failure.kind != FailureKind::Denied)
-}
-
-/// Returns the heading of a row. A new kind of request needs one here, and a row in [`requests`].
-fn name(request: &Request) -> &'static str {
-    match request {
-        Request::Topology => "map of the cluster",
-        Request::Unreachable => "unreachable nodes",
-        Request::Knock { .. } => "whether a node runs",
-        Request::Forming => "instance id of the cluster",
-        Request::Time => "time of the cluster",
-        Request::Traffic => "`top`",
-        Request::Restore(restore) if restore.action == RestoreAction::ReadNotes => {
-            "`restore`: its progress"
-        }
-        Request::Restore(_) => "`restore`: claim a bucket",
-        Request::Read(_) => "read",
-        Request::Scan(_) => "scan",
-        Request::Keys(_) => "list keys",
-        Request::Find(_) => "find",
-        Request::Indexes { .. } | Request::IndexDefinitions { .. } => "`index list`: definitions",
-        Request::Watch(_) => "watch",
-        Request::Backup(_) => "`backup create`",
-        Request::Load(_) => "`restore`: many keys at once",
-        Request::Contents(_) => "export",
-        Request::Inspect(_) => "`inspect`",
-        Request::Write(write) if write.return_value => "write that returns the value",
-        Request::Write(write) if write.items.len() > 1 => "batch with a conditional write",
-        Request::Write(_) => "write or delete",
-        Request::InSession(session) => match &session.work {
-            SessionWork::Read(_) => "read in a session",
-            SessionWork::Scan(_) => "scan in a session",
-            SessionWork::Write(write) if write.return_value => {
-                "write in a session that returns the value"
-            }
-            SessionWork::Write(_) => "write in a session",
-        },
-        Request::CreateBucket(_) => "`bucket create`",
-        Request::CreateStrongBucket { .. } => "`bucket create --kind strong`",
-        Request::Leases(_) => "list leases",
-        Request::Strong(strong) => match strong.action {
-            StrongAction::Get => "read of a strong key",
-            StrongAction::Write { .. } => "write of a strong key",
-            StrongAction::Lease(LeaseAction::Show) => "holder of a lease",
-            StrongAction::Lease(_) => "acquire, renew or release a lease",
-        },
-        Request::Ring(RingRequest::AcceptLoss) => "`ring accept-loss`",
-        Request::ShowBucket { .. } => "`bucket show`: the defaults",
-        Request::Sample(_) => "`bucket show`: the size",
-        Request::ChangeBucket { change, .. } => title_of_bucket_change(change),
-        Request::Status => "status of the cluster",
-        Request::NodeStatus => "status of a node",
-        Request::MemberInfo { .. } => "`node info`",
-        Request::Vnodes { scrub: false } => "`repair status`",
-        Request::Vnodes { scrub: true } => "`repair scrub`, `repair verify`",
-        Request::Ring(RingRequest::Show) => "`ring plan`, `history`, `transfers`",
-        Request::Ring(RingRequest::Stage(_)) => "`ring join`, `leave`, `remove`, ...",
-        Request::Ring(RingRequest::Revert) => "`ring revert`",
-        Request::Ring(RingRequest::Apply) => "`ring apply`",
-        Request::Ring(RingRequest::ApplyAccepting(_)) => "`ring apply --accept-...`",
-        Request::Ring(RingRequest::Transfers { .. }) => "`ring pause`, `resume`, `limit`",
-        Request::DrainAcceptingOutage => "`node drain --accept-outage`",
-        Request::Drain(_) => "`node drain`",
-        Request::Access(AccessRequest::List) => "`access list`",
-        Request::Access(AccessRequest::Audit) => "`access audit`",
-        Request::Access(AccessRequest::Check { .. }) => "`access check reader ...`",
-        Request::Access(AccessRequest::Change(change)) => title_of_change(change),
-        Request::FinishUpgrade => "`upgrade finish`",
-    }
-}
-
-fn title_of_bucket_change(change: &BucketChange) -> &'static str {
-    match change {
-        BucketChange::Set(_) => "`bucket set`",
-        BucketChange::CreateIndex(_) | BucketChange::DefineIndex(_) => "`index create`",
-        BucketChange::DropIndex(_) => "`index drop`",
-        BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
-        BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",
-        BucketChange::Drop(_) | BucketChange::DropAcceptingMissingOwners(_) => "`bucket drop`",
-    }
-}
-
-fn title_of_change(change: &AccessChange) -> &'static str {
-    match change {
-        AccessChange::Grant(_) => "`access grant`",
-        AccessChange::Revoke(_) => "`access revoke`",
-        AccessChange::Enforce(_) => "`access enforce`",
-        AccessChange::Limit { .. } => "`access limit`",
-        AccessChange::RevokeKey { .. } => "`cert revoke`",
-    }
 }
 
 /// Returns a request of each kind. Together they leave the cluster working.

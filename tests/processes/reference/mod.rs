@@ -10,6 +10,7 @@ mod configuration;
 mod errors;
 mod limits;
 mod metrics;
+mod request_titles;
 
 use std::path::Path;
 use std::{env, fs};
