@@ -42,11 +42,7 @@ pub struct Save {
     pub(super) difference: Option<Arc<Difference>>,
     pub(super) options: WriteOptions,
     is_conditional: bool,
-    /// When an attempt began that may have been applied.
-    first_try: Option<Duration>,
-    /// `None` before the first attempt, and if the program has named the operation. Other processes
-    /// may then have sent attempts too, so this one cannot withdraw them all.
-    attempts: Option<Attempts>,
+    attempts: Attempts,
 }
 
 impl Save {
@@ -63,8 +59,7 @@ impl Save {
             context,
             requirements: Vec::new(),
             difference: None,
-            first_try: None,
-            attempts: None,
+            attempts: Attempts::default(),
         }
     }
 
@@ -121,14 +116,12 @@ impl Save {
             .or(self.options.timeout)
             .unwrap_or_else(|| client.profile().default_timeout());
         let deadline = client.clock().uptime().saturating_add(timeout);
-        if self.options.operation.is_none() {
-            self.attempts = Some(Attempts::default());
-        }
-        let (refusal, withdrawal) = match self.attempts.as_ref().and_then(Attempts::begin_call) {
+        let has_id = self.options.operation.is_some();
+        let (refusal, withdrawal) = match self.attempts.begin_call(has_id) {
             Some(begun) => begun,
             None => match self.send_to_owners(deadline).await {
                 Ok(written) => return Ok(written),
-                Err(error) => match self.attempts.as_ref().and_then(Attempts::withdrawal) {
+                Err(error) => match self.attempts.withdrawal() {
                     Some(begun) => begun,
                     None => return Err(self.report(error)),
                 },
@@ -149,17 +142,14 @@ impl Save {
             self.edits = Ok(fewer);
             result = self.send(None, deadline).await;
         }
-        result.inspect_err(|error| {
+        result.map_err(|error| {
             if error.outcome() == Outcome::NotApplied {
                 let new_id = || self.target.client.next_operation();
                 self.options.operation.get_or_insert_with(new_id);
             } else {
                 self.options.operation = self.options.operation.or_else(|| error.operation());
-                self.first_try.get_or_insert(began);
             }
-            if let Some(attempts) = &self.attempts {
-                attempts.handle_failure(error);
-            }
+            self.attempts.handle_failure(error, began)
         })
     }
 
@@ -220,7 +210,7 @@ impl Save {
     fn with_fewer_defaults(&self, error: &Error) -> Option<Vec<Edit>> {
         let is_refused = matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::BadRequest)
             && error.outcome() == Outcome::NotApplied
-            && self.first_try.is_none();
+            && self.attempts.first_try().is_none();
         self.difference
             .as_ref()
             .filter(|_| is_refused)?
@@ -234,7 +224,10 @@ impl Save {
         WriteOptions {
             node,
             timeout: Some(deadline.saturating_sub(now)),
-            tried_before: self.first_try.map_or(self.options.tried_before, age),
+            tried_before: self
+                .attempts
+                .first_try()
+                .map_or(self.options.tried_before, age),
             ..self.options.clone()
         }
     }
