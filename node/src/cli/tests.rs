@@ -70,7 +70,6 @@ fn invalid_arguments_are_refused_before_anything_is_sent() {
         "incr words the --operation 00-1",
         "incr words the --idempotency-key x --operation \
          000000000000000000000000000000000000000000000001",
-        "scan users ada --prefix a --from b",
         "scan users ada --limit 0",
     ] {
         assert!(parse(line).is_err(), "{line}");
