@@ -4,8 +4,8 @@ use super::excerpts::{Map, edit, item, name};
 use protocol::mutants::{Mutant, assert_catches};
 use ring::NodeId;
 use wire::{
-    FailureKind, Kind, Mutation, Part, Requirement, State, Withdrawal, WriteItem, WriteRequest,
-    fingerprint_in, hash_of_value,
+    FailureKind, Kind, Mutation, Part, Requirement, State, Withdrawal, WithdrawalStep, WriteItem,
+    WriteRequest, fingerprint_in, hash_of_value,
 };
 
 fn assign(value: &str) -> WriteItem {
@@ -89,17 +89,23 @@ fn a_condition_fails_if_the_events_of_its_read_are_out_of_reach() {
 
 #[test]
 fn an_attempt_that_arrives_after_its_withdrawal_has_no_effect() {
-    let mut map = Map::new();
-    map.write(1, assign("shipped")).unwrap();
-    let refused = map.write_with(2, count_if("paid"), retry_of(100, 2));
-    assert_eq!(refused, Err(FailureKind::NotCurrent));
-    map.write_with(1, item([Withdrawal::edit()]), retry_of(100, 2))
-        .unwrap();
+    wire::mutants::assert_catches(wire::mutants::Mutant::RefusalBelieved, || {
+        let mut map = Map::new();
+        map.write(1, assign("shipped")).unwrap();
+        let refused = map.write_with(2, count_if("paid"), retry_of(100, 2));
+        assert_eq!(refused, Err(FailureKind::NotCurrent));
+        let mut withdrawal = Withdrawal::default();
+        withdrawal.add_doubtful(&[NodeId(1)]);
+        while let WithdrawalStep::Withdraw(node) = withdrawal.step() {
+            let write = item([Withdrawal::edit()]);
+            map.write_with(node.0, write, retry_of(100, 2)).unwrap();
+            withdrawal.handle_withdrawn(node);
+        }
 
-    map.write(1, assign("paid")).unwrap();
-    let late = map.write_with(1, count_if("paid"), |write| write.operation.sequence = 100);
-    assert_eq!(late, Err(FailureKind::BadOperation));
-    assert_eq!(count(&mut map), State::Counter(0));
+        map.write(1, assign("paid")).unwrap();
+        let late = map.write_with(1, count_if("paid"), |write| write.operation.sequence = 100);
+        late == Err(FailureKind::BadOperation) && count(&mut map) == State::Counter(0)
+    });
 }
 
 #[test]
