@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a node has found when it knocked at another one.
+/// The result of one node's knock at another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KnockResult {
     /// The other node has answered, so it runs.
     Answered,
-    /// Its port has refused a packet, and nothing else has come from it.
+    /// The node's port has refused a packet, and nothing else has come from that node.
     Refused,
     /// It may hang, or the refusal may be lost. Also for a node that is no member.
     Unanswered,
