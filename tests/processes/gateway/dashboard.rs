@@ -75,6 +75,9 @@ async fn it_shows_keys_as_text_a_killed_node_and_a_plan_without_console_errors()
     }
     let console = browser.console().await?;
     ensure!(console == json!([]), "{console}");
+    browser.shows("#user", "Signed in as default").await?;
+    browser.press("#user button", "\n").await?;
+    browser.shows("h1", "Sign in").await?;
     drop(demo.stdin.take());
     ensure!(demo.wait().await?.success());
     Ok(())

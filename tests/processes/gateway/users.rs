@@ -1,5 +1,6 @@
 //! Named users at a gateway: their buckets, and what a viewer of the dashboard sees.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, ensure};
@@ -104,5 +105,56 @@ async fn a_user_reaches_only_its_buckets_and_a_viewer_sees_only_their_keys() -> 
     expect(request(SHOP, "GET buckets"), 401).await?;
     let metrics = expect(http.get(format!("{url}/metrics")), 200).await?;
     ensure!(String::from_utf8(metrics.body)?.contains("process_open_fds"));
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_browser_has_the_session_of_its_last_sign_in_until_it_signs_out() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("payroll", "register").await?;
+    api.send("PUT payroll/keys/salary", &[], "1", 200).await?;
+    let web = cluster.certificates().client("web")?;
+    let (_gateway, url) = spawn(&cluster, &web, "--read-only").await?;
+    let users = format!(
+        "[boss]\npasswords = ['{SHOP}']\ndashboard = true\naccess = 'read'\nbuckets = ['*']\n\
+         [guest]\npasswords = ['{VIEWER}']\ndashboard = true\n"
+    );
+    fs::write(cluster.directory().join("token"), users)?;
+    let http = http()?;
+    until("the users are loaded", async || {
+        let list = http.get(format!("{url}/v1/buckets")).bearer_auth(SHOP);
+        expect(list, 200).await.ok()
+    })
+    .await?;
+
+    // The cookies of a browser, by their names.
+    let mut cookies = BTreeMap::new();
+    for (path, password, status, user) in [
+        ("login", SHOP, 303, Some("boss")),
+        ("login", VIEWER, 303, Some("guest")),
+        ("login", SHOP, 303, Some("boss")),
+        ("logout", "", 303, None),
+        ("login", SHOP, 303, Some("boss")),
+        ("login", "mistyped", 401, None),
+    ] {
+        let form = http.post(format!("{url}/{path}")).header("origin", &url);
+        let form = form.header("content-type", "application/x-www-form-urlencoded");
+        let answer = expect(form.body(format!("token={password}")), status).await?;
+        let (cookie, _) = answer
+            .header("set-cookie")
+            .split_once(';')
+            .context("no cookie")?;
+        let (name, _) = cookie.split_once('=').context("no name")?;
+        cookies.insert(name.to_owned(), cookie.to_owned());
+        ensure!(cookies.len() == 1, "{cookies:?}");
+
+        let keys = http.get(format!("{url}/keys?bucket=payroll"));
+        let page = expect(keys.header("cookie", cookie), user.map_or(401, |_| 200)).await?;
+        let page = String::from_utf8(page.body)?;
+        ensure!(page.contains("salary") == (user == Some("boss")), "{page}");
+        ensure!(user.is_none_or(|user| page.contains(&format!("as <strong>{user}<"))));
+    }
+    let foreign = http.post(format!("{url}/logout"));
+    expect(foreign.header("origin", "http://127.0.0.1:1"), 403).await?;
     cluster.finish()
 }

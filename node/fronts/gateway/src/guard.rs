@@ -114,7 +114,7 @@ async fn admit(
         true => None,
         false => Some(authorise(gateway, &head, is_change).await?),
     };
-    if is_change && gateway.settings.is_read_only && path != "/login" {
+    if is_change && gateway.settings.is_read_only && !SESSIONS.contains(&path) {
         return Err(refuse(StatusCode::FORBIDDEN, "read_only", READ_ONLY));
     }
     // The parser of parameters would replace such bytes, and make two keys one.
@@ -253,7 +253,7 @@ fn is_own_name(header: &str, names: &[String]) -> bool {
 }
 
 fn is_public(path: &str) -> bool {
-    path == "/login" || PROBES.contains(&path) || path.starts_with("/assets/")
+    SESSIONS.contains(&path) || PROBES.contains(&path) || path.starts_with("/assets/")
 }
 
 fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
@@ -264,6 +264,8 @@ fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// Enough for the largest value in hexadecimal digits.
 const MAX_BODY: usize = 4 << 20;
+/// These change only the cookie of a browser.
+const SESSIONS: [&str; 2] = ["/login", "/logout"];
 const PROBES: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 const HEADERS: [(&str, &str); 5] = [
     (

@@ -99,11 +99,10 @@ pub(crate) fn login_of_session(gateway: &Gateway, headers: &HeaderMap) -> Option
     let lines = headers.get_all(header::COOKIE).iter();
     let cookies = lines.filter_map(|value| value.to_str().ok());
     let cookies = cookies.flat_map(|line| line.split(';'));
-    let cookies = Vec::from_iter(cookies.filter_map(|cookie| cookie.trim().split_once('=')));
-    viewers(gateway).find(|login| {
-        let own = cookie_name(login);
-        (cookies.iter()).any(|&(name, session)| name == own && is_session(login, session))
-    })
+    let mut cookies = cookies.filter_map(|cookie| cookie.trim().split_once('='));
+    let own = cookie_name(&gateway.client);
+    let (_, session) = cookies.find(|(name, _)| *name == own)?;
+    viewers(gateway).find(|login| is_session(login, session))
 }
 
 /// Returns the logins that open the dashboard.

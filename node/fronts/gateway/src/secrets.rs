@@ -10,6 +10,7 @@ use anyhow::Context;
 use aws_lc_rs::digest::{SHA256, digest};
 
 use listener::Login;
+use starling::Client;
 use views::bytes::hex;
 use views::clock::{Stopwatch, wall};
 
@@ -41,9 +42,10 @@ impl Link {
     }
 }
 
-/// Browsers share cookies between the ports of a host, so the name depends on the password.
-pub(crate) fn cookie_name(login: &Login) -> String {
-    format!("starling-{:.8}", login.sign("cookie name"))
+/// Returns the name of the one cookie of a browser, so that a sign-in replaces the previous one.
+/// Browsers share cookies between the ports of a host, which may lead to different clusters.
+pub(crate) fn cookie_name(client: &Client) -> String {
+    format!("starling-{:.8}", client.topology().cluster().to_string())
 }
 
 pub(crate) fn new_session(login: &Login) -> String {

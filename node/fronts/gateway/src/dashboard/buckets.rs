@@ -10,18 +10,23 @@ use maud::{Markup, html};
 
 use super::keys::Choice;
 use super::layout::{self, failure, prose};
+use crate::rights::Asker;
 use crate::state::{Gateway, Shared};
 use starling::{BucketSize, Error};
 use views::bucket::BucketView;
 use views::text::{format_ttl, group_digits};
 
-pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -> Response {
+pub(super) async fn page(
+    State(gateway): Shared,
+    user: Asker,
+    Query(choice): Query<Choice>,
+) -> Response {
     let shown = table(&gateway, choice.bucket.as_deref()).await;
     let main = html! {
         h1 { "Buckets" }
         (shown.unwrap_or_else(|error| failure(&error.to_string())))
     };
-    layout::page("Buckets", &gateway.monitor.view(), &main)
+    layout::page("Buckets", &user, &gateway.monitor.view(), &main)
 }
 
 async fn table(gateway: &Gateway, measured: Option<&str>) -> Result<Markup, Error> {

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use tokio::sync::oneshot;
 
 use super::layout;
+use crate::rights::Asker;
 use crate::state::{Control, Demo, Shared};
 use views::status::MemberSummary;
 
@@ -50,7 +51,11 @@ pub(super) fn controls(demo: &Demo) -> Markup {
     }
 }
 
-pub(super) async fn submit(State(gateway): Shared, Form(pressed): Form<Pressed>) -> Response {
+pub(super) async fn submit(
+    State(gateway): Shared,
+    user: Asker,
+    Form(pressed): Form<Pressed>,
+) -> Response {
     let control = pressed
         .kill
         .map(Control::Kill)
@@ -67,7 +72,7 @@ pub(super) async fn submit(State(gateway): Shared, Form(pressed): Form<Pressed>)
         {
             let main =
                 html! { p.banner role="alert" { (format!("{error:#}")) } a href="./" { "Back" } };
-            return layout::page("Demo", &gateway.monitor.view(), &main);
+            return layout::page("Demo", &user, &gateway.monitor.view(), &main);
         }
     }
     Redirect::to("./").into_response()

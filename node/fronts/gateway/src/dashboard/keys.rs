@@ -133,7 +133,7 @@ pub(super) async fn page(
         }
         (shown)
     };
-    layout::page("Keys", &gateway.monitor.view(), &main)
+    layout::page("Keys", &user, &gateway.monitor.view(), &main)
 }
 
 pub(super) fn bucket_field(map: &ClusterMap, chosen: Option<&str>) -> Markup {

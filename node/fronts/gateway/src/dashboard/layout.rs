@@ -6,6 +6,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::monitor::View;
 use common::health::Verdict;
+use listener::User;
 use views::Style;
 use views::status::{MemberSummary, Summary};
 use views::text::{format_age, milliseconds};
@@ -45,8 +46,8 @@ pub(super) fn document(
     (status, Html(page.into_string())).into_response()
 }
 
-/// Returns a page with the navigation, and the verdict beside it.
-pub(super) fn page(title: &str, view: &View, main: &Markup) -> Response {
+/// Returns a page with the navigation, and beside it the verdict and who is signed in.
+pub(super) fn page(title: &str, user: &User, view: &View, main: &Markup) -> Response {
     let (style, word) = verdict(view);
     let header = html! {
         nav aria-label="Pages" {
@@ -55,6 +56,11 @@ pub(super) fn page(title: &str, view: &View, main: &Markup) -> Response {
             }
         }
         div #verdict data-live role="status" { (badge(style, word)) }
+        // Live, because another tab may sign in as somebody else.
+        form #user data-live method="post" action="logout" {
+            span.muted { "Signed in as " strong { (user.name()) } }
+            button { "Sign out" }
+        }
     };
     document(StatusCode::OK, title, &header, main)
 }

@@ -27,7 +27,7 @@ pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
         p.muted { "The requests of the last 10 seconds, estimated from samples." }
         div #load-tables data-live { (tables) }
     };
-    layout::page("Load", &gateway.monitor.view(), &main)
+    layout::page("Load", &user, &gateway.monitor.view(), &main)
 }
 
 fn tables(traffic: &Traffic) -> Markup {

@@ -1,8 +1,8 @@
-//! Exchanges the one-time link, or the token, for a session.
+//! Exchanges the one-time link, or the token, for a session, and ends a session.
 
 use axum::Form;
 use axum::extract::{Query, State};
-use axum::http::{Extensions, HeaderMap, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
@@ -48,14 +48,31 @@ pub(super) async fn submit_token(
     Form(form): Form<Proof>,
 ) -> Response {
     let login = log_in(&gateway, &form.token.unwrap_or_default(), &extensions).await;
-    match login.and_then(|login| Some((login.user()?.sees_dashboard(), login))) {
-        Some((true, login)) => begin_session(&gateway, &login, &headers),
-        Some((false, _)) => login_page(Some("This password does not open the dashboard.")),
-        None => login_page(Some("This is not the token of the gateway.")),
-    }
+    let error = match login.and_then(|login| Some((login.user()?.sees_dashboard(), login))) {
+        Some((true, login)) => return begin_session(&gateway, &login, &headers),
+        Some((false, _)) => "This password does not open the dashboard.",
+        None => "This is not the token of the gateway.",
+    };
+    // Whoever fails to sign in must not go on as the previous user.
+    let ended = set_session(&gateway, None, &headers);
+    (ended, login_page(Some(error))).into_response()
+}
+
+pub(super) async fn sign_out(State(gateway): Shared, headers: HeaderMap) -> Response {
+    (set_session(&gateway, None, &headers), Redirect::to("./")).into_response()
 }
 
 fn begin_session(gateway: &Gateway, login: &Login, headers: &HeaderMap) -> Response {
+    let begun = set_session(gateway, Some(login), headers);
+    (begun, Redirect::to("./")).into_response()
+}
+
+/// Returns the header that replaces the browser's session with one of `login`, or with none.
+fn set_session(
+    gateway: &Gateway,
+    login: Option<&Login>,
+    headers: &HeaderMap,
+) -> [(HeaderName, String); 1] {
     // A proxy may have ended TLS.
     let says_https = |name| {
         headers
@@ -63,14 +80,15 @@ fn begin_session(gateway: &Gateway, login: &Login, headers: &HeaderMap) -> Respo
             .is_some_and(|value| value.as_bytes().starts_with(b"https"))
     };
     let is_secure = gateway.uses_tls || says_https("origin") || says_https("x-forwarded-proto");
-    // Without `Path`, the browser uses the directory in which it sees the dashboard.
+    // The dashboard may be served below several paths, which must not keep a session each.
     let cookie = format!(
-        "{}={}; HttpOnly; SameSite=Strict{}",
-        cookie_name(login),
-        new_session(login),
-        if is_secure { "; Secure" } else { "" }
+        "{}={}; Path=/; HttpOnly; SameSite=Strict{}{}",
+        cookie_name(&gateway.client),
+        login.map(new_session).unwrap_or_default(),
+        if is_secure { "; Secure" } else { "" },
+        if login.is_none() { "; Max-Age=0" } else { "" }
     );
-    ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
+    [(header::SET_COOKIE, cookie)]
 }
 
 pub(crate) fn login_page(error: Option<&str>) -> Response {

@@ -35,6 +35,7 @@ pub(crate) fn router(is_demo: bool) -> Router<Arc<Gateway>> {
         .route("/buckets", get(buckets::page))
         .route("/keys", get(keys::page))
         .route("/login", get(login::follow_link).post(login::submit_token))
+        .route("/logout", post(login::sign_out))
         .route(
             "/assets/style.css",
             asset("text/css", include_str!("assets/style.css")),

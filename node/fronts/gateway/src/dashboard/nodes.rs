@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use super::layout::{self, badge, member_badge, with_summary};
 use super::plot;
 use crate::monitor::View;
+use crate::rights::Asker;
 use crate::state::Shared;
 use ring::detector::DetectorConfig;
 use views::Style;
@@ -15,7 +16,7 @@ use views::clock::wall;
 use views::status::MemberSummary;
 use views::text::{format_age, group_digits, quantity};
 
-pub(super) async fn page(State(gateway): Shared) -> Response {
+pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
     let view = gateway.monitor.view();
     let cards = with_summary(&view, |summary| {
         html! {
@@ -24,6 +25,7 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
     });
     layout::page(
         "Nodes",
+        &user,
         &view,
         &html! { h1 { "Nodes" } div #nodes data-live { (cards) } },
     )

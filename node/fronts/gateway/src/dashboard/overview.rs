@@ -7,13 +7,14 @@ use maud::{Markup, html};
 use super::layout::{self, badge, member_badge, prose, tone, verdict, with_summary};
 use super::{demo, plot};
 use crate::monitor::View;
+use crate::rights::Asker;
 use crate::state::Shared;
 use common::health::Verdict;
 use views::Style;
 use views::status::Summary;
 use views::text::quantity;
 
-pub(super) async fn page(State(gateway): Shared) -> Response {
+pub(super) async fn page(State(gateway): Shared, user: Asker) -> Response {
     let view = gateway.monitor.view();
     let is_outdated = view.outdated_for().is_some();
     let main = html! {
@@ -51,7 +52,7 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
             @if let Some(demo) = &gateway.settings.demo { (demo::controls(demo)) }
         }
     };
-    layout::page("Overview", &view, &main)
+    layout::page("Overview", &user, &view, &main)
 }
 
 fn health(view: &View, summary: &Summary) -> Markup {

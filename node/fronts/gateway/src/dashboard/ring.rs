@@ -10,6 +10,7 @@ use maud::{Markup, html};
 
 use super::keys::{Choice, bucket_field};
 use super::layout::{self, badge, prose, with_summary};
+use crate::rights::Asker;
 use crate::state::Shared;
 use common::health::PartitionState;
 use ring::{BucketId, Layout, NodeId, PartitionId, ReplicaCount};
@@ -26,7 +27,11 @@ struct Picture<'a> {
     marked: Option<PartitionId>,
 }
 
-pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -> Response {
+pub(super) async fn page(
+    State(gateway): Shared,
+    user: Asker,
+    Query(choice): Query<Choice>,
+) -> Response {
     let view = gateway.monitor.view();
     let map = gateway.client.topology();
     let bucket = choice.bucket.as_deref().and_then(|name| map.bucket(name));
@@ -62,7 +67,7 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
         }
         div #ring data-live { (picture) }
     };
-    layout::page("Ring", &view, &main)
+    layout::page("Ring", &user, &view, &main)
 }
 
 impl Picture<'_> {

@@ -4,7 +4,7 @@
 /** Fetches the page again, and replaces its live parts. */
 async function refresh() {
   const address = location.href;
-  // If only the verdict is live, a page that asks the cluster nothing has it too.
+  // If only the header is live, a page that asks the cluster nothing has it too.
   const source = document.querySelector("main [data-live]") ? address : "nodes";
   const response = await fetch(source, { signal: AbortSignal.timeout(20_000) });
   if (!response.ok) throw new Error(response.statusText);
