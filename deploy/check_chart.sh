@@ -15,6 +15,7 @@ trap 'rm -f "$manifests"' EXIT
 values='gateway.enabled=true,backup.enabled=true,backup.serviceAccountName=backups'
 values+=',storage.className=fast,settings.storage\.cache=1GiB,imagePullSecrets[0].name=registry'
 values+=',tolerations[0].operator=Exists,gateway.nodeSelector.pool=web,redis.enabled=true'
+values+=',gateway.tlsSecret=gateway-tls,redis.allowPlainText=true'
 for release in kv my.kv 1kv yes; do
     helm template "$release" deploy/helm --set "$values" >"$manifests"
     kubernetes-validate --strict "$manifests"

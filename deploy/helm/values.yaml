@@ -34,6 +34,10 @@ gateway:
   replicas: 2
   # The secret with ca.pem, client.pem, client.key and token.
   secret: starling-gateway
+  # The secret with tls.crt and tls.key, which it shows to its callers. Without one, you must set
+  # allowPlainText, and passwords and data can be overheard.
+  tlsSecret: ""
+  allowPlainText: false
   # Further arguments, such as --read-only or --host=kv.example.
   args: []
   resources:
@@ -46,6 +50,10 @@ redis:
   replicas: 2
   # The secret with ca.pem, client.pem, client.key and token.
   secret: starling-redis
+  # The secret with tls.crt and tls.key, which it shows to its callers. Without one, you must set
+  # allowPlainText, and passwords and data can be overheard.
+  tlsSecret: ""
+  allowPlainText: false
   # Further arguments, such as "--strong=lock:".
   args: []
   resources:

@@ -68,6 +68,38 @@ env:
   - {name: STARLING_KEY, value: /etc/starling/tls/client.key}
 volumeMounts:
   - {name: tls, mountPath: /etc/starling/tls, readOnly: true}
+  {{- if (index . 1).tlsSecret }}
+  - {name: serving, mountPath: /etc/starling/serving, readOnly: true}
+  {{- end }}
+{{- end }}
+
+{{/*
+The arguments by which the gateway or the front serves TLS or plain text. Takes the root, the name
+of the component, and its flag for plain text.
+*/}}
+{{- define "starling.encryption" -}}
+{{- $name := index . 1 -}}
+{{- $own := index (index . 0).Values $name -}}
+{{- if $own.tlsSecret -}}
+- --tls-cert=/etc/starling/serving/tls.crt
+- --tls-key=/etc/starling/serving/tls.key
+{{- else if eq (toString $own.allowPlainText) "true" -}}
+- {{ index . 2 }}
+{{- else -}}
+{{- $tls := print "set " $name ".tlsSecret to a secret with tls.crt and tls.key" -}}
+{{- $how := print $tls ", or " $name ".allowPlainText=true" -}}
+{{- fail (print "without TLS, passwords and data can be overheard; nothing was changed: " $how) -}}
+{{- end -}}
+{{- end }}
+
+{{/* The volumes of the gateway or the front. Takes its values. */}}
+{{- define "starling.secrets" -}}
+- name: tls
+  secret: {secretName: {{ .secret | quote }}, defaultMode: 288}
+{{- with .tlsSecret }}
+- name: serving
+  secret: {secretName: {{ . | quote }}, defaultMode: 288}
+{{- end }}
 {{- end }}
 
 {{/* Shell code that sets `own` to the pod's address, and `any` to all addresses of its family. */}}

@@ -6,5 +6,5 @@ metadata:
 spec:
   selector: {{- include "starling.labels" (list . "gateway") | nindent 4 }}
   ports:
-    - {name: http, port: 7490}
+    - {name: {{ empty .Values.gateway.tlsSecret | ternary "http" "https" }}, port: 7490}
 {{- end }}

@@ -25,7 +25,8 @@ spec:
               {{ include "starling.addresses" . }}
               exec starling "$0" --listen="$any:7490" "$@"
             - gateway
-            - --allow-plain-http
+            {{- $plain := "--allow-plain-http" }}
+            {{- include "starling.encryption" (list . "gateway" $plain) | nindent 12 }}
             - --token-file=/etc/starling/tls/token
             - --host={{ $name }}
             - --host={{ $name }}.{{ .Release.Namespace }}
@@ -36,10 +37,13 @@ spec:
             {{- end }}
           ports:
             - {name: http, containerPort: 7490}
-          readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2}
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: http
+              scheme: {{ empty .Values.gateway.tlsSecret | ternary "HTTP" "HTTPS" }}
+            periodSeconds: 2
           # Proxies learn only after a moment that the pod ends, and send it requests until then.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
-      volumes:
-        - name: tls
-          secret: {secretName: {{ .Values.gateway.secret | quote }}, defaultMode: 288}
+      volumes: {{- include "starling.secrets" .Values.gateway | nindent 8 }}
 {{- end }}

@@ -25,7 +25,7 @@ spec:
               {{ include "starling.addresses" . }}
               exec starling "$0" --listen="$any:6379" --http="$any:7491" "$@"
             - redis
-            - --allow-plain
+            {{- include "starling.encryption" (list . "redis" "--allow-plain") | nindent 12 }}
             - --token-file=/etc/starling/tls/token
             {{- range .Values.redis.args }}
             - {{ . | quote }}
@@ -36,7 +36,5 @@ spec:
           readinessProbe: {httpGet: {path: "/readyz?quorum", port: http}, periodSeconds: 2}
           # Proxies learn only after a moment that the pod ends, and send it connections until then.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
-      volumes:
-        - name: tls
-          secret: {secretName: {{ .Values.redis.secret | quote }}, defaultMode: 288}
+      volumes: {{- include "starling.secrets" .Values.redis | nindent 8 }}
 {{- end }}

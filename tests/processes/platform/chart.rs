@@ -73,16 +73,20 @@ async fn its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up() -> an
     cluster
         .kv("access grant client read,write,manage redis-*")
         .await?;
-    for (name, port) in [("gateway", 7490), ("redis", 7491)] {
+    let tls = rcgen::generate_simple_self_signed([cluster.network.address(8).to_string()])?;
+    let secret = cluster.directory.join("serving");
+    fs::create_dir(&secret)?;
+    fs::write(secret.join("tls.crt"), tls.cert.pem())?;
+    fs::write(secret.join("tls.key"), tls.signing_key.serialize_pem())?;
+    for (name, scheme, port) in [("gateway", "https", 7490), ("redis", "http", 7491)] {
         let _pod = cluster
             .command(&cluster.render(name, 5).await?, 0, 8)?
             .spawn()?;
         let address = SocketAddr::new(cluster.network.address(8), port);
+        let probe =
+            format!("curl -sSf --noproxy '*' --cacert serving/tls.crt {scheme}://{address}/readyz");
         until(&format!("{name} is ready"), async || {
-            fetch(address, "/readyz")
-                .await
-                .ok()
-                .filter(|answer| answer.0 == 200)
+            cluster.shell(&probe).await.ok()
         })
         .await?;
     }
@@ -124,6 +128,36 @@ async fn any_release_name_gives_valid_names_and_every_pod_gets_its_settings() ->
         ] {
             ensure!(text.matches(wanted).count() == times, "{wanted} in {text}");
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_gateway_or_front_needs_tls_or_the_choice_of_plain_text() -> anyhow::Result<()> {
+    let Some(helm) = outside_program("helm")? else {
+        return Ok(());
+    };
+    for name in ["gateway", "redis"] {
+        let render = async |setting: &str| {
+            let mut command = Command::new(&helm);
+            command
+                .args(["template", "kv"])
+                .arg(root().join("deploy/helm"));
+            let values = format!("{name}.enabled=true,{name}.{setting}");
+            output_of(command.args(["--set", &values])).await
+        };
+        let refused = render("replicas=1").await.err().context("it is rendered")?;
+        ensure!(
+            refused
+                .to_string()
+                .contains(&format!("set {name}.tlsSecret"))
+        );
+        let plain = render("allowPlainText=true").await?;
+        ensure!(plain.contains("- --allow-plain") && !plain.contains("serving"));
+        let tls = render("tlsSecret=kv-serving").await?;
+        ensure!(tls.contains("secretName: \"kv-serving\"") && !tls.contains("--allow-plain"));
+        ensure!(tls.contains("mountPath: /etc/starling/serving"));
+        ensure!(tls.contains("scheme: HTTPS") == (name == "gateway"));
     }
     Ok(())
 }
@@ -270,6 +304,7 @@ impl Kubernetes {
     fn mounted(&self, text: &str, ordinal: usize) -> String {
         let directory = self.directory.display();
         text.replace("/etc/starling/tls", &format!("{directory}/certs"))
+            .replace("/etc/starling/serving", &format!("{directory}/serving"))
             .replace(
                 "/etc/starling/config",
                 &format!("{directory}/kv-{ordinal}/config"),
@@ -332,7 +367,7 @@ impl Kubernetes {
 }
 
 const VALUES: &str = "cluster.partitionBits=5,gateway.enabled=true,backup.enabled=true,\
-                      redis.enabled=true,\
+    redis.enabled=true,gateway.tlsSecret=serving,redis.tlsSecret=serving,\
     backup.repository=repository,settings.storage\\.cache=4MiB";
 const SET_UP: &str = "
     starling cert ca
