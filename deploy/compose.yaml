@@ -4,6 +4,8 @@
 #   docker compose --file deploy/compose.yaml up --build --detach
 #   docker compose --file deploy/compose.yaml exec kv-1 starling status
 #
+# Commands in the containers run as an admin. Any other client needs `starling access grant`.
+#
 # All containers share a volume with the keys of all nodes and of the authority. On separate
 # machines, each node only needs its own key: see docs/production.md.
 name: starling
@@ -59,7 +61,7 @@ services:
         rm -f *.pem *.key
         starling cert ca --directory .
         starling cert node --directory . kv-1 kv-2 kv-3
-        starling cert client --directory . client
+        starling cert client --directory . client --admin
         chown starling *.key
         touch complete
 

@@ -58,5 +58,5 @@ pub use clock::Clock;
 pub use log_queue::{LOG_QUEUE_BYTES, LogQueue};
 pub use start::{
     Checked, FILES_NEEDED, InitAnswer, InitError, InitReport, Node, Paused, StartError, StopError,
-    Stopper, check, send_init,
+    Stopper, access_advice, check, send_init,
 };

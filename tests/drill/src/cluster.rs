@@ -43,7 +43,7 @@ impl Cluster {
             recorder,
         };
         cluster.run("cert ca -d certs").await?;
-        cluster.run("cert client -d certs drill").await?;
+        cluster.run("cert client -d certs drill --admin").await?;
         let mut init = format!("init -c n1.toml --partition-bits {}", shape.partition_bits);
         for node in 1..=shape.nodes {
             let address = cluster.add(node).await?;

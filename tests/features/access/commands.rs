@@ -43,7 +43,13 @@ async fn an_open_cluster_is_audited_granted_and_enforced() -> anyhow::Result<()>
 
     as_admin("access grant shop read,write carts 'shop-*'")
         .await?
-        .expect(0, &["granted"])?;
+        .expect(0, &["granted, with no effect yet", "access enforce"])?;
+    as_admin("access grant shop read payroll")
+        .await?
+        .expect(0, &[])?;
+    as_admin("access revoke shop read payroll")
+        .await?
+        .expect(1, &["has no effect yet", "access enforce"])?;
     as_admin("access grant shop read crats")
         .await?
         .expect(0, &["there is no bucket crats"])?;
@@ -185,7 +191,16 @@ async fn a_new_cluster_enforces_from_the_start_and_after_a_restart() -> anyhow::
         ..Options::default()
     };
     let mut cluster = Cluster::start_uninitialised(options).await?;
-    cluster.init_with(4, &["--enforce-access"]).await?;
+    let node = &cluster.nodes()[0];
+    let config = node.config_file().display().to_string();
+    let init = format!(
+        "init -c {config} --partition-bits 4 --n 1 --member {}",
+        node.member()
+    );
+    let formed = cluster.run_line(&init).await?;
+    formed.expect(0, &["rules are enforced", "cert client NAME --admin"])?;
+    let again = cluster.run_line(&format!("{init} --open")).await?;
+    again.expect(0, &["keeps its settings"])?;
     cluster.wait_ready().await?;
     // The node's own certificate is enough to set everything up.
     let node = cluster.nodes()[0].config().certificate.clone();

@@ -14,8 +14,7 @@ async fn a_cluster_forms_when_all_seeds_answer_and_not_again_after_disks_are_los
         .iter()
         .map(|node| node.quic().to_string())
         .collect();
-    let section =
-        |nodes| format!("[cluster]\nexpect = {nodes}\npartition_bits = 4\nenforce_access = true\n");
+    let section = |nodes| format!("[cluster]\nexpect = {nodes}\npartition_bits = 4\n");
     cluster.node(2).kill()?;
     for at in 0..3 {
         cluster.node(at).set_seeds(seeds.clone())?;
@@ -48,6 +47,11 @@ async fn a_cluster_forms_when_all_seeds_answer_and_not_again_after_disks_are_los
         .run_line_as(&shop, "get users ada")
         .await?
         .expect(1, &["lacks `read`"])?;
+    until("the founder says how to get an admin", async || {
+        let mut logs = cluster.nodes().iter().filter_map(|node| node.log().ok());
+        logs.find(|log| log.contains("cert client NAME --admin"))
+    })
+    .await?;
 
     for at in 0..3 {
         cluster.node(at).kill()?;

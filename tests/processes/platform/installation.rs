@@ -98,6 +98,8 @@ async fn the_cluster_of_the_compose_file_forms() -> anyhow::Result<()> {
         machines.start(number, &format!("{exports}HOSTNAME=kv-{number}\n{serve}"))?;
     }
     machines.wait_until_all_answer(&exports, 3).await?;
+    let grant = format!("{exports}starling access grant shop read carts --timeout 60s");
+    ensure!(machines.run(&grant).await?.starts_with("granted: "));
     fs::write(machines.directory.join("check"), check)?;
     machines
         .run(&format!("{} bash check", machines.launcher(1)))

@@ -142,15 +142,16 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Forms a cluster of the nodes with `starling init`, as an operator would.
+    /// Forms an open cluster of the nodes with `starling init`, so that the clients of a test need
+    /// no grants.
     ///
     /// # Errors
     /// If `starling init` fails; the error contains its output.
     pub async fn init(&self, partition_bits: u8) -> anyhow::Result<()> {
-        self.init_with(partition_bits, &[]).await
+        self.init_with(partition_bits, &["--open"]).await
     }
 
-    /// Does the same with more options.
+    /// Does the same with other options. Without any, the cluster enforces its access rules.
     ///
     /// # Errors
     /// As for [`Cluster::init`].

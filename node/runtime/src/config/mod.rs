@@ -295,7 +295,7 @@ impl Default for ClusterSection {
             expect: 0,
             n: 3,
             partition_bits: 8,
-            enforce_access: false,
+            enforce_access: true,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::init::{ANSWER_WITHIN, send_init};
+use super::init::{ANSWER_WITHIN, InitAnswer, access_advice, send_init};
 use crate::config::Config;
 use crate::net::{Dialler, NodeReply, NodeRequest};
 use crate::shard::LoopEvent;
@@ -76,6 +76,10 @@ async fn try_once(
     {
         let report = send_init(config, plan(dialler, config, members)?).await?;
         tracing::info!(%report, "a cluster was formed");
+        let mut answers = report.nodes.iter();
+        if answers.any(|(_, answer)| *answer == InitAnswer::Begun) {
+            tracing::info!("{}", access_advice(config.cluster.enforce_access));
+        }
     }
     Ok(())
 }

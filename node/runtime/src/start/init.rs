@@ -94,7 +94,7 @@ impl fmt::Display for InitError {
             Self::CannotEnforce { node } => write!(
                 f,
                 "node {node} runs a release without access rules; nothing was changed: upgrade it, \
-                 and run `starling init` again"
+                 and run `starling init` again, or pass --open"
             ),
             Self::NobodyAccepted { nodes } => {
                 f.write_str("no node accepted the plan; nothing was changed:")?;
@@ -131,6 +131,19 @@ impl fmt::Display for InitAnswer {
             Self::Unreachable { reason } => write!(f, "cannot be reached: {reason}"),
             Self::Refused { reason } => write!(f, "refuses: {reason}"),
         }
+    }
+}
+
+/// Says who may use a cluster that has just been formed, and what its operator does next.
+#[must_use]
+pub fn access_advice(enforces_access: bool) -> &'static str {
+    if enforces_access {
+        "the access rules are enforced, so a client may do nothing until an admin allows it with \
+         `starling access grant`: create the first admin with `starling cert client NAME --admin`, \
+         or use the certificate of a node"
+    } else {
+        "the cluster is open: every client may read, change and drop every bucket until an admin \
+         runs `starling access enforce`"
     }
 }
 

@@ -11,6 +11,6 @@ mod open;
 
 pub use check::{Checked, check};
 pub use error::StartError;
-pub use init::{InitAnswer, InitError, InitReport, send_init};
+pub use init::{InitAnswer, InitError, InitReport, access_advice, send_init};
 pub use node::{Node, Paused, StopError, Stopper};
 pub use open::FILES_NEEDED;

@@ -17,7 +17,7 @@ use client_commands::text::randomness_error;
 use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
 use ring::{Address, MemberName, NodeId, QBits, Region, ReplicaCount, Zone};
 use runtime::config::Config;
-use runtime::{InitAnswer, InitReport, send_init};
+use runtime::{InitAnswer, InitReport, access_advice, send_init};
 
 /// How to form the cluster.
 #[derive(Debug, Clone, Args)]
@@ -35,9 +35,12 @@ pub(crate) struct InitOptions {
     /// Replicas of each key, in buckets that do not set their own number.
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     n: u8,
-    /// Enforce the access rules from the start: a client may do nothing until `starling access
-    /// grant` allows it.
+    /// Do not enforce the access rules: every client may read, change and drop every bucket.
     #[arg(long)]
+    open: bool,
+    /// Enforce the access rules, which is the default: a client may do nothing until `starling
+    /// access grant` allows it.
+    #[arg(long, conflicts_with = "open")]
     enforce_access: bool,
 }
 
@@ -51,15 +54,17 @@ pub(crate) async fn run(options: InitOptions, output: Output) -> anyhow::Result<
     let q_bits = QBits::new(options.partition_bits)?;
     let n = ReplicaCount::new(options.n)?;
     let members = options.members.into_iter().map(|member| member.0).collect();
-    let report = initialise(&config, members, q_bits, n, options.enforce_access).await?;
+    let enforces_access = options.enforce_access || !options.open;
+    let report = initialise(&config, members, q_bits, n, enforces_access).await?;
     output.line(format_args!("cluster {}: {report}", report.cluster))?;
     let has_begun = |(_, answer): &(NodeId, InitAnswer)| *answer == InitAnswer::Begun;
-    if options.enforce_access && !report.nodes.iter().any(has_begun) {
-        output.note(
-            "the cluster existed already, so --enforce-access has changed nothing: `starling \
-             access list` shows whether the rules are enforced",
-        );
-    }
+    output.note(match report.nodes.iter().any(has_begun) {
+        true => access_advice(enforces_access),
+        false => {
+            "the cluster existed already, and keeps its settings: `starling access list` shows \
+             whether the access rules are enforced"
+        }
+    });
     Ok(Exit::Done)
 }
 

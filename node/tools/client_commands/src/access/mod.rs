@@ -6,7 +6,7 @@ mod revoke_key;
 
 use std::str::FromStr;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use bytesize::ByteSize;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
@@ -16,7 +16,7 @@ use super::exit::{Exit, UsageError};
 use super::output::Output;
 pub use revoke_key::RevokeOptions;
 use starling::wire::{UnknownRight, validate_bucket_name};
-use starling::{BucketPattern, Client, Grant, Quota, Right};
+use starling::{BucketPattern, Client, Confirmation, Grant, Quota, Right};
 
 /// Show and change what each client may do.
 #[derive(Debug, Clone, Subcommand)]
@@ -33,6 +33,9 @@ pub enum AccessCommand {
     /// A pattern also revokes all narrower grants. The command is refused if a wider pattern would
     /// still give one of the rights. It wins over a grant that is made at the same time on the
     /// other side of a network partition.
+    ///
+    /// While the rules are not enforced, the change is stored but has no effect, and the exit code
+    /// is 1.
     Revoke(GrantArgs),
     /// List the grants, the quotas and the revoked keys.
     List,
@@ -139,12 +142,9 @@ impl GrantArgs {
         } else {
             "was granted already"
         };
-        report_change(
-            client,
-            &done,
-            &format!("{what}: {}", self.as_grant()),
-            output,
-        )?;
+        if !self.report(client, &done, what, output).await? {
+            output.note(format_args!("warning: {NO_EFFECT}: {NOT_ENFORCED}"));
+        }
         let map = client.topology();
         let is_unknown =
             |name: &&&str| validate_bucket_name(name).is_ok() && map.bucket(name).is_none();
@@ -165,12 +165,7 @@ impl GrantArgs {
         } else {
             "was not granted"
         };
-        report_change(
-            client,
-            &done,
-            &format!("{what}: {}", self.as_grant()),
-            output,
-        )?;
+        let is_enforced = self.report(client, &done, what, output).await?;
         if !done.is_new {
             output.note(
                 "note: check the spelling against `starling access list`, and quote a `*` for the \
@@ -180,14 +175,29 @@ impl GrantArgs {
         if matches!(self.rights, Rights::All) {
             output.note(format_args!("note: {ADMINS}"));
         }
-        if client
-            .access_list()
-            .await
-            .is_ok_and(|list| !list.is_enforced)
-        {
-            output.note(format_args!("warning: {NOT_ENFORCED}"));
-        }
+        ensure!(is_enforced, "{NO_EFFECT}: {NOT_ENFORCED}");
         Ok(Exit::Done)
+    }
+
+    /// Prints a change of the rules. Returns whether the rules are enforced.
+    async fn report(
+        &self,
+        client: &Client,
+        done: &Confirmation,
+        what: &str,
+        output: Output,
+    ) -> anyhow::Result<bool> {
+        let rules = client.access_list().await.context(
+            "the change is stored, but no node has said whether the rules are enforced, so run \
+             the command again",
+        )?;
+        let effect = match rules.is_enforced {
+            true => "",
+            false => ", with no effect yet",
+        };
+        let line = format!("{what}{effect}: {}", self.as_grant());
+        report_change(client, done, &line, output)?;
+        Ok(rules.is_enforced)
     }
 
     fn rights(&self) -> Vec<Right> {
@@ -316,5 +326,6 @@ impl FromStr for Rights {
 
 const ADMINS: &str = "the rules do not bind an admin of that name; only `starling cert revoke` \
                       takes an admin's rights away";
+const NO_EFFECT: &str = "the change is stored, but has no effect yet";
 const NOT_ENFORCED: &str = "the access rules are not enforced, so every client may do everything \
                             until `starling access enforce`";
