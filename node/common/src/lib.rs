@@ -12,6 +12,7 @@
 //! | [`harm`] | what a command of an operator would cost |
 //! | [`step_size`] | how many partitions move in one step of a change of the ring |
 //! | [`gate`] | which formats a cluster has turned on |
+//! | [`shell`] | how a word is quoted in a command that a message suggests |
 
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
 
@@ -21,5 +22,6 @@ pub mod health;
 #[doc(hidden)]
 pub mod mutants;
 pub mod quorum;
+pub mod shell;
 pub mod step_size;
 pub mod time;

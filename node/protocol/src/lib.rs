@@ -28,7 +28,7 @@ pub use base::{
     archives, bucket_index, cost, disk_space, event, field_index, keys, lifetimes, marks, messages,
     proposals, storage,
 };
-pub use common::{health, quorum, time};
+pub use common::{health, quorum, shell, time};
 pub use node::{batch, lifecycle, repair, shards, strong, vnode_manager, watches};
 pub use service::{access, api, cluster, control, sizes, traffic};
 pub use vnode::{journal, retries};

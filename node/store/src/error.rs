@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 
+use protocol::shell::shell_word;
 use protocol::storage::SourceError;
 
 /// Why the database cannot be opened, read or written.
@@ -42,8 +43,8 @@ pub enum StoreError {
     #[error(
         "the database {database} is damaged in {file}: {detail}. The damaged part is never served, \
          and the other owners still have their rows. Stop this node, check its disk, run `mv \
-         {database} {database}.damaged` and start it again: it then copies its data from the other \
-         owners"
+         {word} {word}.damaged` and start it again: it then copies its data from the other owners",
+        word = shell_word(&database.to_string_lossy())
     )]
     Corruption {
         /// The directory of the database.

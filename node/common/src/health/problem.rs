@@ -4,6 +4,7 @@
 use std::fmt;
 
 use super::codes;
+use crate::shell::shell_word;
 
 /// A problem of this node. The most severe ones come first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -263,7 +264,7 @@ impl Problem {
                 "wait; if nothing changes, check listen.advertise, DNS, and the firewall for UDP"
             }
             Self::AwaitsOwners(owners) => {
-                let missing = owners.first().map_or("", String::as_str);
+                let missing = shell_word(owners.first().map_or("", String::as_str));
                 return format!(
                     "start {missing}, or repair the link to it; only if that machine is gone for \
                      good, give up its writes with `starling ring remove {missing} --apply \

@@ -8,6 +8,7 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::exit::UsageError;
+pub use common::shell::shell_word;
 use views::bytes::JsonBytes;
 
 /// Reads a value that the command line gives as the text itself, as `@FILE`, or as `-` for standard
@@ -65,18 +66,6 @@ pub fn split_line(line: &str) -> Result<Vec<String>, UsageError> {
     Ok(words)
 }
 
-/// Quotes a word for a shell, if it needs that.
-pub(crate) fn shell_word(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "_-.=".contains(letter);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else if word.contains(char::is_control) {
-        format!("$'{}'", word.as_bytes().escape_ascii())
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
 /// Converts an error of the system's random number generator, which does not implement `Error`.
 pub fn randomness_error(error: getrandom::Error) -> anyhow::Error {
     anyhow::anyhow!("the operating system could not provide random numbers: {error}")
@@ -99,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_quoted_word_is_split_off_as_it_was() {
-        for word in ["a.b", "", "_id.$oid", r#"it's \ "x""#] {
+        for word in ["a.b", "", "_id.$oid", "$(a) b", r#"it's \ "x""#] {
             assert_eq!(split_line(&shell_word(word)).unwrap(), [word]);
         }
         assert_eq!(shell_word("a'\n"), r"$'a\'\n'");

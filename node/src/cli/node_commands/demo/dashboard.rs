@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use super::cluster::DemoCluster;
 use super::ring_changes;
 use super::steps::Steps;
+use client_commands::text::shell_word;
 use gateway::{Control, Demo, Pressed, Server, Settings, new_secret};
 use starling::{Client, ErrorKind, Kind};
 
@@ -109,8 +110,9 @@ impl Dashboard {
         steps.plain(format_args!("  dashboard {}", self.link))?;
         steps.plain(format_args!("  token     {}", self.token_file))?;
         steps.plain(format_args!(
-            "  redis     REDISCLI_AUTH=$(cat '{}') valkey-cli -p {}",
-            self.token_file, self.redis_port
+            "  redis     REDISCLI_AUTH=$(cat {}) valkey-cli -p {}",
+            shell_word(&self.token_file),
+            self.redis_port
         ))
     }
 

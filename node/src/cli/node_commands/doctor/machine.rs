@@ -6,6 +6,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::{DAY, Finding, Report};
 use crate::cli::node_commands::config::{ConfigPath, seeds_mismatch};
+use client_commands::text::shell_word;
 use runtime::FILES_NEEDED;
 use runtime::config::Config;
 use starling::{Client, Tls};
@@ -94,7 +95,7 @@ fn space(config: &Config) -> Option<Finding> {
         ),
         format!(
             "df -h {}, and free up space there or enlarge the disk",
-            directory.display()
+            shell_word(&directory.to_string_lossy())
         ),
     ))
 }

@@ -3,6 +3,7 @@
 use super::ClusterReport;
 use crate::Style;
 use crate::text::format_age;
+use common::shell::shell_word;
 use ring::{MemberState, NodeId, Region};
 use starling::wire::MemberStatus;
 
@@ -121,11 +122,10 @@ impl ClusterReport {
             "repair the link between the regions; their nodes are up".to_owned()
         } else {
             let address = members.first().map_or("", |member| &member.address);
-            let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+            let names = Vec::from_iter(members.iter().map(|member| shell_word(&member.name)));
             format!(
                 "run `starling status` with a seed there, such as {address}; only if it is lost \
-                 for \
-                 good: starling ring remove {}",
+                 for good: starling ring remove {}",
                 names.join(" ")
             )
         };

@@ -7,6 +7,7 @@ use anyhow::Context;
 use crate::report::{ClusterReport, decode};
 use common::harm::{Harms, Survey};
 use common::health::{BucketGroup, Conditions, MemberReport, MemberReports};
+use common::shell::shell_word;
 use ring::change::Moves;
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState, Roles};
 use starling::wire::{RingNode, RingReport};
@@ -145,7 +146,7 @@ impl<'a> RingView<'a> {
             .map(|namesake| NodeId(namesake.node))
             .filter(|id| *id != node);
         if others.all(|other| self.ring.roles().is_removed(other)) {
-            name
+            shell_word(&name)
         } else {
             node.to_string()
         }

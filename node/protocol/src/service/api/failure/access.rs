@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{busy, refused, with_code};
 use crate::service::access::Lack;
+use common::shell::shell_word;
 use wire::{Failure, FailureCode, FailureKind, Outcome, Quota, Right, Role};
 
 /// The access rules do not allow a request.
@@ -11,7 +12,7 @@ pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
     let advice = match (lack, who) {
         (Lack::Rights(rights, bucket), Role::Client(name)) => {
             let rights = Right::names(rights);
-            let bucket = bucket.unwrap_or_default();
+            let bucket = bucket.map(shell_word).unwrap_or_default();
             let command = format!("starling access grant {name} {rights} {bucket}");
             format!("an admin can allow it with `{}`", command.trim_end())
         }

@@ -9,6 +9,7 @@ use crate::text::{format_age, group_digits};
 use buckets::bucket_advice;
 pub(super) use buckets::{bucket_notes, size_notes};
 use common::health::{Verdict, codes, overdue, unreached_members};
+use common::shell::shell_word;
 use ring::MemberState;
 use starling::wire::{MemberStatus, Reason};
 use strangers::{foreign_advice, replacement_advice};
@@ -159,9 +160,10 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
         Some(format!(
             "→ {name} has been down for {}: {}.{served} {name} will fetch the writes that it \
              missed when it is back.\n  Next: start the node if its process has exited, otherwise: \
-             starling node info {name}",
+             starling node info {}",
             format_age(member.view.for_ms),
-            silence(member)
+            silence(member),
+            shell_word(name)
         ))
     } else if member.note == SILENT && member.view.state == MemberState::Alive {
         Some(format!(
@@ -188,8 +190,9 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
     } else if member.view.state == MemberState::Suspect {
         Some(format!(
             "→ {name} is suspected of being down: {}. It is asked last, until it answers or is \
-             found to be down.\n  Next: starling node info {name}",
-            silence(member)
+             found to be down.\n  Next: starling node info {}",
+            silence(member),
+            shell_word(name)
         ))
     } else if member.view.is_quarantined {
         Some(format!(
@@ -207,7 +210,8 @@ fn link_advice(by: &str, member: &MemberStatus) -> String {
     format!(
         "→ {name} answers this command, but {by} cannot reach it: either it has just started, \
          the network between the two is down, or its key was revoked.\n  Next: starling status, in \
-         a few seconds; if this persists: starling node info {name}"
+         a few seconds; if this persists: starling node info {}",
+        shell_word(name)
     )
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::join_names;
 use crate::report::ClusterReport;
+use common::shell::shell_word;
 use ring::{FormingId, NodeId, NodeRole};
 use starling::wire::MemberStatus;
 
@@ -54,6 +55,7 @@ pub(super) fn replacement_advice(cluster: &ClusterReport, new: &MemberStatus) ->
         .find(has_same_place)?;
     Some(format!(
         "if it takes the place of the {0} that is down: starling ring replace {0} {1} --apply",
-        lost.name, new.name
+        shell_word(&lost.name),
+        shell_word(&new.name)
     ))
 }
