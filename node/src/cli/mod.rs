@@ -31,6 +31,7 @@ use node_commands::{
 };
 use runtime::config::Config;
 use starling::Client;
+use views::text::abridge;
 
 /// A leaderless key-value store.
 #[derive(Debug, Parser)]
@@ -145,7 +146,8 @@ enum Command {
     /// Print the keys of a bucket, and then their changes as they happen.
     ///
     /// Each line has an event, a key, and its contents, with tabs between them. `reset` means that
-    /// changes of a partition are no longer known: forget its keys, which follow again.
+    /// changes of a partition are no longer known: forget its keys, which follow again. Exit code
+    /// 1 if a key was `unreadable`.
     Watch(watch::WatchOptions),
     /// Show every replica of a key: its versions, its clock, and the writes that it lacks.
     ///
@@ -241,7 +243,7 @@ pub fn run() -> ExitCode {
         Ok(cli) => cli,
         Err(error) if error.use_stderr() => {
             // The message quotes arguments, which clap would print as they are.
-            Output::new(false, Color::Never).note(error.to_string().trim_end());
+            Output::new(false, Color::Never).note(abridge(error.to_string().trim_end()));
             return Exit::Usage.into();
         }
         Err(help) => {
@@ -369,7 +371,7 @@ fn report(error: &anyhow::Error, output: Output) {
     let name = output.styled(Style::Error, "starling:");
     let mut messages = Vec::new();
     for cause in error.chain() {
-        messages.push(cause.to_string());
+        messages.push(abridge(&cause.to_string()));
         // The message of a client's error contains that of its causes.
         if cause.is::<starling::Error>() {
             break;

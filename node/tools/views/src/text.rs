@@ -30,6 +30,18 @@ pub fn excerpt(bytes: &[u8], width: usize) -> String {
     format!("{kept}…")
 }
 
+/// Leaves out the middle of a message that quotes a long input. The start of a message says what
+/// has failed, and its end says what to do.
+pub fn abridge(message: &str) -> String {
+    if message.len() <= LONGEST_MESSAGE {
+        return message.to_owned();
+    }
+    let start = message.floor_char_boundary(KEPT_AT_EACH_END);
+    let end = message.ceil_char_boundary(message.len() - KEPT_AT_EACH_END);
+    let omitted = quantity((end - start) as u64, "more byte");
+    format!("{}[… {omitted} …]{}", &message[..start], &message[end..])
+}
+
 /// Formats a number with separators between the thousands: `60,000`.
 pub fn group_digits(number: u64) -> String {
     let digits = number.to_string();
@@ -156,6 +168,10 @@ pub fn of_file(bytes: &[u8]) -> Option<String> {
             .replace('\r', "\n"),
     )
 }
+
+/// The longest messages that quote no input list the harms of a plan, or the attempts of a call.
+const LONGEST_MESSAGE: usize = 4_096;
+const KEPT_AT_EACH_END: usize = 400;
 
 #[cfg(test)]
 mod tests {
