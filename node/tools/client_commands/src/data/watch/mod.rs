@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -16,6 +17,7 @@ use crate::redis::keys::Database;
 use cursor_file::CursorFile;
 use starling::wire::{MAX_KEEP_MS, MIN_KEEP_MS};
 use starling::{Client, Event, Key, Watch};
+use views::text::quantity;
 
 /// The options of `watch`.
 #[derive(Debug, Clone, Args)]
@@ -97,25 +99,42 @@ pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyh
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = crate::sigterm::listen()?;
     let database = database.as_ref();
+    let mut unreadable = 0;
+    let printing = follow(
+        &mut watch,
+        &mut cursors,
+        &mut unreadable,
+        options.once,
+        database,
+        output,
+    );
     let result = tokio::select! {
-        result = follow(&mut watch, &mut cursors, options.once, database, output) => result,
+        result = printing => result,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     };
     cursors.save()?;
     let file = options.cursor.filter(|_| !cursors.all().is_empty());
-    result.map(|()| Exit::Done).map_err(|error| match file {
+    result.map_err(|error| match file {
         Some(file) => error.context(format!(
             "the watch with the cursors in {} has ended",
             file.display()
         )),
         None => error,
-    })
+    })?;
+    ensure!(
+        unreadable == 0,
+        "the contents of {} could not be printed; all others were: read the keys that are listed \
+         as unreadable",
+        quantity(unreadable, "change")
+    );
+    Ok(Exit::Done)
 }
 
 async fn follow(
     watch: &mut Watch,
     cursors: &mut CursorFile,
+    unreadable: &mut u64,
     is_once: bool,
     database: Option<&Database>,
     output: Output,
@@ -147,7 +166,10 @@ async fn follow(
                         .await?;
                 }
                 Some(_) => {}
-                None => print::event(changes.partition(), event, output)?,
+                None => {
+                    *unreadable += u64::from(matches!(event, Event::Unreadable { .. }));
+                    print::event(changes.partition(), event, output)?;
+                }
             }
         }
         cursors.set(changes.partition(), changes.cursor());
