@@ -4,6 +4,7 @@
 mod bench;
 mod buckets;
 mod certificates;
+mod messages;
 mod on_call;
 mod package;
 mod ring_changes;

@@ -34,7 +34,8 @@ Exit codes:
   64  The command line is wrong. Nothing was done.
 
 After codes 1 and 3, a write may still have been applied. The message then says so, and names the
-operation. Repeat it with --operation ID, and it counts once.";
+operation. Repeat it with --operation ID, and it counts once. After the retry window of the
+nodes, 15 minutes by default, the repetition is refused.";
 
 /// An error in the command line that clap does not detect.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +46,14 @@ pub struct UsageError(pub String);
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct UnavailableError(pub(crate) String);
+
+/// An error of the client library in other words, with its exit code.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct RewordedError {
+    pub(crate) message: String,
+    pub(crate) exit: Exit,
+}
 
 /// The context of a write to a strong key that was refused for its version.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +69,9 @@ impl Exit {
         for cause in error.chain() {
             if let Some(error) = cause.downcast_ref::<Error>() {
                 return Self::of_error(error);
+            }
+            if let Some(error) = cause.downcast_ref::<RewordedError>() {
+                return error.exit;
             }
             if cause.is::<UnavailableError>() {
                 return Self::Unavailable;

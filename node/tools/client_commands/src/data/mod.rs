@@ -16,6 +16,7 @@ mod hll;
 mod list;
 mod map;
 mod number;
+mod operation;
 mod options;
 mod read;
 mod register;

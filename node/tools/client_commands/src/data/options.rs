@@ -6,8 +6,9 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 
 use super::CommandEnv;
+use super::operation::Repetition;
 use crate::connect::find_node;
-use starling::{Context, Durability, OperationId, Query, Scan, Write};
+use starling::{Context, Durability, Query, Scan, Write};
 
 /// How to read.
 #[derive(Debug, Clone, Args)]
@@ -88,12 +89,12 @@ pub struct WriteOptions {
     /// Print the key's state at the coordinator right after the write.
     #[arg(long)]
     pub(super) return_value: bool,
-    /// Id of the operation, 48 hexadecimal digits. If a write fails with an error that names its
-    /// id, repeat the write with that id: it counts once.
+    /// Repeat a failed write with the id that its error names: it counts once. The id tells when
+    /// the write was first tried, and is refused after the nodes' `limits.retry_window`.
     #[arg(long, value_name = "ID", conflicts_with = "idempotency_key")]
-    pub(super) operation: Option<OperationId>,
+    pub(super) operation: Option<Repetition>,
     /// A name of your own for the operation, such as an order number. An operation that is repeated
-    /// under its name counts once.
+    /// under its name within `limits.retry_window` counts once, and after that again.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     pub(super) idempotency_key: Option<String>,
     /// Print the context for the next write, as a note on stderr.
@@ -245,7 +246,9 @@ impl WriteOptions {
             write = write.no_ttl();
         }
         if let Some(operation) = self.operation {
-            write = write.operation_id(operation);
+            write = write
+                .operation_id(operation.id)
+                .tried_before(operation.age());
         }
         if let Some(name) = &self.idempotency_key {
             write = write.idempotency_key(name);

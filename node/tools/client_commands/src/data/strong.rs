@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::CommandEnv;
+use super::operation::FirstTry;
 use super::options::{ReadOptions, WriteOptions};
 use super::read::exit_of;
 use super::render::{note_ttl, print_state, state_json};
@@ -69,14 +70,17 @@ pub(super) async fn write(
         write = write.ttl(ttl);
     }
     if let Some(operation) = options.operation {
-        write = write.operation_id(operation);
+        write = write
+            .operation_id(operation.id)
+            .tried_before(operation.age());
     }
     if let Some(name) = &options.idempotency_key {
         write = write.idempotency_key(name);
     }
+    let first_try = FirstTry::of(options.operation);
     let written = timed(env, write).await.map_err(|error| match error.kind() {
-        ErrorKind::NotCurrent => anyhow::Error::new(error).context(ConditionFailed),
-        _ => error.into(),
+        ErrorKind::NotCurrent => first_try.explain(error).context(ConditionFailed),
+        _ => first_try.explain(error),
     });
     let written = written?;
     let output = env.output;

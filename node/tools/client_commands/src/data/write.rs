@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::CommandEnv;
+use super::operation::FirstTry;
 use super::options::WriteOptions;
 use super::render::{note_ttl, print_state, state_json};
 use super::target::TargetArgs;
@@ -17,7 +18,9 @@ pub(super) async fn run<M>(
     options: &WriteOptions,
     write: Write<M>,
 ) -> anyhow::Result<Exit> {
-    let written = options.apply(env, write)?.await?;
+    let first_try = FirstTry::of(options.operation);
+    let written = options.apply(env, write)?.await;
+    let written = written.map_err(|error| first_try.explain(error))?;
     print(env, target, options, &written)?;
     Ok(Exit::Done)
 }
