@@ -11,6 +11,7 @@ mod moving;
 mod neighbours;
 mod oracle;
 mod process;
+mod promises;
 mod server;
 mod transactions;
 mod users;

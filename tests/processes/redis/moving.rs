@@ -175,7 +175,7 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
                 HEXPIRE cart 900 FIELDS 1 tea = [:1]; \
                 SETRANGE large 2000000 x = :2000001; SET lock:long 1 EX 90000000 = +OK; \
                 SETRANGE lock:large 1048575 x = :1048576; \
-                SELECT 17 = +OK; SET far 1 = +OK; SELECT 0 = +OK";
+                SELECT 17 = +OK; SET far 1 = +OK; SELECT 0 = +OK; MULTI = +OK; DISCARD = +OK";
     run(&mut source, "", keys).await?;
     let misfits = [
         "stream",
@@ -183,9 +183,9 @@ async fn a_copy_lists_what_it_cannot_take_and_never_overwrites_the_application()
         "more than 1 MiB",
         "database 17",
     ];
-    step("check")
-        .await?
-        .expect(2, &[&misfits[..], &["XADD, 1 call:", "space"]].concat())?;
+    let checked = step("check").await?;
+    checked.expect(2, &[&misfits[..], &["XADD, 1 call:", "space"]].concat())?;
+    checked.expect(2, &["--allow-partial-multi", "needs --strong lock:"])?;
 
     let back = format!("redis-move copy --replace --to {}", valkey.options());
     cluster

@@ -149,7 +149,9 @@ async fn it_logs_each_kind_of_refusal_and_a_weak_lock_once() -> anyhow::Result<(
         .ask("SET job:secret 0123456789abcdef NX PX 9000")
         .await?;
     ensure!(count("seems to take a lock")? == 1);
-    redis.ask("SETNX secret_LOCK 1").await?;
+    redis
+        .ask("SET task:secret 0123456789abcdef NX PX 9000")
+        .await?;
     ensure!(count("seems to take a lock")? == 1 && count("secret")? == 0);
     cluster.finish()
 }

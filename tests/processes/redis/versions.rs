@@ -130,7 +130,7 @@ async fn finish(cluster: &Cluster, running: &Front) -> anyhow::Result<()> {
     .await
 }
 
-fn is_refused(started: anyhow::Result<Front>, why: &str) -> anyhow::Result<()> {
+pub(super) fn is_refused(started: anyhow::Result<Front>, why: &str) -> anyhow::Result<()> {
     let error = started.err().context("the front has started")?.to_string();
     ensure!(error.contains(why), "{error}");
     Ok(())

@@ -47,10 +47,6 @@ impl Log {
         }
     }
 
-    pub(crate) fn has_warned_of_lock(&self) -> bool {
-        self.has_warned_of_lock.load(Ordering::Relaxed)
-    }
-
     pub(crate) fn warn_of_lock(&self, client: &ClientInfo) {
         if !self.has_warned_of_lock.swap(true, Ordering::Relaxed) {
             tracing::warn!(

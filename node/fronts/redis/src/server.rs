@@ -69,6 +69,12 @@ impl Server {
         self.front.store.is_upgraded()
     }
 
+    /// Returns whether unsafe locks and transactions are refused.
+    #[must_use]
+    pub fn is_strict(&self) -> bool {
+        self.front.store.is_strict()
+    }
+
     /// Serves `/livez`, `/readyz` and `/metrics`. Returns the bound address.
     pub async fn bind_http(&mut self, address: SocketAddr) -> anyhow::Result<SocketAddr> {
         let listener = TcpListener::bind(address)

@@ -6,6 +6,10 @@ use crate::glob;
 
 /// The settings of a front.
 #[derive(Debug, Clone)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each one is a flag of the command"
+)]
 pub struct Settings {
     /// The prefix of the names of the front's buckets.
     pub name: String,
@@ -16,6 +20,13 @@ pub struct Settings {
     /// Whether to enable the features that fronts of version 0.2.0 would misread. Enabling them
     /// locks those fronts out.
     pub finishes_upgrade: bool,
+    /// Whether to make all fronts of this name refuse unsafe locks and transactions. Fronts with a
+    /// new name do that anyway.
+    pub makes_strict: bool,
+    /// Whether a `MULTI` may write several keys, although it is atomic only for each of them.
+    pub allows_partial_multi: bool,
+    /// Whether to store a choice of strong keys with which some existing keys are not found.
+    pub accepts_hidden_keys: bool,
     /// Whether the front runs Lua scripts.
     pub runs_scripts: bool,
     /// The bytes of requests and replies that all connections may hold, if not the default.
@@ -29,6 +40,9 @@ impl Default for Settings {
             strong_prefixes: BTreeSet::new(),
             strong_patterns: BTreeSet::new(),
             finishes_upgrade: false,
+            makes_strict: false,
+            allows_partial_multi: false,
+            accepts_hidden_keys: false,
             runs_scripts: true,
             client_memory: None,
         }

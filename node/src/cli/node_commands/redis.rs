@@ -30,6 +30,18 @@ pub(crate) struct RedisOptions {
     /// The same for the keys that match this pattern, as KEYS takes it: '*_LOCK'.
     #[arg(long = "strong-pattern", value_name = "PATTERN", value_parser = parse_pattern)]
     strong_patterns: Vec<String>,
+    /// Store changed --strong and --strong-pattern options although existing keys are then no
+    /// longer found.
+    #[arg(long)]
+    accept_hidden_keys: bool,
+    /// Run a MULTI that writes several keys, for libraries that use it as a pipeline. It is atomic
+    /// only for each key: others can see it half done, and a failure can leave it so.
+    #[arg(long)]
+    allow_partial_multi: bool,
+    /// Make all fronts of this --name refuse locks that are not strong, and a MULTI that writes
+    /// several keys. This is the default, unless the name was first used with 0.6.0 or earlier.
+    #[arg(long)]
+    strict: bool,
     /// Turn on sorted sets, lists and --strong-pattern for all fronts, in an installation of
     /// version 0.2.0. Fronts of that version then no longer run, and this cannot be undone.
     #[arg(long)]
@@ -103,6 +115,9 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
         strong_prefixes: options.strong_prefixes.into_iter().collect(),
         strong_patterns: options.strong_patterns.into_iter().collect(),
         finishes_upgrade: options.finish_upgrade,
+        makes_strict: options.strict,
+        allows_partial_multi: options.allow_partial_multi,
+        accepts_hidden_keys: options.accept_hidden_keys,
         runs_scripts: !options.no_scripts,
         client_memory: options.exposure.client_memory,
     };
@@ -133,6 +148,11 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
         output.note(
             "note: sorted sets and lists are off. Once all fronts are upgraded, restart one with \
              --finish-upgrade",
+        );
+    }
+    if !server.is_strict() {
+        output.note(
+            "note: unsafe locks, and a MULTI that writes several keys, are accepted; see --strict",
         );
     }
     if let Some(token) = &exposure.new_token {

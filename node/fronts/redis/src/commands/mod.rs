@@ -3,6 +3,7 @@
 mod collections;
 mod expiry;
 mod lists;
+mod locks;
 mod moves;
 mod ranges;
 mod refused;
@@ -21,6 +22,7 @@ use bytes::Bytes;
 
 use crate::entry::Entry;
 use crate::resp::Reply;
+pub(crate) use locks::{LockSign, NO_REDISSON, option_for_lock};
 pub(crate) use moves::decode;
 pub(crate) use refused::why_refused;
 pub(crate) use scans::{ScanOptions, cursor, scan_reply};
@@ -243,22 +245,6 @@ impl Call {
 
     pub(crate) fn is_watch(&self) -> bool {
         matches!(self.work, Work::Watch(..))
-    }
-
-    /// Guesses whether the call takes a lock: a conditional write to a key named like a lock, or a
-    /// `SET NX` of a random token that expires.
-    pub(crate) fn looks_like_lock(&self) -> bool {
-        if self.writes != Writes::Conditional {
-            return false;
-        }
-        let is_name = |part: &[u8]| {
-            let names = ["lock", "locks", "redlock", "mutex", "semaphore"];
-            names
-                .iter()
-                .any(|name| part.eq_ignore_ascii_case(name.as_bytes()))
-        };
-        let mut parts = self.key.split(|byte| !byte.is_ascii_alphabetic());
-        parts.any(is_name) || strings::sets_token(&self.words)
     }
 }
 

@@ -110,6 +110,15 @@ pub(super) fn access_of_set(options: &[Bytes]) -> Access {
     }
 }
 
+/// Returns whether these `SET` arguments write only a key that exists.
+pub(super) fn needs_old_value(words: &[Bytes]) -> bool {
+    let options = Options::parse(words.get(1..).unwrap_or_default()).unwrap_or_default();
+    matches!(
+        options.condition,
+        Some(Condition::Present | Condition::Equal(_))
+    )
+}
+
 /// Returns whether these `SET` arguments store an expiring random token only if the key is missing.
 pub(super) fn sets_token(words: &[Bytes]) -> bool {
     let [value, options @ ..] = words else {

@@ -9,6 +9,7 @@ mod info;
 mod introspection;
 mod login;
 mod pipeline;
+mod promises;
 mod request;
 mod session;
 mod transaction;

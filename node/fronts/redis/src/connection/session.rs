@@ -10,10 +10,8 @@ use super::login::{self, check, user_of};
 use super::pipeline::Asked;
 use super::request::{Request, Step};
 use super::transaction::{Transaction, Watched};
-use super::{Front, database, introspection};
-use crate::commands::{
-    Action, Call, Command, Outcome, Plan, Script, ScriptCache, Writes, upper_case,
-};
+use super::{Front, database, introspection, promises};
+use crate::commands::{Action, Command, Outcome, Plan, Script, ScriptCache, Writes, upper_case};
 use crate::entry::{Entry, integer};
 use crate::log::ClientInfo;
 use crate::mutex::lock;
@@ -129,7 +127,7 @@ impl Session {
             "DISCARD" => self.end_transaction(command).map(|_| Reply::OK)?,
             "EXEC" => {
                 let (transaction, watched) = self.end_transaction(command)?;
-                return transaction.exec(self.database, &watched);
+                return transaction.exec(&self.front.store, self.database, &watched);
             }
             _ if self.transaction.is_some() => self.queue(user, command, words)?,
             "WATCH" => {
@@ -214,10 +212,8 @@ impl Session {
                 Access::Write
             },
         )?;
-        let (log, settings) = (&self.front.log, &self.front.store.settings);
-        let is_weak_lock = |call: &Call| call.looks_like_lock() && !settings.is_strong(&call.key);
-        if !log.has_warned_of_lock() && plan.calls.iter().any(is_weak_lock) {
-            log.warn_of_lock(&self.client);
+        for call in &plan.calls {
+            promises::check_lock(&self.front, &self.client, command, call)?;
         }
         Ok(plan)
     }

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 
+use super::promises;
 use super::request::{Request, Step};
 use crate::commands::{Call, Look, Outcome, Watch, Writes};
 use crate::resp::{Limits, Reply};
+use crate::store::Store;
 
 /// The commands since `MULTI`.
 #[derive(Default)]
@@ -57,7 +59,12 @@ impl Transaction {
         Ok(Reply::Status("QUEUED".into()))
     }
 
-    pub(super) fn exec(self, database: u8, watched: &Watched) -> Result<Request, Reply> {
+    pub(super) fn exec(
+        self,
+        store: &Store,
+        database: u8,
+        watched: &Watched,
+    ) -> Result<Request, Reply> {
         if self.has_refused {
             return Err(Reply::Error(HAS_REFUSED.to_owned()));
         }
@@ -69,9 +76,11 @@ impl Transaction {
                 if !has_one_key && calls().any(|call| call.writes == Writes::Conditional) {
                     return Err(Reply::Refusal(SEVERAL_KEYS.to_owned()));
                 }
+                promises::check_atomic(store, &self.steps)?;
                 None
             }
             Watched::Key(own, watch) if *own == database && has_only(watch.key()) => {
+                promises::check_watched(store, &self.steps)?;
                 Some(watch.call(Look::Guard))
             }
             Watched::Key(..) | Watched::SeveralKeys => {

@@ -1,25 +1,28 @@
-//! What all fronts of one name agree on: which keys are strong, and whether their upgrade is
-//! finished. The bucket `NAME-settings` has it:
+//! What all fronts of one name agree on: which keys are strong, whether their upgrade is finished,
+//! and whether they are strict. The bucket `NAME-settings` has it:
 //!
 //! | key | value |
 //! |---|---|
 //! | `strong-prefixes` | JSON: the list of prefixes, or after the upgrade an object of two lists |
-//! | `upgraded` | nothing. It lasts when an operator deletes the other key to change the prefixes |
+//! | `upgraded` | nothing, or `strict`. It lasts when an operator deletes the other key |
 //!
 //! A front of version 0.2.0 would take a sorted set for a missing key, and knows no patterns. It
 //! serves only while the first value is exactly its own list, so the second form locks it out.
+//!
+//! Fronts up to 0.6.0 ask only whether `upgraded` exists. `strict` is its value, and no key of its
+//! own, so that restoring their backup beside a new front also restores their behaviour.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::Store;
 use crate::settings::Settings;
-use starling::{Bucket, Client, ErrorKind, Scope};
+use starling::{Bucket, Client, Error, ErrorKind, Kind, Read, Scope};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -29,6 +32,29 @@ enum Stored {
         prefixes: BTreeSet<String>,
         patterns: BTreeSet<String>,
     },
+}
+
+/// Returns the names of the fronts that accept unsafe locks and transactions.
+pub async fn lenient_fronts(client: &Client) -> Result<Vec<String>, Error> {
+    let topology = client.topology();
+    let mut names = Vec::new();
+    for bucket in topology.buckets() {
+        let name = bucket.name.strip_suffix("-settings");
+        let has_database = |name: &&str| topology.bucket(&format!("{name}-0")).is_some();
+        let Some(name) = name
+            .filter(has_database)
+            .filter(|_| bucket.kind == Kind::Value)
+        else {
+            continue;
+        };
+        let settings = client.bucket(&bucket.name);
+        if !settings.get(PREFIXES).await?.siblings().is_empty()
+            && !says_strict(&settings.get(UPGRADED).await?)
+        {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
 }
 
 impl Store {
@@ -65,25 +91,37 @@ impl Store {
     pub(super) async fn agree(&self) -> anyhow::Result<()> {
         let bucket = self.settings_bucket();
         let topology = self.client.topology();
-        // A front creates its first database only after it has stored its settings.
-        let is_new = topology
-            .bucket(&format!("{}-0", self.settings.name))
-            .is_none();
-        if topology.bucket(bucket.name()).is_none() {
+        let is_first = topology.bucket(bucket.name()).is_none();
+        // A front creates its first database only after it has stored its settings. An operator
+        // may have created that database earlier, to choose its replicas.
+        let first_database = format!("{}-0", self.settings.name);
+        let is_new = is_first || topology.bucket(&first_database).is_none();
+        if is_first {
+            self.check_nothing_is_hidden().await?;
             self.client.create_bucket(bucket.name()).await?;
         }
         let stored = self.check_agreement(Scope::Local).await?;
         if stored.is_some() && (self.is_upgraded() || !self.settings.finishes_upgrade) {
             return Ok(());
         }
+        if stored.is_none() && !is_first {
+            self.check_nothing_is_hidden().await?;
+        }
         let store = async {
             let upgraded = bucket.get(UPGRADED).scope(Scope::Each).await?;
-            let is_upgraded =
-                is_new || self.settings.finishes_upgrade || !upgraded.siblings().is_empty();
-            if is_upgraded && upgraded.siblings().is_empty() {
-                bucket.put(UPGRADED, "").scope(Scope::Each).await?;
+            if !upgraded.siblings().is_empty() {
+                return Ok(true);
             }
-            Ok::<_, starling::Error>(is_upgraded)
+            let is_upgraded = is_new || self.settings.finishes_upgrade;
+            if is_upgraded {
+                let value = if is_new && stored.is_none() {
+                    STRICT
+                } else {
+                    ""
+                };
+                bucket.put(UPGRADED, value).scope(Scope::Each).await?;
+            }
+            Ok::<_, Error>(is_upgraded)
         };
         let (before, after) = self.agreement_texts();
         let text = match store.await.context(NEEDS_ALL_REGIONS)? {
@@ -97,6 +135,30 @@ impl Store {
         }
         put.await.context(NEEDS_ALL_REGIONS)?;
         self.check_agreement(Scope::Each).await.map(drop)
+    }
+
+    /// Makes all fronts strict if this one was told to, and learns whether they are.
+    pub(super) async fn agree_on_strictness(&self) -> anyhow::Result<()> {
+        let read = self.read_strictness().await?;
+        if self.settings.makes_strict && !self.is_strict() {
+            ensure!(self.is_upgraded(), NOT_UPGRADED);
+            let put = self.settings_bucket().put(UPGRADED, STRICT);
+            let put = put.context(read.context()).scope(Scope::Each);
+            put.await.context(NEEDS_ALL_REGIONS)?;
+            self.is_strict.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn read_strictness(&self) -> Result<Read, Error> {
+        let read = self.settings_bucket().get(UPGRADED).await?;
+        self.is_strict.store(says_strict(&read), Ordering::Relaxed);
+        Ok(read)
+    }
+
+    /// Returns whether this front refuses unsafe locks and transactions.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.is_strict.load(Ordering::Relaxed)
     }
 
     /// Returns whether this front may create sorted sets and lists.
@@ -119,8 +181,8 @@ impl Store {
             bail!(
                 "the cluster has the strong keys {}, and this front has {after}. They would look \
                  for a lock in different places, so this front does not serve. Pass the same \
-                 --strong and --strong-pattern options; or stop all fronts, and run `starling \
-                 delete {} {PREFIXES}`. Keys whose place changes then are no longer found",
+                 --strong and --strong-pattern options; or, to change them, stop all fronts, run \
+                 `starling delete {} {PREFIXES}`, and start this front again",
                 String::from_utf8_lossy(other),
                 bucket.name()
             );
@@ -151,8 +213,17 @@ impl Store {
     }
 }
 
+/// A sibling with another value counts against it, so that a plain `put` turns strictness off.
+fn says_strict(upgraded: &Read) -> bool {
+    let values = upgraded.siblings();
+    !values.is_empty() && values.iter().all(|value| value == STRICT)
+}
+
 const PREFIXES: &str = "strong-prefixes";
 const UPGRADED: &str = "upgraded";
+const STRICT: &str = "strict";
+const NOT_UPGRADED: &str = "--strict needs a finished upgrade from version 0.2.0. Once all fronts \
+                            are upgraded, add --finish-upgrade";
 const NEEDS_ALL_REGIONS: &str = "a front needs all regions to store the settings of all fronts";
 const NO_PATTERNS: &str = "fronts of version 0.2.0 do not know --strong-pattern. Once all fronts \
                            are upgraded, add --finish-upgrade";

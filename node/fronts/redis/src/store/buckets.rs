@@ -26,6 +26,7 @@ impl Store {
     /// Agrees with the other fronts, and opens the first database.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
         self.agree().await?;
+        self.agree_on_strictness().await?;
         self.look_for_move().await?;
         self.database(0).await.map(drop).map_err(Reply::into_error)
     }
@@ -37,6 +38,7 @@ impl Store {
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         self.has_excerpts.store(true, Ordering::Relaxed);
         self.look_for_move().await.ok();
+        self.read_strictness().await.ok();
         let known = Vec::from_iter(lock(&self.databases).keys().copied());
         for number in known {
             // A command reports the error, and the old defaults serve until then.
@@ -196,4 +198,4 @@ enum Missing {
     Fail,
 }
 
-const STRONG: &str = "-strong";
+pub(super) const STRONG: &str = "-strong";

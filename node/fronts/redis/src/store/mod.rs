@@ -7,6 +7,7 @@ mod agreement;
 mod buckets;
 mod commit;
 mod failure;
+mod hidden_keys;
 mod jobs;
 mod move_state;
 mod near_limit;
@@ -29,6 +30,7 @@ use crate::metrics::Metrics;
 use crate::mutex::lock;
 use crate::resp::Reply;
 use crate::settings::Settings;
+pub use agreement::lenient_fronts;
 use buckets::Database;
 use failure::{refusal_of, reply_of};
 pub(crate) use move_state::Ending;
@@ -53,6 +55,8 @@ pub(crate) struct Store {
     has_excerpts: AtomicBool,
     /// No front of version 0.2.0 serves any longer.
     is_upgraded: AtomicBool,
+    /// The fronts of this name refuse unsafe locks and transactions.
+    is_strict: AtomicBool,
     /// Another process copies from a Redis into these databases.
     is_moving: AtomicBool,
     /// A copy from Redis may have left a write at a single owner.
@@ -88,6 +92,7 @@ impl Store {
             queues: Mutex::default(),
             has_excerpts: AtomicBool::new(true),
             is_upgraded: AtomicBool::new(false),
+            is_strict: AtomicBool::new(false),
             is_moving: AtomicBool::new(false),
             reads_all_owners: AtomicBool::new(false),
             sizes: Mutex::default(),

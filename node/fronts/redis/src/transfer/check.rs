@@ -8,7 +8,7 @@ use redis::InfoDict;
 use serde::Serialize;
 
 use super::redis_server::{Found, RedisServer, figure};
-use crate::commands::{Command, why_refused};
+use crate::commands::{Command, option_for_lock, why_refused};
 use listener::DATABASES;
 use views::text::{excerpt, format_ttl, group_digits};
 
@@ -140,6 +140,7 @@ impl Fit {
             for batch in keys.chunks(READS_AT_ONCE) {
                 let found = try_join_all(batch.iter().map(|key| database.read(key))).await?;
                 for (key, found) in batch.iter().zip(found) {
+                    self.add_lock(key);
                     match found {
                         Found::Missing => {}
                         Found::Record(record) => bytes += record.contents.size(key).1 as u128,
@@ -152,6 +153,16 @@ impl Fit {
         let estimate = bytes * u128::from(all) / read.max(1) as u128;
         self.bytes += u64::try_from(estimate).unwrap_or_default();
         Ok(())
+    }
+
+    fn add_lock(&mut self, key: &[u8]) {
+        let Some(option) = option_for_lock(key) else {
+            return;
+        };
+        let note = format!("Some keys are named like locks. Taking them needs {option}.");
+        if self.unseen.len() < MOST_NOTES && !self.unseen.contains(&note) {
+            self.unseen.push(note);
+        }
     }
 
     fn add_key(&mut self, name: String, reason: String) {
@@ -167,6 +178,7 @@ impl Fit {
 }
 
 const READS_AT_ONCE: usize = 32;
+const MOST_NOTES: usize = 30;
 const NAME_WIDTH: usize = 60;
 /// The commands that operators, replicas, monitors and this check send, and no application needs.
 const OF_OPERATORS: &str = "ACL BGREWRITEAOF BGSAVE CLUSTER COMMANDLOG CONFIG DEBUG HPTTL LASTSAVE \
@@ -183,7 +195,8 @@ const LIMITED: [(&[&str], &str); 4] = [
     ),
     (
         &["MULTI"],
-        "MULTI is used. It is atomic for each key, and over several it cannot have conditions.",
+        "MULTI is used, and its keys are not counted. One that writes several keys is refused. If \
+         it is only a pipeline, start the front with --allow-partial-multi.",
     ),
     (
         &["MSETNX", "ZADD"],
@@ -194,6 +207,6 @@ const UNTRACKED: &str = "CLIENT TRACKING is missing or denied, so changes cannot
     the writers, and then run `finish` without --wait.";
 const EVICTS: &str = "The server may evict keys. Starling does not: give its databases a limit and \
                       a default time to live.";
-const LOCKS: &str = "Which keys are locks cannot be seen. Name them with --strong when you start \
-                     the first front. Such a key holds less than 1 MiB, and its time to live is \
-                     at most 366 days.";
+const LOCKS: &str = "Locks that are not held now cannot be seen. Name all locks with --strong when \
+                     you start the first front. Such a key holds less than 1 MiB, and its time to \
+                     live is at most 366 days.";

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DAY, Finding, Report};
+use super::{DAY, Finding, Report, fronts};
+use client_commands::text::shell_word;
 use protocol::health::{PartitionState, Verdict};
 use ring::{NodeId, ReplicaCount};
 use starling::{Client, ClientBuilder, ErrorKind};
@@ -65,6 +66,7 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
             )
         }),
     );
+    fronts::check(&client, report).await;
     client.close().await;
     Some(summary.status)
 }
@@ -129,8 +131,9 @@ fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
                     at.saturating_sub(now) / DAY
                 ),
                 format!(
-                    "starling cert node {name} --renew; for an authority, first starling cert ca \
-                     --renew"
+                    "starling cert node {} --renew; for an authority, first starling cert ca \
+                     --renew",
+                    shell_word(name)
                 ),
             )
         })
@@ -265,7 +268,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
             // No choice of zones helps a bucket that cannot lose even one owner.
             all - left > 1 && PartitionState::with_owners(left, all) <= PartitionState::BelowQuorum
         });
-        let name = &inside.last()?.status.name;
+        let name = shell_word(&inside.last()?.status.name);
         let what =
             format!("requests fail when zone {zone} is down: it has too many owners of some keys");
         let next = format!("use at least three zones: starling ring zone {name} ZONE --apply");

@@ -2,6 +2,7 @@
 
 mod bundle;
 mod cluster;
+mod fronts;
 mod machine;
 
 use std::fmt::Display;

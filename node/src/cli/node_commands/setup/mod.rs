@@ -84,7 +84,7 @@ pub(crate) fn run(options: &SetupOptions, output: Output) -> anyhow::Result<Exit
     if strong.is_empty() {
         output.note(format_args!(
             "note: if programs take locks through the Redis front, add --strong PREFIX to \
-             {REDIS}/environment before its first start, which stores the prefixes"
+             {REDIS}/environment before its first start. The front refuses other locks"
         ));
     }
     if options.http.ip().is_loopback() {

@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.Executors;
+import java.util.concurrent.locks.Lock;
 import java.util.function.IntPredicate;
 import java.util.stream.IntStream;
 import org.redisson.Redisson;
@@ -36,7 +37,7 @@ public final class Checks {
             passes("Lettuce", Checks::lettuce),
             passes("Lettuce WATCH", Checks::lettuceWatch),
             passes("Spring Session", Checks::springSession),
-            passes("Redisson's getLock is refused", Checks::redissonLockIsRefused));
+            passes("Redisson's locks are refused", Checks::redissonLocksAreRefused));
         System.exit(results.contains(false) ? 1 : 0);
     }
 
@@ -154,22 +155,37 @@ public final class Checks {
         expect(second.findById(newId), null);
     }
 
-    /** Taking a lock uses one key and succeeds. Releasing it uses three, and must throw. */
-    private static void redissonLockIsRefused() {
+    /** Some kinds take one key, but none can be renewed or released, so none may be granted. */
+    private static void redissonLocksAreRefused() {
         var config = new Config();
         config.useSingleServer().setAddress(urls.get(0));
         var redisson = Redisson.create(config);
         try {
-            var lock = redisson.getLock("lock:redisson");
-            lock.lock();
-            lock.unlock();
-            expect(isStarling, false);
-        } catch (RedisException error) {
-            if (!isStarling || !error.getMessage().contains("UNSUPPORTED")) {
-                throw error;
+            var locks = List.of(
+                redisson.getLock("lock:plain"),
+                redisson.getSpinLock("lock:spin"),
+                redisson.getFairLock("lock:fair"),
+                redisson.getFencedLock("lock:fenced"),
+                redisson.getNonReentrantLock("lock:once"),
+                redisson.getNonReentrantFairLock("lock:fair-once"),
+                redisson.getMultiLock("lock:group", List.<Object>of("a", "b")),
+                redisson.getReadWriteLock("lock:read").readLock(),
+                redisson.getReadWriteLock("lock:write").writeLock());
+            for (var lock : locks) {
+                var kind = lock.getClass().getSimpleName();
+                expect(Map.of(kind, isRefused(lock)), Map.of(kind, isStarling));
             }
         } finally {
             redisson.shutdown();
+        }
+    }
+
+    private static boolean isRefused(Lock lock) {
+        try {
+            lock.tryLock();
+            return false;
+        } catch (RedisException error) {
+            return error.getMessage().contains("UNSUPPORTED");
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use super::{Script, sha1_hex};
+use crate::commands::NO_REDISSON;
 use crate::resp::Reply;
 
 /// A bounded cache. When full it evicts the oldest script, which clients reload after `NOSCRIPT`.
@@ -48,5 +49,3 @@ const MAX_SCRIPTS: usize = 1_000;
 /// renews several locks in one background script and ignores that script's refusal, so the locks
 /// would expire while they are held.
 const LOCK_OF_REDISSON: &str = "149c5a8bf18676fd99e9e6e24923bd64d9b62f94";
-const NO_REDISSON: &str = "Redisson renews and releases its locks with scripts on several keys, so \
-                           the lock was not taken: use a lock on one key, such as SET NX";

@@ -73,6 +73,11 @@ impl Script {
         run.budget.refusal().unwrap_or(reply)
     }
 
+    pub(super) fn contains(&self, text: &str) -> bool {
+        let mut windows = self.source.windows(text.len());
+        windows.any(|window| window == text.as_bytes())
+    }
+
     fn run_within(&self, run: &Rc<Run>, words: &[Bytes]) -> mlua::Result<Reply> {
         let lua = new_state()?;
         let script = self.compile(&lua)?;
