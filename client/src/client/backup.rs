@@ -9,13 +9,14 @@ use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use wire::call::Access;
 use wire::{
-    BackupRequest, BackupResponse, BucketChange, Confirmation, LoadRequest, Outcome, ReadRequest,
-    Request, Response, RestoreAction, RestoreRequest, RestoreResponse,
+    AccessChange, AccessRequest, BackupRequest, BackupResponse, BucketChange, CertifiedKey,
+    Confirmation, LoadRequest, Outcome, ReadRequest, Request, Response, RestoreAction,
+    RestoreRequest, RestoreResponse,
 };
 
 impl Client {
-    /// Asks a node for all buckets, or for a page of a partition. [`AdminRequest::on_node`] chooses
-    /// the node. It needs the right `backup`.
+    /// Asks a node for all buckets, the revoked keys, or a page of a partition.
+    /// [`AdminRequest::on_node`] chooses the node. It needs the right `backup`.
     pub fn read_for_backup(&self, request: BackupRequest) -> AdminRequest<BackupResponse> {
         AdminRequest::new(
             self,
@@ -92,5 +93,14 @@ impl Client {
     /// cluster that a backup with this term is from. It needs the right `manage`.
     pub fn raise_term(&self, bucket: &str, term: u32) -> AdminRequest<Confirmation> {
         self.change_bucket(bucket, BucketChange::RaiseTerm(term))
+    }
+
+    /// Revokes a key like [`Client::revoke_key`], but without its certificate.
+    pub fn revoke_for_restore(&self, key: CertifiedKey) -> AdminRequest<Confirmation> {
+        let change = AccessChange::RevokeKey {
+            key,
+            accepts_outage: false,
+        };
+        AdminRequest::change(self, Ok(Request::Access(AccessRequest::Change(change))))
     }
 }

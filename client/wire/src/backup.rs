@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use super::{
-    BucketSetting, Content, Edit, Index, IndexDefinition, Key, KeyExpiry, Kind, WatchStart,
-    WriteRequest,
+    BucketSetting, Content, Edit, Index, IndexDefinition, Key, KeyExpiry, Kind, RevokedKey,
+    WatchStart, WriteRequest,
 };
 
 /// A request of a backup.
@@ -19,6 +19,8 @@ pub enum BackupRequest {
     Read(BackupRead),
     /// Returns all buckets with all indexes. Nodes before 0.6.0 do not know this request.
     BucketsWithDefinitions,
+    /// Returns the revoked keys. Nodes up to 0.6.0 do not know this request.
+    RevokedKeys,
 }
 
 /// Reads the changes in one ring partition, across all buckets with `n` replicas.
@@ -50,6 +52,8 @@ pub enum BackupResponse {
     Behind,
     /// This owner cannot list the changes since the cursor.
     Gap,
+    /// The keys that this node knows to be revoked.
+    RevokedKeys(Vec<RevokedKey>),
 }
 
 /// Everything that is needed to create a bucket again.

@@ -136,7 +136,11 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         | Request::Time
         | Request::Knock { .. }
         | Request::Traffic
-        | Request::Backup(BackupRequest::Buckets | BackupRequest::BucketsWithDefinitions)
+        | Request::Backup(
+            BackupRequest::Buckets
+            | BackupRequest::BucketsWithDefinitions
+            | BackupRequest::RevokedKeys,
+        )
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }

@@ -48,6 +48,10 @@ impl ClientApi {
         }
         match request {
             BackupRequest::Read(read) => self.accept_backup_read(now, role, &read),
+            BackupRequest::RevokedKeys => {
+                let revoked = cluster.access.list().revoked;
+                Ok(reply(BackupResponse::RevokedKeys(revoked)))
+            }
             BackupRequest::Buckets | BackupRequest::BucketsWithDefinitions => {
                 let mut buckets = Vec::from_iter(cluster.buckets.iter().map(describe));
                 if request == BackupRequest::Buckets {
