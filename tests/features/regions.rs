@@ -124,14 +124,15 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     ensure!(local.timeout(Duration::from_secs(2)).await.is_err());
     check_finds(&east, &west).await?;
     check_far_seed(&cluster).await?;
-    back_up_without_west(&cluster).await?;
+    let incomplete = back_up_without_west(&cluster).await?;
     remove_west(&cluster, &east).await?;
-    let restore = "restore copies --bucket jobs --into kept";
-    succeed(&cluster, restore, "1 created").await?;
+    let restore = format!("restore copies --bucket jobs --into kept --backup {incomplete}");
+    succeed(&cluster, &restore, "1 created").await?;
     cluster.finish()
 }
 
-async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<()> {
+/// Returns the name of the last backup.
+async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<String> {
     // No strong key has changed, so this backup needs no majority of all owners.
     succeed(
         cluster,
@@ -143,7 +144,8 @@ async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<()> {
     // A scan cannot confirm them, and takes them from the backup before.
     let scanned =
         cluster.run_line("backup create copies --without-region west --full --timeout 5s");
-    scanned.await?.expect(2, &["changes of strong keys"])?;
+    let scanned = scanned.await?;
+    scanned.expect(2, &["changes of strong keys"])?;
     let prune = "backup prune copies --keep-last 1";
     succeed(cluster, prune, "the newest complete backup").await?;
     until_says(
@@ -152,7 +154,7 @@ async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<()> {
         "cannot be omitted",
     )
     .await?;
-    Ok(())
+    Ok(scanned.out.trim().to_owned())
 }
 
 /// A client uses the region that its URL names, although a seed elsewhere answers.

@@ -162,6 +162,62 @@ async fn since_restores_all_keys_of_a_bucket_that_has_lost_them() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn since_refuses_a_bucket_that_was_emptied_and_written_again() -> anyhow::Result<()> {
+    let cluster = single_node(1).await?;
+    run(&cluster, &["bucket create b", "put b same v", "put b k 1"]).await?;
+    let (first, _) = back_up(&cluster, "r").await?;
+    run(&cluster, &["put b new 2", "backup create r"]).await?;
+    let copy = "restore r --bucket b --into copy";
+    let since = format!("{copy} --since {first}");
+    let one_key = format!("{copy} --only-key k --replace");
+    // This copy is younger than both backups, and holds the first.
+    let fill = format!("{copy} --backup {first}");
+    run(&cluster, &[&fill, &one_key, &since]).await?;
+
+    interrupt(&cluster, since.trim_start_matches("restore r ")).await?;
+    let empty = "bucket empty copy --accept-data-loss";
+    run(&cluster, &[empty, "put copy other v"]).await?;
+    let refusal = ["nothing was written", "--replace"];
+    says(&cluster, &since, 1, &refusal).await?;
+    run(&cluster, &[&one_key, "backup create r"]).await?;
+    says(&cluster, &since, 1, &refusal).await?;
+    says(&cluster, &format!("{copy} --missing"), 0, &["2 created"]).await?;
+    says(&cluster, &since, 0, &[]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plain_restore_fails_if_a_program_has_written_a_key_first() -> anyhow::Result<()> {
+    let cluster = single_node(1).await?;
+    let client = cluster.client().await?;
+    let add_to_all = async |bucket: &str, amount: i64| {
+        let bucket = client.bucket(bucket);
+        let adds = (0..20).map(|key| bucket.counter(key.to_string()).add(amount));
+        try_join_all(adds.map(IntoFuture::into_future)).await
+    };
+    run(&cluster, &["bucket create b --kind counter"]).await?;
+    add_to_all("b", 1_000).await?;
+    back_up(&cluster, "r").await?;
+
+    let parts = "restore r --bucket b --into parts --part";
+    says(&cluster, &format!("{parts} 1/2"), 0, &[]).await?;
+    add_to_all("parts", 1).await?;
+    for part in ["2/2", "1/2"] {
+        let line = format!("{parts} {part}");
+        says(&cluster, &line, 1, &["have left out keys: 2"]).await?;
+    }
+
+    interrupt(&cluster, "--bucket b --into copy").await?;
+    client.bucket("copy").counter("7").add(1).await?;
+    let copy = "restore r --bucket b --into copy";
+    let said = ["kept\tcopy\t7", "19 created", "is not complete"];
+    says(&cluster, copy, 1, &said).await?;
+    says(&cluster, &format!("{copy} --missing"), 0, &["1 kept"]).await?;
+    says(&cluster, &format!("{copy} --replace"), 0, &["1 replaced"]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parts_begin_again_in_a_bucket_that_was_emptied() -> anyhow::Result<()> {
     let cluster = single_node(1).await?;
     let client = cluster.client().await?;

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use super::{back_up, run, single_node};
 use starling_tests::cluster::{Cluster, Options, until};
 
-async fn form_again(cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(super) async fn form_again(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.node(0).kill()?;
     cluster.node(0).wipe()?;
     cluster.node(0).start()?;

@@ -9,6 +9,7 @@ mod modes;
 mod moves;
 mod parts;
 mod repository;
+mod revocations;
 mod s3;
 mod unfinished;
 

@@ -42,11 +42,12 @@ async fn a_backup_between_two_parts_is_incomplete_and_keeps_the_restored_one() -
     ensure!(half["incomplete_buckets"] == json!(["orders"]));
     ensure!(half["restored_backups"] == json!([good]));
     let gap = format!("bucket orders (incomplete: unfinished restore of backup {good})");
+    let named = format!("--backup {}", half["backup"].as_str().unwrap());
     for line in [
         "backup create r",
         "backup list r",
         "backup verify r",
-        "restore r --bucket orders --into copy",
+        &format!("restore r --bucket orders --into copy {named}"),
     ] {
         says(&cluster, line, 0, &[&gap]).await?;
     }
@@ -54,7 +55,7 @@ async fn a_backup_between_two_parts_is_incomplete_and_keeps_the_restored_one() -
     run(&cluster, &["put other k v", "put copy k v"]).await?;
     let exact = "restore r --replace --delete-extra --bucket";
     says(&cluster, &format!("{exact} other"), 0, &["1 deleted"]).await?;
-    let copy = format!("{exact} orders --into copy");
+    let copy = format!("{exact} orders --into copy {named}");
     says(&cluster, &copy, 1, &["was not deleted"]).await?;
 
     let prune = "backup prune r --keep-last 1 --accept-shrinkage";
@@ -63,6 +64,39 @@ async fn a_backup_between_two_parts_is_incomplete_and_keeps_the_restored_one() -
     says(&cluster, &last, 0, &["is complete"]).await?;
     ensure!(json_of(&cluster, "backup create r").await?["complete"] == true);
     says(&cluster, prune, 0, &[&format!("deleted {good}")]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_incomplete_backup_is_restored_only_by_its_name() -> anyhow::Result<()> {
+    let (cluster, _) = three_quarters().await?;
+    let listed = json_of(&cluster, "backup list r").await?;
+    let complete = format!(
+        "--backup {}",
+        listed["backups"][1]["backup"].as_str().unwrap()
+    );
+    let (half, _) = back_up(&cluster, "r").await?;
+    let drop = "bucket drop orders --accept-data-loss";
+    run(&cluster, &["backup abandon-restore orders", drop]).await?;
+    let named = format!("--backup {half}");
+    for options in ["", "--missing", "--at 2999-01-01", "--bucket orders"] {
+        let line = format!("restore r {options}");
+        says(&cluster, &line, 1, &[&named, &complete]).await?;
+    }
+    let client = cluster.client().await?;
+    ensure!(client.bucket_details("orders").await.is_err());
+    says(&cluster, &format!("restore r {named}"), 0, &["may lack"]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_complete_backup_is_recent_enough() -> anyhow::Result<()> {
+    let (cluster, _) = three_quarters().await?;
+    back_up(&cluster, "r").await?;
+    back_up(&cluster, "halves").await?;
+    says(&cluster, "backup list r --max-age 1h", 0, &[]).await?;
+    let line = "backup list halves --max-age 1h";
+    says(&cluster, line, 2, &["no complete backup"]).await?;
     cluster.finish()
 }
 

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -16,7 +16,7 @@ use crate::clock;
 use crate::error::{Error, is_of_older_node};
 use ring::{NodeId, Region};
 use starling::wire::{
-    BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, WatchStart,
+    BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, RevokedKey, WatchStart,
 };
 use starling::{Client, ClusterMap, NodeInfo};
 
@@ -44,6 +44,59 @@ impl<'a> Nodes<'a> {
     /// Merges the nodes' lists of buckets. If nodes disagree on a bucket's generation, the latest
     /// wins.
     pub(super) async fn buckets(&self) -> Result<Vec<BackupBucket>, Error> {
+        let ask = async |node| {
+            let request = BackupRequest::BucketsWithDefinitions;
+            match self.ask(0, node, request, TIMEOUT).await {
+                (_, Err(error)) if is_of_older_node(&error) => {
+                    self.ask(0, node, BackupRequest::Buckets, TIMEOUT).await
+                }
+                asked => asked,
+            }
+        };
+        let mut all = Vec::new();
+        for answer in self.ask_all(ask).await? {
+            if let BackupResponse::Buckets(buckets) = answer {
+                all.extend(buckets);
+            }
+        }
+        // A node may not have heard of a new index. The second sort is stable.
+        all.sort_by_key(|bucket| Reverse(bucket.all_indexes().count()));
+        all.sort_by(|a, b| a.name.cmp(&b.name).then(b.id.cmp(&a.id)));
+        all.dedup_by(|a, b| a.name == b.name);
+        Ok(all)
+    }
+
+    /// Unites the nodes' lists of revoked keys. Returns `None` if no node shows its list: nodes up
+    /// to 0.6.0 show it only to clients that may read all access rules.
+    pub(super) async fn revoked_keys(&self) -> Result<Option<Vec<RevokedKey>>, Error> {
+        let ask = async |node| match self.ask(0, node, BackupRequest::RevokedKeys, TIMEOUT).await {
+            (asked, Err(error)) if is_of_older_node(&error) => {
+                let list = self.client.access_list().on_node(node).timeout(TIMEOUT);
+                let answer = match list.await {
+                    Ok(list) => Ok(Some(BackupResponse::RevokedKeys(list.revoked))),
+                    Err(error) if error.is_transient() => Err(error),
+                    Err(_) => Ok(None),
+                };
+                (asked, answer)
+            }
+            asked => asked,
+        };
+        let mut all: Option<BTreeMap<_, _>> = None;
+        for answer in self.ask_all(ask).await? {
+            if let BackupResponse::RevokedKeys(keys) = answer {
+                let keys = keys.into_iter().map(|key| (key.id, key));
+                all.get_or_insert_default().extend(keys);
+            }
+        }
+        Ok(all.map(|all| all.into_values().collect()))
+    }
+
+    /// Asks the nodes of all regions that are not omitted, and returns the answers that arrive in
+    /// time.
+    async fn ask_all(
+        &self,
+        ask: impl AsyncFn(NodeId) -> Asked,
+    ) -> Result<Vec<BackupResponse>, Error> {
         let map = self.client.topology();
         let is_omitted = |node| {
             map.all_regions()
@@ -52,20 +105,9 @@ impl<'a> Nodes<'a> {
         };
         let nodes = map.nodes().map(|node| node.node);
         let nodes: Vec<_> = nodes.filter(|node| !is_omitted(*node)).collect();
-        let ask = |&node| async move {
-            match self
-                .ask(0, node, BackupRequest::BucketsWithDefinitions, TIMEOUT)
-                .await
-            {
-                (_, Err(error)) if is_of_older_node(&error) => {
-                    self.ask(0, node, BackupRequest::Buckets, TIMEOUT).await
-                }
-                asked => asked,
-            }
-        };
-        let mut pending: FuturesUnordered<_> = nodes.iter().map(ask).collect();
+        let mut pending: FuturesUnordered<_> = nodes.iter().map(|&node| ask(node)).collect();
         let mut survey = Survey::new(self.now(), vec![nodes]);
-        let mut lists = Vec::new();
+        let mut answers = Vec::new();
         let mut last = None;
         while let Some(left) = self.with_silent(|is_silent| survey.time_left(self.now(), is_silent))
         {
@@ -75,19 +117,12 @@ impl<'a> Nodes<'a> {
             let answer = unless_transient(result, &mut last)?;
             self.with_silent(|silent| note_result(silent, node, answer.is_some()));
             survey.handle_result(self.now(), node, answer.is_some());
-            if let Some(BackupResponse::Buckets(buckets)) = answer {
-                lists.push(buckets);
-            }
+            answers.extend(answer);
         }
-        if let Some(error) = last.filter(|_| lists.is_empty()) {
-            return Err(error.into());
+        match last {
+            Some(error) if answers.is_empty() => Err(error.into()),
+            _ => Ok(answers),
         }
-        let mut all = lists.concat();
-        // A node may not have heard of a new index. The second sort is stable.
-        all.sort_by_key(|bucket| Reverse(bucket.all_indexes().count()));
-        all.sort_by(|a, b| a.name.cmp(&b.name).then(b.id.cmp(&a.id)));
-        all.dedup_by(|a, b| a.name == b.name);
-        Ok(all)
     }
 
     /// Returns whether the cluster can open a partition's cursor. The first node to answer decides.

@@ -39,15 +39,36 @@ impl Repository {
         Ok(all.into_iter().map(|backup| backup.id).collect())
     }
 
-    /// Returns the milliseconds since the latest backup began, ignoring backups dated in the
-    /// future. Needs no encryption key.
+    /// Returns the milliseconds since the latest complete backup began, ignoring backups dated in
+    /// the future. Without its encryption key, a backup counts as complete.
     ///
     /// # Errors
     /// If the repository cannot be read.
     pub async fn newest_age_ms(&self, now_ms: u64) -> Result<Option<u64>, Error> {
-        let mut all = self.manifests(Folder::Backups).await?.into_keys();
-        let newest = all.rfind(|id| id.0 <= now_ms.saturating_add(CLOCKS_DIFFER_MS));
-        Ok(newest.map(|id| now_ms.saturating_sub(id.0)))
+        let all = self.manifests(Folder::Backups).await?.into_keys().rev();
+        for id in all.filter(|id| id.0 <= now_ms.saturating_add(CLOCKS_DIFFER_MS)) {
+            let counts = match self.backup(id).await {
+                Ok(backup) => backup.is_complete(),
+                Err(error) if error.is_damage() => false,
+                Err(Error::Refused(_)) if self.key.is_none() => true,
+                Err(error) => return Err(error),
+            };
+            if counts {
+                return Ok(Some(now_ms.saturating_sub(id.0)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the name of the last complete backup that was taken before another backup.
+    ///
+    /// # Errors
+    /// If the repository cannot be read.
+    pub async fn complete_before(&self, later: BackupId) -> Result<Option<BackupId>, Error> {
+        let all = self.history(Folder::Backups, |_| true).await?;
+        let earlier = all.iter().take_while(|backup| backup.id != later);
+        let complete = earlier.filter(|backup| backup.is_complete);
+        Ok(complete.last().map(|backup| backup.id))
     }
 
     /// Returns the latest backup, or the backup that precedes `before`.

@@ -10,7 +10,7 @@ use serde_bytes::ByteBuf;
 
 use crate::error::Error;
 use ring::{ClusterId, FormingId};
-use starling::wire::BackupBucket;
+use starling::wire::{BackupBucket, RevokedKey};
 
 /// The name of a backup: when it began by the cluster's time, such as `20261227T064550.123Z`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,6 +61,9 @@ pub struct Manifest {
     /// restore reads, as far as they are known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restoring: BTreeMap<String, BTreeSet<BackupId>>,
+    /// The private keys that the cluster had revoked. Versions up to 0.6.0 ignore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_keys: Vec<RevokedKey>,
 }
 
 /// The saved data of one ring partition, for all buckets with `n` replicas.
@@ -130,6 +133,7 @@ impl Manifest {
             unconfirmed: 0,
             larger: Vec::new(),
             restoring: BTreeMap::new(),
+            revoked_keys: Vec::new(),
         }
     }
 
@@ -179,7 +183,8 @@ impl Manifest {
     }
 
     /// Returns whether a key may be missing from a bucket only because the backup is incomplete.
-    pub(crate) fn may_lack_keys_of(&self, bucket: &str) -> bool {
+    #[must_use]
+    pub fn may_lack_keys_of(&self, bucket: &str) -> bool {
         !self.has_all_writes() || self.restoring.contains_key(bucket)
     }
 

@@ -37,6 +37,11 @@ impl Mark {
         [self.backup].into_iter().chain(self.mode.other())
     }
 
+    /// Returns whether the bucket has the keys of the backup once this restore has finished.
+    pub(super) fn fills_bucket(self) -> bool {
+        self.is_whole_bucket && !matches!(self.mode, MarkedMode::Undo(_))
+    }
+
     /// Returns the options that choose the backup and the mode.
     pub(super) fn options(self) -> String {
         let mode = match self.mode {

@@ -17,7 +17,9 @@ mod notes;
 mod options;
 mod parts;
 mod plan;
+mod revocations;
 mod saved;
+mod since;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -61,7 +63,7 @@ struct Restore<'a> {
     /// The claims, in the order of `targets`. Empty in a dry run.
     claims: Vec<Claim>,
     load_turns: Semaphore,
-    /// A key has failed, or a damaged object was skipped.
+    /// A key has failed or was obstructed, or a damaged object was skipped.
     has_left_out_keys: Cell<bool>,
 }
 
@@ -69,8 +71,8 @@ struct Restore<'a> {
 ///
 /// # Errors
 /// If the options do not suit the buckets, another restore is writing a target bucket, an object is
-/// missing or damaged, or the cluster refuses writes. A failure that affects a single key is only
-/// reported to `observer`.
+/// missing or damaged, or the cluster refuses writes. A failure that affects a single key or a
+/// revocation is only reported to `observer`.
 pub async fn restore(
     repository: &Repository,
     client: &Client,
@@ -92,11 +94,13 @@ pub async fn restore(
         load_turns: Semaphore::new(LOADS_AT_ONCE),
     };
     restore.read_notes(Target::exists).await?;
+    let revocations = restore.missing_revocations().await?;
     if options.part.is_some() && restore.unfinished().next().is_none() {
         observer(Event::Notice(FINISHED_PART));
         return if options.is_dry_run {
             Ok(())
         } else {
+            restore.revoke(&revocations).await;
             restore.conclude_parts().await
         };
     }
@@ -109,7 +113,14 @@ pub async fn restore(
         restore.mention_refill(target);
     }
     restore.mention_dropped_buckets();
+    if !revocations.is_empty() {
+        let count = revocations.len();
+        let keys = if count == 1 { "key" } else { "keys" };
+        observer(Event::Bucket(&format!("revoke {count} private {keys}")));
+    }
     if !options.is_dry_run {
+        // First, so that a leaked key cannot read what is restored.
+        restore.revoke(&revocations).await;
         restore.begin().await?;
     }
     // On failure, keep the claims, so that the next restore waits for the writes in flight to end.
@@ -210,6 +221,7 @@ impl Restore<'_> {
             let source = self.mark(&self.targets[at]).source;
             self.targets[at].recall_emptiness(source);
         }
+        self.check_since().await?;
         let Some(filling) = self.filling() else {
             return Ok(());
         };
@@ -340,7 +352,16 @@ impl Restore<'_> {
     }
 
     fn report(&self, index: TargetIndex, key: &Key, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Failed(_)) {
+        let keeps_keys = match self.options.mode {
+            Mode::Missing | Mode::Undo(_) => true,
+            Mode::Since(_) => !self.refills(self.target(index)),
+            Mode::Empty | Mode::Replace { .. } => false,
+        };
+        let is_obstructed = matches!(outcome, Outcome::Kept(_)) && !keeps_keys;
+        if is_obstructed {
+            (self.observer)(Event::Obstructed);
+        }
+        if is_obstructed || matches!(outcome, Outcome::Failed(_)) {
             self.has_left_out_keys.set(true);
         }
         (self.observer)(Event::Key(&self.target(index).name, key, outcome));

@@ -41,8 +41,9 @@ pub(super) enum Note {
     Unfinished(Mark),
     /// The unfinished restore from this [source](Mark::source) has found the bucket without keys.
     WasEmpty(u128),
-    /// The last restore that has finished, with a random number as its source. By this note, a
-    /// backup notices a restore that began and ended while the backup ran.
+    /// The last restore that has finished, or the last that has filled the bucket, with a random
+    /// number as its source. By this note, a backup notices a restore that began and ended while
+    /// the backup ran.
     Ended(Mark),
     /// The key with this hash needs several writes, and may be half written.
     Begun(u128),
@@ -223,7 +224,7 @@ pub(super) fn decode_all(response: &RestoreResponse) -> BTreeSet<Note> {
 }
 
 /// For how long an interrupted restore can be continued.
-const TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
+pub(super) const TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
 const OLDER_NODES: &str = "a node runs version 0.1.0, which keeps no track of restores: run only \
                            one at a time, and continue an interrupted one with --replace";
 const WITHOUT_REGION: &str = "a region cannot be reached, so a restore that runs there would not \

@@ -4,6 +4,7 @@ use super::parts::{Part, PartsReport};
 use crate::error::Error;
 use crate::repository::Manifest;
 use starling::Key;
+use starling::wire::RevokedKey;
 
 /// What to restore, and how.
 #[derive(Debug, Clone, Default)]
@@ -49,7 +50,8 @@ pub struct Selection {
 /// Which keys a restore writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// All keys, into empty buckets. Keys that applications write in the meantime are kept.
+    /// All keys, into empty buckets. Keys that applications write in the meantime are kept, and
+    /// [reported](Event::Obstructed).
     #[default]
     Empty,
     /// Keys that do not exist in the cluster.
@@ -80,7 +82,7 @@ impl Mode {
 /// A progress report from a running restore.
 #[derive(Debug, Clone, Copy)]
 pub enum Event<'a> {
-    /// Describes a planned creation of a bucket or an index, or a planned change of defaults.
+    /// Describes a planned creation of a bucket or an index, change of defaults, or revocation.
     Bucket(&'a str),
     /// A message for the operator.
     Notice(&'a str),
@@ -94,6 +96,10 @@ pub enum Event<'a> {
     Writing,
     /// A key has been processed: the bucket's name, the key and the outcome.
     Key(&'a str, &'a Key, &'a Outcome),
+    /// The key that is reported next was kept, although the mode is meant to write it.
+    Obstructed,
+    /// A private key that the backups list as revoked may still work, for the given reason.
+    NotRevoked(&'a RevokedKey, &'a str),
 }
 
 /// The result of restoring a key, or the predicted result in a dry run.

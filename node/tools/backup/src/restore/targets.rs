@@ -237,7 +237,11 @@ impl Target {
         Ok(())
     }
 
-    async fn first_keys(&self, client: &Client, count: usize) -> Result<Vec<Key>, Error> {
+    pub(super) async fn first_keys(
+        &self,
+        client: &Client,
+        count: usize,
+    ) -> Result<Vec<Key>, Error> {
         persist(|_| {
             let keys = client.bucket(&self.name).keys().stream();
             keys.take(count).try_collect::<Vec<_>>()
@@ -249,6 +253,11 @@ impl Target {
     pub(super) fn n(&self) -> u8 {
         let live = self.live.as_ref();
         live.map_or(self.saved.n, |live| live.properties.n)
+    }
+
+    /// Returns when the live bucket was created or last emptied.
+    pub(super) fn since_ms(&self) -> Option<u64> {
+        self.live.as_ref().map(|live| live.since_ms)
     }
 
     pub(super) fn exists(&self) -> bool {

@@ -225,7 +225,9 @@ impl Restore<'_> {
                 is_filled
             }
             Note::Shared(..) => Some(*note) == self.shared_note(),
-            Note::LimitDue(_) | Note::Ended(_) => true,
+            Note::LimitDue(_) => true,
+            // A later `--since` looks for the restore that has filled the bucket.
+            Note::Ended(other) => own.fills_bucket() || !other.fills_bucket(),
             Note::Claim(..) | Note::PartDone(..) | Note::PartIncomplete(..) | Note::Begun(_) => {
                 false
             }

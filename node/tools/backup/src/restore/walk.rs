@@ -435,5 +435,5 @@ const KEYS_AT_ONCE: usize = 64;
 const NOTE_EVERY: Duration = Duration::from_secs(2);
 const CONTINUES: &str =
     "the keys before the checkpoint of an interrupted run are not counted again";
-const LEFT_OUT: &str = "the interrupted run could not restore every key, which a restore with \
-                        --missing tries again";
+const LEFT_OUT: &str = "the interrupted run could not restore every key: a restore with --replace \
+                        --dry-run lists the keys that differ";

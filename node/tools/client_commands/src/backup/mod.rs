@@ -52,7 +52,7 @@ pub enum RepositoryCommand {
         /// Where the backups are.
         #[command(flatten)]
         repository: RepositoryOptions,
-        /// Exit with code 2 unless a backup began within this time.
+        /// Exit with code 2 unless a complete backup began within this time.
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
         max_age: Option<Duration>,
     },
@@ -166,7 +166,7 @@ async fn list(
             .is_none_or(|age| age > max_age)
     {
         output.note(format_args!(
-            "no backup began within {}: check the job that takes them",
+            "no complete backup began within {}: check the job that takes them",
             starling::wire::format_duration(max_age)
         ));
         exit = Exit::Degraded;
@@ -330,6 +330,7 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "incomplete_buckets": Vec::from_iter(manifest.restoring.keys()),
         "restored_backups": names(manifest.restored_backups()),
         "forming": manifest.forming.map(|forming| forming.to_string()),
+        "revoked_keys": manifest.revoked_keys.len(),
         "larger_backups": names(manifest.larger_backups()),
     })
 }

@@ -64,8 +64,8 @@ impl RepositoryOptions {
     }
 }
 
-/// Returns how long ago the newest backup of a repository began, if it has one. Credentials come
-/// from the environment.
+/// Returns how long ago the newest complete backup of a repository began, if it has one.
+/// Credentials come from the environment.
 pub async fn newest_age(repository: &str) -> anyhow::Result<Option<Duration>> {
     let options = RepositoryOptions {
         repository: repository.to_owned(),

@@ -19,8 +19,9 @@ use backup::{
     BackupId, Event, Manifest, Mode, Outcome, Part, PartsReport, Reason, Repository,
     RestoreOptions, Selection,
 };
+use starling::wire::RevokedKey;
 use starling::{Client, Key};
-use views::text::{escape, group_digits};
+use views::text::{escape, group_digits, quantity};
 
 /// The options of `restore`.
 #[derive(Debug, Clone, Args)]
@@ -28,7 +29,7 @@ pub struct Options {
     #[command(flatten)]
     repository: RepositoryOptions,
     /// The backup to restore; by default the newest backup, or the backup before the one that
-    /// --undo names.
+    /// --undo names. An incomplete backup is restored only if it is named.
     #[arg(long, value_name = "NAME")]
     backup: Option<BackupId>,
     /// Restore the last backup that had ended at this time, such as 2026-12-27T06:45:00Z or
@@ -99,7 +100,19 @@ impl Options {
             }
             found => found?,
         };
-        if let Some(lacks) = lacks(&backup) {
+        let is_affected = |bucket: &String| backup.may_lack_keys_of(bucket);
+        if let Some(lacks) = lacks(&backup).filter(|_| self.bucket.iter().all(is_affected)) {
+            if self.backup.is_none() {
+                let id = backup.id;
+                let complete = repository.complete_before(id).await?;
+                let other = complete.map_or_else(String::new, |complete| {
+                    format!(", or the last complete one before it with --backup {complete}")
+                });
+                bail!(
+                    "backup {id} {lacks}; nothing was written: restore this backup anyway with \
+                     --backup {id}{other}"
+                );
+            }
             output.note(format_args!("warning: backup {} {lacks}", backup.id));
         }
         if let Some(larger) = backup.larger_backups().last() {
@@ -157,6 +170,7 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
     let counts = RefCell::new(BTreeMap::from(NAMES.map(|name| (name, 0))));
     let [has_skipped, has_flags, has_kept] = [false; 3].map(Cell::new);
     let parts = Cell::new(None);
+    let [obstructed, not_revoked] = [0; 2].map(Cell::new);
     let observer = |event: Event<'_>| match event {
         Event::Bucket(change) => output.note(format_args!(
             "{} {change}",
@@ -173,6 +187,11 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
         }
         Event::Parts(report) => parts.set(Some(report.clone())),
         Event::Writing => {}
+        Event::Obstructed => obstructed.update(|count| count + 1),
+        Event::NotRevoked(key, reason) => {
+            not_revoked.update(|count| count + 1);
+            bar.suspend(|| print_not_revoked(key, reason, output)).ok();
+        }
         Event::Key(bucket, key, outcome) => {
             *counts.borrow_mut().entry(name_of(outcome)).or_default() += 1;
             if *outcome == Outcome::Kept(Reason::Flag) && !has_flags.replace(true) {
@@ -202,15 +221,54 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
         ),
         result => result.with_context(|| stopped(backup.id, &counts))?,
     }
-    if let Some((part, report)) = options.part.zip(parts.take()) {
-        return finish_part(part, &report, backup.id, &counts, output);
-    }
-    let exit = finish(options, backup.id, &counts, output)?;
-    Ok(if has_skipped.get() {
+    let exit = match options.part.zip(parts.take()) {
+        Some((part, report)) => finish_part(part, &report, backup.id, &counts, output)?,
+        None => finish(options, backup.id, &counts, output)?,
+    };
+    let has_gaps = report_gaps(obstructed.get(), not_revoked.get(), output);
+    Ok(if has_gaps || has_skipped.get() {
         Exit::Failed
     } else {
         exit
     })
+}
+
+/// Explains what a finished restore has left undone. Returns whether there is anything.
+fn report_gaps(obstructed: u64, not_revoked: u64, output: Output) -> bool {
+    if obstructed > 0 {
+        output.note(format_args!(
+            "the restore is not complete: other clients have written {} first, listed as `kept`. \
+             The other keys are restored: stop those clients, and overwrite their writes with \
+             --replace, or compare the keys in a copy that --bucket and --into restore",
+            quantity(obstructed, "key")
+        ));
+    }
+    if not_revoked > 0 {
+        output.note(format_args!(
+            "the data is written, but {} may work again: remove the cause above. Then, as an \
+             admin, run `starling cert revoke`, or repeat the restore with --missing before \
+             programs write",
+            quantity(not_revoked, "revoked private key")
+        ));
+    }
+    obstructed > 0 || not_revoked > 0
+}
+
+fn print_not_revoked(key: &RevokedKey, reason: &str, output: Output) -> io::Result<()> {
+    let RevokedKey { id, holder, .. } = key;
+    if output.is_json() {
+        return output.json(&json!({
+            "v": 1,
+            "outcome": "not_revoked",
+            "holder": holder.to_string(),
+            "key_id": format!("sha256:{id}"),
+            "reason": reason,
+        }));
+    }
+    output.note(format_args!(
+        "the key of {holder} is not revoked, sha256:{id}: {reason}"
+    ));
+    Ok(())
 }
 
 fn finish(
