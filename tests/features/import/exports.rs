@@ -228,7 +228,7 @@ async fn csv_exports_are_complete_or_refused() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn formulas_are_reported_or_escaped_and_survive_an_import() -> anyhow::Result<()> {
+async fn formulas_are_raw_or_escaped_and_survive_an_import() -> anyhow::Result<()> {
     let cluster = cluster(1).await?;
     let client = cluster.client().await?;
     client.create_bucket("cells").await?;
@@ -236,8 +236,11 @@ async fn formulas_are_reported_or_escaped_and_survive_an_import() -> anyhow::Res
         client.bucket("cells").put(key, value).await?;
     }
     for format in ["csv", "tsv"] {
-        let plain = expect(&cluster, &format!("export cells --format {format}")).await?;
-        ensure!(plain.err.contains("would run 2 of the cells"), "{plain:?}");
+        let plain = expect(
+            &cluster,
+            &format!("export cells --format {format} --raw-cells"),
+        )
+        .await?;
         ensure!(plain.out.contains("\n=key"), "{plain:?}");
         let line = format!("export cells -o safe.{format} --escape-formulas");
         let safe = expect(&cluster, &line).await?;
@@ -253,5 +256,27 @@ async fn formulas_are_reported_or_escaped_and_survive_an_import() -> anyhow::Res
             "{copy:?}"
         );
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_of_a_file_gives_its_format_and_its_compression() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("b").await?;
+    expect(&cluster, "export b -o empty.jsonl.gz").await?;
+    client.bucket("b").put("k", "v").await?;
+    let (gzip, zstd) = ([0x1f, 0x8b], [0x28, 0xb5]);
+    for (name, magic) in [("b.csv.gz", gzip), ("b.TSV.zst", zstd), ("b.json.gz", gzip)] {
+        expect(&cluster, &format!("export b -o {name}")).await?;
+        expect(&cluster, &format!("export b -o {name} --restart")).await?;
+        ensure!(std::fs::read(cluster.directory().join(name))?.starts_with(&magic));
+        expect(&cluster, &format!("import {name} --bucket {name}")).await?;
+        let copy = contents(&client, name, Kind::Value).await?;
+        ensure!(contents(&client, "b", Kind::Value).await? == copy);
+    }
+    ensure!(std::fs::read(cluster.directory().join("empty.jsonl.gz"))?.starts_with(&gzip));
+    let refused = cluster.run_line("export b -o b.csv.xz").await?;
+    refused.expect(64, &[".gz or .zst"])?;
     cluster.finish()
 }

@@ -3,6 +3,7 @@
 
 mod documents;
 mod exports;
+mod formulas;
 mod inputs;
 mod mishaps;
 mod other_files;

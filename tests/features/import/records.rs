@@ -147,11 +147,11 @@ async fn a_table_comes_back_with_and_without_escaped_formulas() -> anyhow::Resul
     file(&cluster, "a.csv", TABLE)?;
     expect(&cluster, &format!("import a.csv --bucket a {options}")).await?;
     let line = "export a --records --no-key --format csv";
-    let plain = expect(&cluster, line).await?;
+    let raw = format!("{line} --raw-cells");
+    let plain = expect(&cluster, &raw).await?;
     ensure!(rows(&plain.out)? == rows(TABLE)?, "{plain:?}");
-    plain.expect(0, &["would run 2 of the cells as formulas"])?;
 
-    let escaped = expect(&cluster, &format!("{line} --escape-formulas")).await?;
+    let escaped = expect(&cluster, line).await?;
     let first = rows(&escaped.out)?.pop().context("no row")?;
     ensure!(
         first["'=sum"] == "'=1+1" && first["_escaped"] == "'=sum",
@@ -159,7 +159,7 @@ async fn a_table_comes_back_with_and_without_escaped_formulas() -> anyhow::Resul
     );
     file(&cluster, "b.csv", escaped.out)?;
     expect(&cluster, &format!("import b.csv --bucket b {options}")).await?;
-    let copy = expect(&cluster, &line.replace(" a ", " b ")).await?;
+    let copy = expect(&cluster, &raw.replace(" a ", " b ")).await?;
     ensure!(rows(&copy.out)? == rows(TABLE)?, "{copy:?}");
 
     expect(&cluster, "register set b c x --field _escaped").await?;
@@ -178,6 +178,9 @@ async fn a_table_comes_back_with_and_without_escaped_formulas() -> anyhow::Resul
         .await?;
     }
     let saved = std::fs::read_to_string(cluster.directory().join("out.csv"))?;
-    ensure!(saved.starts_with("_key,=sum,Avg. price,"), "{saved}");
+    ensure!(
+        saved.starts_with(r#""_key","'=sum","Avg. price","#),
+        "{saved}"
+    );
     cluster.finish()
 }

@@ -54,6 +54,12 @@ async fn keys_are_shown_exported_and_imported_as_redis_has_them() -> anyhow::Res
         ),
         (import, 0, &["5 keys imported"]),
         (import, 0, &["0 errors"]),
+        ("export redis-0 --redis -o keys.jsonl.gz", 0, &[]),
+        (
+            "import keys.jsonl.gz --bucket redis-2 --redis",
+            0,
+            &["5 keys imported"],
+        ),
     ] {
         cluster.run_line(line).await?.expect(code, shows)?;
     }

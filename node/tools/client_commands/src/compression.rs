@@ -1,11 +1,28 @@
-//! Decompresses gzip and zstd files while they are read. The first bytes of a file decide.
+//! Reads and writes gzip and zstd files. The name of a file decides how it is written, and its
+//! first bytes how it is read.
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use flate2::read::MultiGzDecoder;
+use flate2::write::GzEncoder;
+
+use crate::exit::UsageError;
+
+#[derive(Clone, Copy)]
+enum Compression {
+    Gzip,
+    Zstd,
+}
+
+/// Writes each buffer as a complete gzip member or zstd frame. Readers join those, so a file can be
+/// cut off and continued wherever it was flushed.
+struct Compressed {
+    file: File,
+    compression: Compression,
+}
 
 /// Adds the name of the format to the errors of a decoder, which say little by themselves.
 struct Decompressed<R> {
@@ -17,7 +34,7 @@ struct Decompressed<R> {
 pub(crate) fn decompress(mut file: File, path: &Path) -> anyhow::Result<Box<dyn Read + Send>> {
     let name = path.display();
     let mut start = Vec::new();
-    let read = file.by_ref().take(10).read_to_end(&mut start);
+    let read = (&file).take(10).read_to_end(&mut start);
     read.and_then(|_| file.rewind())
         .with_context(|| name.to_string())?;
     let (format, command) = match start[..] {
@@ -45,14 +62,80 @@ pub(crate) fn decompress(mut file: File, path: &Path) -> anyhow::Result<Box<dyn 
     )
 }
 
+/// Returns a writer that compresses as the name of the file says.
+pub(crate) fn compressing(path: &Path, file: File) -> BufWriter<Box<dyn Write>> {
+    match compression_of(path) {
+        Some(compression) => {
+            BufWriter::with_capacity(FRAME_BYTES, Box::new(Compressed { file, compression }))
+        }
+        None => BufWriter::new(Box::new(file)),
+    }
+}
+
+/// Flushes a writer for the last time.
+pub(crate) fn finish_compressing(writer: &mut BufWriter<Box<dyn Write>>) -> io::Result<()> {
+    if writer.buffer().is_empty() {
+        // The output may be empty, and even that needs a frame.
+        let _written = writer.get_mut().write(&[])?;
+    }
+    writer.flush()
+}
+
+/// Refuses to write a file whose name promises a compression that `import` does not read.
+pub(crate) fn check_output_name(path: &Path) -> Result<(), UsageError> {
+    if has_extension(path, &["bz2", "xz", "zip", "7z", "lz4", "br", "tgz"]) {
+        return Err(UsageError(format!(
+            "{} names a compression that is not supported; nothing was exported: end the name \
+             with .gz or .zst, or omit --output and use a pipe",
+            path.display()
+        )));
+    }
+    Ok(())
+}
+
 /// Returns the name of a file without an extension such as `.gz`.
 pub(crate) fn inner_name(path: &Path) -> PathBuf {
-    let extension = path.extension().unwrap_or_default();
-    let is_named = |name| extension.eq_ignore_ascii_case(name);
-    if ["gz", "gzip", "zst", "zstd"].into_iter().any(is_named) {
-        path.with_extension("")
+    match compression_of(path) {
+        Some(_) => path.with_extension(""),
+        None => path.to_owned(),
+    }
+}
+
+fn compression_of(path: &Path) -> Option<Compression> {
+    if has_extension(path, &["gz", "gzip"]) {
+        Some(Compression::Gzip)
     } else {
-        path.to_owned()
+        has_extension(path, &["zst", "zstd"]).then_some(Compression::Zstd)
+    }
+}
+
+fn has_extension(path: &Path, names: &[&str]) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    names
+        .iter()
+        .any(|name| extension.eq_ignore_ascii_case(name))
+}
+
+impl Write for Compressed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.compression {
+            Compression::Gzip => {
+                let mut encoder = GzEncoder::new(&self.file, flate2::Compression::default());
+                encoder.write_all(bytes)?;
+                encoder.finish()?;
+            }
+            Compression::Zstd => {
+                let mut encoder = zstd::Encoder::new(&self.file, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+                encoder.include_checksum(true)?;
+                encoder.write_all(bytes)?;
+                encoder.finish()?;
+            }
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -68,3 +151,5 @@ impl<R: Read> Read for Decompressed<R> {
         })
     }
 }
+
+const FRAME_BYTES: usize = 1 << 20;

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use futures_util::{Stream, TryStreamExt};
 
-use super::table::{self, ESCAPED_CELLS, Lines, TableFormat};
+use super::formulas::ESCAPED_CELLS;
+use super::table::{self, Lines, TableFormat};
 use starling::{Bucket, Error, Key, MapState, OuterRetries};
 use views::record::{KEY, RecordForm, SORT};
 
@@ -33,13 +34,15 @@ pub(super) async fn read(bucket: &Bucket, key: &Key, r: Option<u8>) -> Result<Ma
 }
 
 impl DocumentLines {
-    /// Reads the documents with these keys, and collects their columns.
+    /// Reads the documents with these keys, and collects their columns. Returns whether a
+    /// spreadsheet may run a cell or a heading.
     pub(super) async fn find_columns(
         &mut self,
         bucket: &Bucket,
         keys: impl Stream<Item = Result<Key, Error>>,
         r: Option<u8>,
-    ) -> anyhow::Result<()> {
+        table: TableFormat,
+    ) -> anyhow::Result<bool> {
         let reads = keys.map_ok(|key| async move {
             match read(bucket, &key, r).await {
                 Err(error) if error.is_retryable() => Err(error),
@@ -49,10 +52,13 @@ impl DocumentLines {
         });
         let mut documents = std::pin::pin!(reads.try_buffer_unordered(READS_AT_ONCE));
         let mut columns = BTreeSet::new();
+        let mut has_formula = false;
         while let Some((key, document)) = documents.try_next().await.context(NOT_EXPORTED)? {
             let record = self.form.record(&key, &document);
             let cells = record.and_then(|record| record.into_cells());
-            columns.extend(cells.unwrap_or_default().into_keys());
+            let cells = cells.unwrap_or_default();
+            has_formula = has_formula || cells.values().any(|cell| table.runs(cell.as_bytes()));
+            columns.extend(cells.into_keys());
             ensure!(
                 columns.len() <= MAX_COLUMNS,
                 "the documents have more than {MAX_COLUMNS} different fields, which is too many \
@@ -66,7 +72,7 @@ impl DocumentLines {
         );
         let of_key = [KEY, SORT].map(|name| columns.take(name));
         self.columns = of_key.into_iter().flatten().chain(columns).collect();
-        Ok(())
+        Ok(has_formula || self.columns.iter().any(|name| table.runs(name.as_bytes())))
     }
 
     /// Formats a document as a line of JSON, or as a row.
@@ -91,7 +97,7 @@ impl DocumentLines {
                  with --restart, or use --format jsonl"
             );
         }
-        table::plain_row(table, &self.columns, Some(row))
+        table::plain_row(table, &self.columns, row)
     }
 }
 

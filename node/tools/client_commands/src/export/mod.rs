@@ -9,9 +9,11 @@
 //!
 //! Files: `record` a line of the export · `record_builder` from the contents of a key to records ·
 //! `table` records as CSV or TSV · `sink` the output and its progress · `scan` the loop ·
-//! `source` whether the bucket is complete and still the same · `documents` plain records.
+//! `source` whether the bucket is complete and still the same · `documents` plain records ·
+//! `formulas` escapes for spreadsheets.
 
 mod documents;
+mod formulas;
 mod record;
 mod record_builder;
 mod scan;
@@ -25,7 +27,7 @@ use anyhow::bail;
 use clap::Args;
 use serde_json::json;
 
-use super::compression::inner_name;
+use super::compression::{check_output_name, inner_name};
 use super::exit::{Exit, UsageError};
 use super::format::Format;
 use super::output::Output;
@@ -33,14 +35,15 @@ use super::record_options::RecordOptions;
 use super::redis::keys::Database;
 use super::terminal::Content;
 use documents::DocumentLines;
+pub(crate) use formulas::Unescaper;
 pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
 pub(crate) use sink::is_unfinished;
 use sink::{Existing, Sink};
 use source::ExportSource;
 use starling::{Client, ErrorKind, Kind};
-use table::TableFormat;
-pub(crate) use table::{COLUMNS, ESCAPED, ESCAPED_CELLS, unescape, unescape_cells};
+pub(crate) use table::COLUMNS;
+use table::{Escapes, TableFormat};
 use views::text::{quantity, seconds};
 
 /// What to export, and where to.
@@ -48,8 +51,8 @@ use views::text::{quantity, seconds};
 pub struct ExportOptions {
     /// The bucket, of any kind.
     bucket: String,
-    /// The file; standard output if omitted. If an export to a file was interrupted, the same
-    /// command resumes it.
+    /// The file; standard output if omitted. A name that ends with .gz or .zst compresses it. If an
+    /// export to a file was interrupted, the same command resumes it.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Format of the file. By default it follows from the file's extension, and standard output
@@ -65,10 +68,13 @@ pub struct ExportOptions {
     /// Keys to read at a time; if omitted, up to 512, depending on their size.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=4096))]
     concurrency: Option<u16>,
-    /// Make a table safe to open in a spreadsheet: cells that would run as formulas get a leading
-    /// apostrophe. An extra column lists them, and `import` removes the apostrophes.
+    /// Give a table the column of escapes even if no cell would run as a formula. This saves the
+    /// search for such a cell, and suits a bucket that may get one during the export.
     #[arg(long)]
     escape_formulas: bool,
+    /// Write the cells of a table as they are, even if a spreadsheet would run them as formulas.
+    #[arg(long, conflicts_with = "escape_formulas")]
+    raw_cells: bool,
     /// Start from the beginning, and overwrite the file if it is an earlier export.
     #[arg(long)]
     restart: bool,
@@ -78,7 +84,7 @@ pub struct ExportOptions {
     /// Export a database of the Redis front with its strong keys, as JSON lines with the type,
     /// value and expiry of each key. It cannot be resumed.
     #[arg(long, conflicts_with_all = ["format", "r", "concurrency", "escape_formulas", "restart"])]
-    #[arg(conflicts_with = "records")]
+    #[arg(conflicts_with_all = ["records", "raw_cells"])]
     redis: bool,
 }
 
@@ -88,17 +94,19 @@ impl ExportOptions {
         let separator = match format {
             Format::Csv => b',',
             Format::Tsv => b'\t',
-            Format::Jsonl if self.escape_formulas => {
-                let why = "--escape-formulas is only for tables; nothing was exported: add \
-                           --format csv or tsv";
+            Format::Jsonl if self.escape_formulas || self.raw_cells => {
+                let why = "--escape-formulas and --raw-cells are only for tables; nothing was \
+                           exported: add --format csv or tsv";
                 return Err(UsageError(why.to_owned()));
             }
             Format::Jsonl => return Ok(None),
         };
-        Ok(Some(TableFormat {
-            separator,
-            escapes_formulas: self.escape_formulas,
-        }))
+        let escapes = match (self.escape_formulas, self.raw_cells) {
+            (true, _) => Escapes::Always,
+            (false, true) => Escapes::Never,
+            (false, false) => Escapes::IfNeeded,
+        };
+        Ok(Some(TableFormat { separator, escapes }))
     }
 
     fn existing(&self) -> Existing {
@@ -113,6 +121,10 @@ impl ExportOptions {
 /// Exports a bucket, and prints a summary on stderr.
 pub async fn run(client: &Client, options: ExportOptions, output: Output) -> anyhow::Result<Exit> {
     let name = &options.bucket;
+    options
+        .output
+        .as_deref()
+        .map_or(Ok(()), check_output_name)?;
     if options.redis {
         let existing = match options.overwrite {
             true => redis_front::Existing::Replace,
@@ -136,7 +148,7 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
         );
     };
     let (kind, map) = (bucket.kind, client.topology());
-    let by_name = || Format::from_name(options.output.as_deref()?).ok();
+    let by_name = || Format::from_name(&inner_name(options.output.as_deref()?)).ok();
     let format = options.format.or_else(by_name).unwrap_or(Format::Jsonl);
     let table = options.table(format)?;
     let form = options.records.form();
@@ -152,30 +164,26 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
     let source = ExportSource::open(client, name, options.r).await?;
     let (sink, cursor) = match &options.output {
         Some(path) => {
-            let escaped = if options.escape_formulas {
-                " escaped"
-            } else {
-                ""
+            let escaped = match table.map(|table| table.escapes) {
+                Some(Escapes::Always) => " escaped",
+                Some(Escapes::IfNeeded) => " escaped if needed",
+                Some(Escapes::Never) | None => "",
+            };
+            // Releases up to 0.6.0 did not compress, so their files cannot be continued.
+            let compressed = match inner_name(path) == *path {
+                true => "",
+                false => " compressed",
             };
             let form = form
                 .as_ref()
                 .map_or_else(String::new, |form| format!(" {form:?}"));
-            let description = format!("{:?} {name} {format:?}{escaped}{form}", map.cluster());
+            let cluster = map.cluster();
+            let description = format!("{cluster:?} {name} {format:?}{escaped}{form}{compressed}");
             Sink::file(path, &description, source.generation, options.existing())?
         }
         None if table.is_some() => (Sink::stdout(output, Content::Lines), None),
         None => (Sink::stdout(output, Content::Json), None),
     };
-    if options
-        .output
-        .as_ref()
-        .is_some_and(|path| inner_name(path) != *path)
-    {
-        output.note(
-            "warning: the output is not compressed, whatever its name: omit --output, and pipe it \
-             into gzip or zstd",
-        );
-    }
     if bucket.is_strong() {
         output.note("note: versions and leases are left out; import it with --kind strong");
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context;
-use futures_util::stream;
+use futures_util::{TryStreamExt, stream};
 use indicatif::ProgressBar;
 use tokio::task::JoinHandle;
 
@@ -14,7 +14,7 @@ use super::record::ExportRecord;
 use super::record_builder::RecordBuilder;
 use super::sink::Sink;
 use super::source::ExportSource;
-use super::table::{self, Lines, TableFormat};
+use super::table::{self, Escapes, LateFormula, Lines, TableFormat};
 use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
 use crate::progress_bar;
@@ -93,11 +93,14 @@ impl Export {
         if let Some(cursor) = &cursor {
             keys = keys.resume(cursor);
         }
-        if let Some(format) = self.table
-            && let Err(error) = self.begin_table(format, &mut sink, cursor.is_some()).await
-        {
-            sink.discard()?;
-            return Err(error);
+        if let Some(format) = self.table {
+            match self.begin_table(format, &mut sink, cursor.is_some()).await {
+                Ok(format) => self.table = Some(format),
+                Err(error) => return sink.discard().and(Err(error)),
+            }
+            if sink.has_formula() {
+                output.note(ESCAPES_NOTE);
+            }
         }
         let mut run = ExportRun {
             limit: ConcurrencyLimit::new(self.concurrency),
@@ -114,14 +117,6 @@ impl Export {
         };
         run.bar.finish_and_clear();
         run.summary.formulas = run.sink.formulas();
-        // Even after an error, because the exported data is kept.
-        if run.summary.formulas > 0 {
-            output.note(format_args!(
-                "a spreadsheet would run {} of the cells as formulas, because they start with =, \
-                 +, - or @: to open the table there, export it with --escape-formulas",
-                group_digits(run.summary.formulas)
-            ));
-        }
         scanned?;
         if run.summary.is_complete {
             run.export.source.check_again().await?;
@@ -135,29 +130,77 @@ impl Export {
         self.r.into_iter().fold(self.bucket.keys(), Keys::r)
     }
 
-    /// Finds the columns, and writes the header unless an earlier run has.
+    /// Finds the columns and whether the table needs escapes, and writes the header. A resumed
+    /// export takes all this from the earlier run.
     async fn begin_table(
         &mut self,
-        format: TableFormat,
+        mut format: TableFormat,
         sink: &mut Sink,
         is_resumed: bool,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<TableFormat> {
+        let is_open = format.escapes == Escapes::IfNeeded;
         let keys = stream::try_unfold(self.keys(), async |mut keys| {
             Ok(next_key(&mut keys).await?.map(|key| (key, keys)))
         });
-        match (&mut self.records, is_resumed) {
-            (None, true) => {}
-            (None, false) => sink.write(&table::header(format)?)?,
-            (Some(records), true) => records.columns = sink.columns(),
-            (Some(records), false) => {
-                records.find_columns(&self.bucket, keys, self.r).await?;
+        let has_formula = match &mut self.records {
+            _ if is_resumed => sink.has_formula(),
+            Some(records) => {
+                let found = records.find_columns(&self.bucket, keys, self.r, format);
+                let has_formula = found.await?;
                 sink.set_columns(&records.columns);
-                if !records.columns.is_empty() {
-                    sink.write(&table::plain_row(format, &records.columns, None)?)?;
+                has_formula
+            }
+            None if is_open => {
+                let reads = keys.map_ok(|key| self.has_formula(key, format));
+                let found = reads.try_buffer_unordered(SEARCHES_AT_ONCE);
+                let found = found.try_any(std::future::ready).await;
+                found.context("nothing was exported")?
+            }
+            None => false,
+        };
+        if is_open && has_formula {
+            format.escapes = Escapes::Always;
+            sink.set_has_formula();
+        }
+        match &mut self.records {
+            Some(records) if is_resumed => records.columns = sink.columns(),
+            Some(records) if !records.columns.is_empty() => {
+                sink.write(&table::plain_header(format, &records.columns)?)?;
+            }
+            None if !is_resumed => sink.write(&table::header(format)?)?,
+            Some(_) | None => {}
+        }
+        Ok(format)
+    }
+
+    /// Returns whether a spreadsheet may run a cell in the rows of a key.
+    async fn has_formula(&self, key: Key, format: TableFormat) -> Result<bool, Error> {
+        let has_text = !matches!(
+            self.kind,
+            Kind::Counter
+                | Kind::BoundedCounter
+                | Kind::Max
+                | Kind::Min
+                | Kind::Flag
+                | Kind::DisableFlag
+        );
+        let is_in_key = format.runs(&key.partition) || format.runs(&key.sort);
+        if is_in_key || !has_text {
+            return Ok(is_in_key);
+        }
+        let contents = self.bucket.contents(&key, self.kind);
+        let mut contents = self.r.into_iter().fold(contents, Contents::r);
+        loop {
+            match next_page(&mut contents).await {
+                Ok(Some(page)) if page.iter().any(|it| format.runs_edit(&it.edit)) => {
+                    return Ok(true);
                 }
+                Ok(Some(_)) => {}
+                Err(error) if error.is_retryable() => return Err(error),
+                // The second pass reports a key that cannot be read.
+                Ok(None) | Err(_) => return Ok(false),
             }
         }
-        Ok(())
     }
 }
 
@@ -286,7 +329,13 @@ impl ExportRun {
 
     fn write(&mut self, record: &ExportRecord) -> anyhow::Result<()> {
         let lines = match self.export.table {
-            Some(format) => table::record_rows(record, format)?,
+            Some(format) => match table::record_rows(record, format) {
+                Err(error) if error.is::<LateFormula>() => {
+                    self.leave_out(&format!("{}: {error}; a part of this key", record.key));
+                    return Ok(());
+                }
+                lines => lines?,
+            },
             None => Lines {
                 bytes: format!("{}\n", record.to_json()?).into_bytes(),
                 formulas: 0,
@@ -321,3 +370,8 @@ async fn next_page(contents: &mut Contents) -> NextPage {
         }
     }
 }
+
+/// Each search holds a page of contents.
+const SEARCHES_AT_ONCE: usize = 64;
+const ESCAPES_NOTE: &str = "note: cells that a spreadsheet would run have an apostrophe, which \
+                            `import` removes; --raw-cells writes them as they are";

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::table::{COLUMNS, Lines};
+use crate::compression::{compressing, decompress, finish_compressing};
 use crate::output::Output;
 use crate::progress_file::{JobLock, progress_path};
 use crate::terminal::Content;
@@ -34,6 +35,8 @@ pub(super) struct Sink {
     stdout: Option<(Output, Content)>,
     /// Cells in the output that a spreadsheet would run as formulas.
     formulas: u64,
+    /// Whether the table has escapes because the export has found a formula.
+    has_formula: bool,
 }
 
 /// What to do with an output file that exists.
@@ -81,6 +84,9 @@ struct ExportProgress {
     /// The columns of a table of plain records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     columns: Vec<String>,
+    /// Whether the table has escapes because the export has found a formula.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_formula: bool,
 }
 
 impl Sink {
@@ -91,6 +97,7 @@ impl Sink {
             output: None,
             stdout: Some((output, content)),
             formulas: 0,
+            has_formula: false,
         }
     }
 
@@ -121,7 +128,7 @@ impl Sink {
         let has_digest = |saved: &ExportProgress| saved.bytes > 0 && saved.digest.is_some();
         let is_checked = progress.as_ref().is_some_and(has_digest);
         ensure!(
-            is_empty || existing == Existing::OverwriteAny || is_checked || is_export(&file)?,
+            is_empty || existing == Existing::OverwriteAny || is_checked || is_export(&file, path)?,
             "{name} already exists, and is not an export; nothing was exported: choose another \
              name, or replace it with --overwrite"
         );
@@ -140,6 +147,7 @@ impl Sink {
                 formulas: 0,
                 generation: None,
                 columns: Vec::new(),
+                has_formula: false,
             },
         };
         check_generation(path, &progress, generation)?;
@@ -149,9 +157,10 @@ impl Sink {
         file.seek(io::SeekFrom::End(0))?;
         let cursor = progress.cursor.clone();
         let mut sink = Self {
-            writer: BufWriter::new(Box::new(file.try_clone()?)),
+            writer: compressing(path, file.try_clone()?),
             stdout: None,
             formulas: progress.formulas,
+            has_formula: progress.has_formula && cursor.is_some(),
             output: Some(OutputFile {
                 file,
                 path: path.to_owned(),
@@ -178,6 +187,16 @@ impl Sink {
     /// Returns how many cells of the output a spreadsheet would run as formulas.
     pub(super) fn formulas(&self) -> u64 {
         self.formulas
+    }
+
+    /// Returns whether this or an earlier run has found a formula.
+    pub(super) fn has_formula(&self) -> bool {
+        self.has_formula
+    }
+
+    /// Notes that the table has escapes, for a run that continues this one.
+    pub(super) fn set_has_formula(&mut self) {
+        self.has_formula = true;
     }
 
     /// Returns the columns that an earlier run has set.
@@ -225,6 +244,7 @@ impl Sink {
         output.progress.bytes = output.file.metadata()?.len();
         output.progress.digest = Some(digest(&output.file, output.progress.bytes)?);
         output.progress.formulas = self.formulas;
+        output.progress.has_formula = self.has_formula;
         let bytes = serde_json::to_vec(&output.progress)?;
         replace_file(&progress_path(&output.path), &bytes, FileAccess::Everyone).context(
             "the progress could not be saved; the data exported so far remains in the file",
@@ -240,7 +260,7 @@ impl Sink {
 
     /// Completes the output, and removes the progress file.
     pub(super) fn finish(mut self) -> anyhow::Result<()> {
-        self.writer.flush().context("writing the export")?;
+        finish_compressing(&mut self.writer).context("writing the export")?;
         let Some(output) = self.output else {
             return Ok(());
         };
@@ -294,9 +314,12 @@ fn digest(file: &File, end: u64) -> anyhow::Result<u64> {
 }
 
 /// Whether a file starts like an export, in any format.
-fn is_export(file: &File) -> io::Result<bool> {
+fn is_export(file: &File, path: &Path) -> io::Result<bool> {
     let mut start = Vec::new();
-    file.take(CHECKED_BYTES).read_to_end(&mut start)?;
+    if let Ok(content) = decompress(file.try_clone()?, path) {
+        // An interrupted export may end within compressed data. What precedes that is enough.
+        content.take(CHECKED_BYTES).read_to_end(&mut start).ok();
+    }
     let start = String::from_utf8_lossy(&start);
     let line = start.lines().next().unwrap_or_default();
     let headings = line.split([',', '\t']).map(|name| name.trim_matches('"'));
@@ -342,7 +365,7 @@ mod tests {
     use std::io::Write;
     use std::path::Path;
 
-    use super::{Duration, Existing, Generation, Lines, Sink, progress_path};
+    use super::{Duration, Existing, Generation, Lines, Sink, decompress, progress_path};
 
     const GENERATION: Generation = Generation { since_ms: 1 };
     const FIRST: &str = "key,sort,kind,value,expires\n=1,,counter,1,\n";
@@ -386,17 +409,35 @@ mod tests {
     }
 
     #[test]
+    fn a_compressed_export_continues_after_the_saved_progress() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["out.csv.gz", "out.csv.zst"] {
+            let path = directory.path().join(name);
+            interrupt(&path);
+            let (mut sink, _) = Sink::file(&path, "b", GENERATION, Existing::Continue).unwrap();
+            sink.write(&lines("two\n")).unwrap();
+            sink.finish().unwrap();
+            assert!(!fs::read(&path).unwrap().starts_with(b"key"));
+            let content = decompress(fs::File::open(&path).unwrap(), &path).unwrap();
+            let content = std::io::read_to_string(content).unwrap();
+            assert_eq!(content, format!("{FIRST}two\n"));
+        }
+    }
+
+    #[test]
     fn a_table_of_records_without_keys_is_continued_with_its_columns() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("out.csv");
         let open = || Sink::file(&path, "b", GENERATION, Existing::Continue).unwrap();
         let (mut sink, _) = open();
         sink.set_columns(&["id".to_owned()]);
+        sink.set_has_formula();
         sink.write(&lines("id\nada\n")).unwrap();
         sink.output.as_mut().unwrap().save_at = Some(Duration::ZERO);
         sink.handle_page(Some("c1".to_owned())).unwrap();
         drop(sink);
-        assert_eq!(open().0.columns(), ["id"]);
+        let (sink, _) = open();
+        assert!(sink.columns() == ["id"] && sink.has_formula());
     }
 
     #[test]

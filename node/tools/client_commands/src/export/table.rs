@@ -1,36 +1,41 @@
 //! Export records as rows of a table, for kinds that fit into columns.
-//!
-//! A spreadsheet runs a cell such as `=1+1` as a formula, also in quotes. On request, such cells
-//! get an apostrophe in front, which makes them text. A further column names them, so that an
-//! import can tell this apostrophe from one in the data.
-//!
-//! The headings of plain records are data too, so a list of them could be ambiguous. There, a
-//! formula that has apostrophes already gets one more, and an import needs no list.
 
 use anyhow::{Context, bail};
 use csv::QuoteStyle;
 
+use super::formulas::{self, ESCAPED, ESCAPED_CELLS, has_formula};
 use super::record::{ExportRecord, format_time};
 use crate::exit::UsageError;
 use starling::Kind;
-use starling::wire::Mutation;
+use starling::wire::{Edit, Mutation};
 
 /// The columns of an exported table.
 pub(crate) const COLUMNS: [&str; 5] = ["key", "sort", "kind", "value", "expires"];
-
-/// The column that names the cells of its row that got an apostrophe.
-pub(crate) const ESCAPED: &str = "escaped";
-
-/// The same column in a table of plain records, whose other columns may have any name.
-pub(crate) const ESCAPED_CELLS: &str = "_escaped";
 
 /// How a table is written.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TableFormat {
     pub(super) separator: u8,
-    /// Whether cells that would run as formulas get an apostrophe.
-    pub(super) escapes_formulas: bool,
+    pub(super) escapes: Escapes,
 }
+
+/// Whether cells that would run as formulas get an apostrophe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Escapes {
+    Always,
+    /// The export looks for a formula first, and changes this to `Always` if it finds one.
+    /// Otherwise the table has no column of escapes, and cannot take a formula later.
+    IfNeeded,
+    Never,
+}
+
+/// A formula was written to the bucket after the export had found none.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a cell would run as a formula, and none did when the header was written: export again with \
+     --escape-formulas and --restart"
+)]
+pub(super) struct LateFormula;
 
 /// Formatted lines of an export, with their line feeds.
 #[derive(Debug)]
@@ -38,6 +43,28 @@ pub(super) struct Lines {
     pub(super) bytes: Vec<u8>,
     /// How many of their cells would run as formulas.
     pub(super) formulas: u64,
+}
+
+impl TableFormat {
+    /// Returns whether a spreadsheet may run a cell with these bytes.
+    pub(super) fn runs(self, cell: &[u8]) -> bool {
+        str::from_utf8(cell).is_ok_and(|cell| has_formula(cell, self.separator))
+    }
+
+    /// Returns whether a spreadsheet may run one of the cells that an edit becomes.
+    pub(super) fn runs_edit(self, edit: &Edit) -> bool {
+        match &edit.mutation {
+            Mutation::Put(value) | Mutation::PutDefault(value) => self.runs(value),
+            Mutation::Add(all) | Mutation::Insert { items: all, .. } => {
+                all.iter().any(|one| self.runs(one))
+            }
+            _ => false,
+        }
+    }
+
+    fn is_escaped(self) -> bool {
+        self.escapes == Escapes::Always
+    }
 }
 
 /// Refuses kinds whose keys do not fit into one column.
@@ -56,13 +83,9 @@ pub(super) fn check(kind: Kind) -> Result<(), UsageError> {
 
 /// Formats the header row.
 pub(super) fn header(format: TableFormat) -> anyhow::Result<Lines> {
-    let mut writer = writer(format);
-    let escaped = format.escapes_formulas.then_some(ESCAPED);
-    writer.write_record(COLUMNS.into_iter().chain(escaped))?;
-    Ok(Lines {
-        bytes: writer.into_inner()?,
-        formulas: 0,
-    })
+    let escaped = format.is_escaped().then_some(ESCAPED);
+    let headings = COLUMNS.into_iter().chain(escaped).map(str::to_owned);
+    lines(format, [headings.collect()])
 }
 
 /// Formats a record: one row for each value, element or item.
@@ -115,141 +138,88 @@ pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow:
     let expires = record.gone_at_ms().map(format_time).unwrap_or_default();
     let kind = record.kind.name().to_owned();
     let row = |value| {
-        [
+        let mut cells = vec![
             key.clone(),
             sort.clone(),
             kind.clone(),
             value,
             expires.clone(),
-        ]
+        ];
+        if format.is_escaped() {
+            formulas::escape_key_row(&mut cells, format.separator);
+        }
+        cells
     };
-    rows(format, values.into_iter().map(row))
+    lines(format, values.into_iter().map(row))
 }
 
-/// Returns the text of a cell without the apostrophe that an export gave it. `escaped` is the row's
-/// cell in the column [`ESCAPED`].
-pub(crate) fn unescape<'a>(column: &str, cell: &'a str, escaped: &str) -> &'a str {
-    let is_escaped = escaped.split(' ').any(|name| name == column);
-    cell.strip_prefix('\'')
-        .filter(|_| is_escaped)
-        .unwrap_or(cell)
+/// Formats the header of a table of plain records.
+pub(super) fn plain_header(format: TableFormat, columns: &[String]) -> anyhow::Result<Lines> {
+    if !format.is_escaped() {
+        return lines(format, [columns.to_vec()]);
+    }
+    let headings = columns.iter().map(|it| formulas::escape_heading(it));
+    lines(format, [headings.chain([ESCAPED_CELLS.into()]).collect()])
 }
 
-/// Formats a row of a table of plain records, or its header if there are no `cells`.
+/// Formats a row of a table of plain records.
 pub(super) fn plain_row(
     format: TableFormat,
     columns: &[String],
-    cells: Option<Vec<String>>,
+    mut cells: Vec<String>,
 ) -> anyhow::Result<Lines> {
-    let is_header = cells.is_none();
-    let mut cells = cells.unwrap_or_else(|| columns.to_vec());
-    let mut formulas = 0;
-    if format.escapes_formulas {
-        let mut escaped = Vec::new();
-        for (cell, column) in cells.iter_mut().zip(columns) {
-            if escape(cell) {
-                let mut heading = column.clone();
-                escape(&mut heading);
-                escaped.push(heading);
-            }
-        }
-        let mut list = match is_header {
-            true => ESCAPED_CELLS.to_owned(),
-            false => escaped.join(" "),
-        };
-        if is_formula(&list) {
-            list.insert(0, '\'');
-        }
-        cells.push(list);
-    } else {
-        formulas = cells.iter().map(|cell| u64::from(is_formula(cell))).sum();
+    if format.is_escaped() {
+        formulas::escape_plain_row(&mut cells, columns, format.separator);
     }
-    let mut writer = writer(format);
-    writer.write_record(cells)?;
-    let bytes = writer.into_inner()?;
+    lines(format, [cells])
+}
+
+fn lines(
+    format: TableFormat,
+    rows: impl IntoIterator<Item = Vec<String>>,
+) -> anyhow::Result<Lines> {
+    let (mut bytes, mut formulas) = (Vec::new(), 0);
+    for row in rows {
+        let running = row.iter().filter(|it| has_formula(it, format.separator));
+        formulas += running.count() as u64;
+        let style = match format.escapes {
+            Escapes::Always => QuoteStyle::Always,
+            Escapes::IfNeeded if formulas > 0 => bail!(LateFormula),
+            Escapes::IfNeeded if begins_like_a_sum(&row) => QuoteStyle::Always,
+            Escapes::IfNeeded | Escapes::Never => QuoteStyle::Necessary,
+        };
+        let mut writer = csv::WriterBuilder::new()
+            .delimiter(format.separator)
+            .quote_style(style)
+            .buffer_capacity(ROW_BUFFER)
+            .from_writer(&mut bytes);
+        writer.write_record(row)?;
+        writer.flush()?;
+    }
     Ok(Lines { bytes, formulas })
 }
 
-/// Gives a cell of a plain record an apostrophe if it needs one. Returns whether it did.
-fn escape(cell: &mut String) -> bool {
-    let is_needed = is_formula(cell.trim_start_matches('\''));
-    if is_needed {
-        cell.insert(0, '\'');
-    }
-    is_needed
+/// Where the comma is the decimal mark, the cells `-1` and `5+A1` are read as `-1,5+A1`.
+fn begins_like_a_sum(row: &[String]) -> bool {
+    matches!(row, [first, second, ..] if first.trim_start().starts_with(['+', '-'])
+        && second.starts_with(|letter: char| letter.is_ascii_digit()))
 }
 
-/// Reverses the escapes of [`plain_row`], and removes the cell that lists them.
-pub(crate) fn unescape_cells(cells: &mut Vec<String>) {
-    cells.pop();
-    for cell in cells {
-        if cell.starts_with('\'') && is_formula(cell.trim_start_matches('\'')) {
-            cell.remove(0);
-        }
-    }
-}
-
-fn rows(format: TableFormat, rows: impl Iterator<Item = [String; 5]>) -> anyhow::Result<Lines> {
-    let mut writer = writer(format);
-    let mut formulas = 0;
-    for mut row in rows {
-        let mut escaped = Vec::new();
-        for (cell, column) in row
-            .iter_mut()
-            .zip(COLUMNS)
-            .filter(|(cell, _)| is_formula(cell))
-        {
-            if format.escapes_formulas {
-                cell.insert(0, '\'');
-                escaped.push(column);
-            } else {
-                formulas += 1;
-            }
-        }
-        let escaped = format.escapes_formulas.then(|| escaped.join(" "));
-        writer.write_record(row.into_iter().chain(escaped))?;
-    }
-    Ok(Lines {
-        bytes: writer.into_inner()?,
-        formulas,
-    })
-}
-
-fn writer(format: TableFormat) -> csv::Writer<Vec<u8>> {
-    let mut builder = csv::WriterBuilder::new();
-    if format.escapes_formulas {
-        // Some spreadsheets split at several separators at once, and would find `=1` in `a;=1`.
-        builder.quote_style(QuoteStyle::Always);
-    }
-    builder.delimiter(format.separator).from_writer(Vec::new())
-}
-
-/// Whether a spreadsheet may run a cell. Some skip white space first, and some accept the
-/// full-width signs of East Asian scripts. A number with a sign is only a number.
-fn is_formula(cell: &str) -> bool {
-    let text = cell.trim_start();
-    let is_digits = |digits: &str| {
-        digits
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || byte == b'.')
-    };
-    let is_number = text.strip_prefix(['+', '-']).is_some_and(is_digits);
-    text.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']) && !is_number
-}
+const ROW_BUFFER: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use super::is_formula;
+    use super::{Escapes, LateFormula, TableFormat, plain_row};
 
     #[test]
-    fn formulas_are_told_from_numbers_and_text() {
-        for cell in [
-            "=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "\t=1", "\r=1", "＝1",
-        ] {
-            assert!(is_formula(cell), "{cell:?}");
-        }
-        for cell in ["", "-7", "+1.5", "-", "a=1", "'=1", "a@b"] {
-            assert!(!is_formula(cell), "{cell:?}");
-        }
+    fn a_table_that_began_without_escapes_takes_no_formula() {
+        let format = TableFormat {
+            separator: b',',
+            escapes: Escapes::IfNeeded,
+        };
+        let row = |cells: [&str; 2]| plain_row(format, &[], cells.map(str::to_owned).into());
+        assert_eq!(row(["a", "-7"]).unwrap().bytes, b"a,-7\n");
+        assert_eq!(row(["-1", "5+A1"]).unwrap().bytes, b"\"-1\",\"5+A1\"\n");
+        assert!(row(["a", "b;=1"]).unwrap_err().is::<LateFormula>());
     }
 }

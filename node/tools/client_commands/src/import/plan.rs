@@ -12,7 +12,7 @@ use super::number::{switch, whole_number, whole_number_of_table};
 use super::record::Record;
 use super::source::ContentDigest;
 use crate::exit::UsageError;
-use crate::export::{COLUMNS, ESCAPED, ExportRecord, parse_time, unescape};
+use crate::export::{COLUMNS, ExportRecord, parse_time};
 use crate::text::shell_word;
 use ring::ClusterId;
 use starling::wire::{Edit, Mutation};
@@ -315,11 +315,7 @@ fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String>
     let converted = match record.json() {
         Some(line) => ExportRecord::from_json(line)?,
         None => {
-            let escaped = record.field(ESCAPED).unwrap_or_default();
-            let cell = |name| {
-                let text = record.field(name)?;
-                Ok::<_, String>(unescape(name, &text, &escaped).to_owned())
-            };
+            let cell = |name| record.field(name).map(String::from);
             let [key, sort, own_kind, value, expires] = COLUMNS.map(cell);
             let own_kind = own_kind?
                 .parse::<Kind>()

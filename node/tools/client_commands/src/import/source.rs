@@ -14,7 +14,7 @@ use super::header::{self, RequiredFields};
 use super::json::JsonReader;
 use super::record::Record;
 use crate::compression::inner_name;
-use crate::export::{ESCAPED_CELLS, unescape_cells};
+use crate::export::Unescaper;
 use crate::format::Format;
 use crate::text_file::open;
 
@@ -59,8 +59,8 @@ enum RecordInput {
     Table {
         rows: CsvReader,
         header: Vec<String>,
-        /// Whether `export --records` has written the table, and escaped its formulas.
-        is_escaped: bool,
+        /// Set if `export` has written the table, and escaped its formulas.
+        unescaper: Option<Unescaper>,
     },
     Json(JsonReader),
 }
@@ -128,14 +128,11 @@ impl SourceFile {
                 {}
                 rows.set_padding(table.padding);
                 let mut header = table.header;
-                let is_escaped = header.last().is_some_and(|name| name == ESCAPED_CELLS);
-                if is_escaped {
-                    unescape_cells(&mut header);
-                }
+                let unescaper = Unescaper::of_header(&mut header);
                 let table_input = RecordInput::Table {
                     rows,
                     header,
-                    is_escaped,
+                    unescaper,
                 };
                 (table_input, table.notes)
             }
@@ -158,13 +155,13 @@ impl RecordReader {
             RecordInput::Table {
                 rows,
                 header,
-                is_escaped,
+                unescaper,
             } => {
                 let Some(mut row) = rows.next_row()? else {
                     return Ok(None);
                 };
-                if *is_escaped {
-                    unescape_cells(&mut row.fields);
+                if let Some(unescaper) = unescaper {
+                    unescaper.unescape(&mut row.fields);
                 }
                 let record = Record::from_row(header, row.fields);
                 let explain = |why| match row.has_backslash_quote {

@@ -9,6 +9,7 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::keys::{Database, ttl};
+use crate::compression::{compressing, finish_compressing};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_file::{JobLock, progress_path};
@@ -50,7 +51,7 @@ impl Database {
                 let Some(line) = line? else { continue };
                 count += 1;
                 match &mut file {
-                    Some(file) => writeln!(file, "{line}")?,
+                    Some((_, writer)) => writeln!(writer, "{line}")?,
                     None => output.json(&line)?,
                 }
             }
@@ -61,8 +62,8 @@ impl Database {
              incomplete; no file was written: run the command again"
         );
         check_restored(client, &buckets).await?;
-        if let Some((file, path)) = file.zip(path) {
-            let file = file.into_inner()?;
+        if let Some(((file, mut writer), path)) = file.zip(path) {
+            finish_compressing(&mut writer)?;
             file.as_file().sync_all()?;
             file.persist(path)?;
         }
@@ -142,7 +143,10 @@ impl Database {
     }
 }
 
-fn prepare(path: &Path, existing: Existing) -> anyhow::Result<BufWriter<NamedTempFile>> {
+fn prepare(
+    path: &Path,
+    existing: Existing,
+) -> anyhow::Result<(NamedTempFile, BufWriter<Box<dyn Write>>)> {
     let shown = path.display();
     let is_replaced = existing == Existing::Replace && path.is_file();
     ensure!(
@@ -151,9 +155,9 @@ fn prepare(path: &Path, existing: Existing) -> anyhow::Result<BufWriter<NamedTem
     );
     let directory = std::path::absolute(path)?.with_file_name("");
     let file = NamedTempFile::with_prefix_in(".starling-", directory);
-    Ok(BufWriter::new(
-        file.with_context(|| format!("{shown} cannot be created"))?,
-    ))
+    let file = file.with_context(|| format!("{shown} cannot be created"))?;
+    let writer = compressing(path, file.as_file().try_clone()?);
+    Ok((file, writer))
 }
 
 fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
