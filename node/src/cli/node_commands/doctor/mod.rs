@@ -92,8 +92,11 @@ pub(crate) fn run(options: &DoctorOptions, global: &GlobalOptions) -> anyhow::Re
 async fn check_backups(repository: &str) -> Option<Finding> {
     let what = match newest_age(repository).await {
         Ok(Some(age)) if age < Duration::from_hours(48) => return None,
-        Ok(Some(age)) => format!("the newest backup is {} days old", age.as_secs() / DAY),
-        Ok(None) => "there is no backup".to_owned(),
+        Ok(Some(age)) => format!(
+            "the newest complete backup is {} days old",
+            age.as_secs() / DAY
+        ),
+        Ok(None) => "there is no complete backup".to_owned(),
         Err(error) => format!("{error:#}"),
     };
     Some(Finding::new(
