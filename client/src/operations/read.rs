@@ -10,7 +10,7 @@ use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::{KeyTarget, OperationFuture};
 use ring::NodeId;
-use wire::{Kind, Part, ReadRequest, Request};
+use wire::{Durability, Kind, Part, ReadRequest, Request};
 
 /// A read, which is sent when awaited.
 #[must_use = "a read does nothing until it is awaited"]
@@ -22,6 +22,7 @@ pub struct Query<T> {
     pr: Option<u8>,
     is_local: bool,
     is_monotonic: bool,
+    durability: Option<Durability>,
     precedes_removal: bool,
     may_take_slices: bool,
     node: Option<NodeId>,
@@ -56,6 +57,7 @@ impl<T> Query<T> {
             pr: None,
             is_local: false,
             is_monotonic: false,
+            durability: None,
             precedes_removal: false,
             may_take_slices: false,
             node: None,
@@ -112,8 +114,8 @@ impl<T> Query<T> {
 
     /// Makes the read monotonic. If one monotonic read of a key starts after another one has ended,
     /// it never shows an older state, even if different clients run them. To ensure this, the nodes
-    /// bring more than half of the owners to the state of the answer before they return it. If that
-    /// does not finish in time, the read fails with
+    /// bring more than half of the owners to the state of the answer, with the bucket's durability,
+    /// before they return it. If that does not finish in time, the read fails with
     /// [`QuorumNotReached`](crate::ErrorKind::QuorumNotReached).
     ///
     /// The read uses an r of more than half of the owners, or that of [`r`](Query::r) if it is
@@ -121,6 +123,17 @@ impl<T> Query<T> {
     pub fn monotonic(mut self) -> Self {
         self.is_monotonic = true;
         self
+    }
+
+    /// Makes the read stand for a write that is not made again: the state that it returns is as
+    /// durable as that write had to be.
+    pub(crate) fn confirming(mut self, durability: Option<Durability>) -> Self {
+        let map = self.target.client.map();
+        let usual = map.bucket(&self.target.bucket).map(|it| it.durability);
+        // Nodes of 0.6.0 refuse the field, so it is sent only where the default is too weak.
+        self.durability =
+            durability.filter(|&asked| asked == Durability::Synced && usual != durability);
+        self.monotonic()
     }
 
     /// Says that a removal depends on this read. An owner with a full disk may then fetch the key
@@ -165,6 +178,7 @@ impl<T: 'static> IntoFuture for Query<T> {
                 pr,
                 is_local,
                 is_monotonic,
+                durability,
                 precedes_removal,
                 may_take_slices,
                 node,
@@ -194,6 +208,7 @@ impl<T: 'static> IntoFuture for Query<T> {
                 monotonic: is_monotonic,
                 scope: target.scope,
                 precedes_removal,
+                durability,
             };
 
             let (node, response) = if may_take_slices {

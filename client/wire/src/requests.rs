@@ -31,8 +31,20 @@ pub enum Durability {
     Memory,
     /// In the log and passed to the operating system. Survives `kill -9`, but not a power loss.
     Wal,
-    /// Synced to disk. Survives a power loss.
+    /// Synced to disk. Survives a power loss. The default of new buckets.
     Synced,
+}
+
+impl Durability {
+    /// Returns its name in commands and in the manual.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::Wal => "wal",
+            Self::Synced => "synced",
+        }
+    }
 }
 
 /// The regions in which a request needs its r or w. It makes no difference with a single region.
@@ -262,12 +274,17 @@ pub struct ReadRequest {
     /// into the space that is kept for deletes. Older nodes refuse this field.
     #[serde(default)]
     pub precedes_removal: bool,
+    /// How durable the state that a monotonic read returns must be. `None` for the bucket's
+    /// default. Older nodes refuse this field.
+    #[serde(default)]
+    pub durability: Option<Durability>,
 }
 
 /// Omits empty trailing fields, which older nodes would reject.
 impl Serialize for ReadRequest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let length = match self.precedes_removal {
+            _ if self.durability.is_some() => 13,
             true => 12,
             false if self.scope.is_local() => 10,
             false => 11,
@@ -288,6 +305,9 @@ impl Serialize for ReadRequest {
         }
         if length > 11 {
             fields.serialize_element(&self.precedes_removal)?;
+        }
+        if length > 12 {
+            fields.serialize_element(&self.durability)?;
         }
         fields.end()
     }

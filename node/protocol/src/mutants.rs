@@ -49,6 +49,10 @@ pub enum Mutant {
     ConditionIgnoresContext,
     /// Acknowledgements leave before the batch is as durable as was asked.
     AckBeforeWrite,
+    /// A sync also acknowledges the batches that were written while it ran.
+    LaterBatchesAcknowledged,
+    /// A sync that has failed acknowledges its batches.
+    FailedSyncAcknowledged,
     /// Reads pair a row with a clock that is newer than it.
     ClockNewerThanRow,
     /// A version's own dot goes into the context as a version-vector entry.

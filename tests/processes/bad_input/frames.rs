@@ -57,6 +57,7 @@ async fn a_truncated_or_too_long_request_is_answered_with_an_error() -> anyhow::
         monotonic: false,
         scope: starling::Scope::Local,
         precedes_removal: false,
+        durability: None,
     }))?;
     let longer = [&whole[..], b"!"].concat();
     let cut = (0..whole.len()).map(|length| whole[..length].to_vec());

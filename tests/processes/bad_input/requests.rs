@@ -302,6 +302,7 @@ pub fn read_of(bucket: &str, kind: Kind, r: Option<u8>, timeout_ms: u32) -> Requ
         monotonic: false,
         scope: starling::Scope::Local,
         precedes_removal: false,
+        durability: None,
     })
 }
 

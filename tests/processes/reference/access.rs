@@ -387,6 +387,7 @@ fn reads() -> [Request; 7] {
         monotonic: false,
         scope: starling::Scope::Local,
         precedes_removal: false,
+        durability: None,
     };
     let page = Page {
         limit: 1,

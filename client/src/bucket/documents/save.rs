@@ -263,14 +263,13 @@ impl Save {
     /// Brings w owners to the state that was read, which perhaps only one owner has.
     async fn confirm(&self, deadline: Duration) -> Result<(), Error> {
         let KeyTarget { client, bucket, .. } = &self.target;
-        let w = self
-            .options
-            .w
-            .or_else(|| Some(client.map().bucket(bucket)?.w))
-            .unwrap_or(1);
-        if w > 1 {
+        let map = client.map();
+        let (n, usual_w) = map.bucket(bucket).map_or((0, 1), |it| (it.n, it.w));
+        let w = self.options.w.unwrap_or(usual_w);
+        // A monotonic read needs a majority, which a write with w = 1 must not wait for.
+        if w > 1 || n == 1 {
             Query::of_document(&self.target, ReadAnswer::any)
-                .monotonic()
+                .confirming(self.options.durability)
                 .r(w)
                 .timeout(deadline.saturating_sub(client.clock().uptime()))
                 .await?;

@@ -182,6 +182,7 @@ fn page_request(target: &KeyTarget, kind: Kind, part: fn(Page) -> Part) -> PageR
             monotonic: false,
             scope,
             precedes_removal: false,
+            durability: None,
         })
     })
 }

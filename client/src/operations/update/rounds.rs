@@ -245,8 +245,10 @@ impl<M: Modify> UpdateRounds<M> {
 
     /// Reads the value from as many replicas as must have the change.
     fn read_applied(&self) -> OperationFuture<Read> {
-        let read = Query::whole(&self.target, Kind::Value, Read::new).monotonic();
-        let mut read = read.timeout(self.left());
+        let read = Query::whole(&self.target, Kind::Value, Read::new);
+        let mut read = read
+            .confirming(self.options.durability)
+            .timeout(self.left());
         if let Some(w) = self.options.w {
             read = read.r(w);
         }

@@ -385,9 +385,10 @@ impl Coordinator {
     pub fn handle_output(&mut self, now: Moment, output: Output) {
         match output {
             Output::Written { ticket, result } => {
-                self.update(now, ticket, |operation, out| {
-                    operation.handle_written(result, out);
-                });
+                self.update(now, ticket, |write, out| write.handle_written(result, out));
+            }
+            Output::Synced { ticket, result } => {
+                self.handle_ack(now, ticket, self.node, result.is_ok());
             }
             Output::Unheard { ticket, command } => {
                 self.query_clocks_first(now.time, ticket, *command);
@@ -401,12 +402,10 @@ impl Coordinator {
                 ticket,
                 held,
                 unrelated,
-            } => {
-                self.update(now, ticket, |operation, out| {
-                    operation.handle_unrelated(&unrelated);
-                    operation.handle_held(now.time, held, out);
-                });
-            }
+            } => self.update(now, ticket, |operation, out| {
+                operation.handle_unrelated(&unrelated);
+                operation.handle_held(now.time, held, out);
+            }),
             Output::Decided { ticket, result } => {
                 self.strong.finish(ticket, result, &mut self.outbox);
             }

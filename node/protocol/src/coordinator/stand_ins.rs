@@ -31,6 +31,11 @@ impl StandIns {
         Some(next)
     }
 
+    /// Records that this node itself stands in, and has yet to sync the write.
+    pub(crate) fn expect(&mut self, here: NodeId) {
+        self.asked.insert(here);
+    }
+
     /// Records that a node keeps the write.
     pub(crate) fn ack(&mut self, node: NodeId) {
         self.asked.remove(&node);

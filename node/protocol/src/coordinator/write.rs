@@ -1,6 +1,7 @@
 //! A quorum write. The local replica applies the write first, and assigns the dots. The delta then
 //! goes to all other owners at once. The client is answered when w owners have reached the
-//! requested durability. A write is never rolled back.
+//! requested durability. They sync at the same time, so this node need not be among them. A write
+//! is never rolled back.
 //!
 //! A sloppy write uses stand-ins for the copies that the reachable owners cannot provide. If no
 //! owner is reachable, this node stands in, without any knowledge of the key. So a put without a
@@ -26,6 +27,7 @@ use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::window::End;
 use ring::{LayoutId, NodeId};
+use wire::Durability;
 
 /// A write in flight.
 #[derive(Debug)]
@@ -275,9 +277,11 @@ impl Write {
             at_ms,
         });
         if self.stands_in {
-            self.stand_ins.ack(self.here);
-        } else {
-            self.tally.ack(self.here);
+            self.stand_ins.expect(self.here);
+        }
+        // Otherwise the local copy counts when the vnode manager reports its sync.
+        if self.operation.durability < Durability::Synced {
+            self.handle_ack(self.here, true, out);
         }
         self.send(sending, out);
     }
@@ -383,7 +387,7 @@ impl Write {
             .is_some_and(|relays| relays.awaits(node))
     }
 
-    /// Handles the acknowledgement or the failure of an owner or stand-in.
+    /// Handles the acknowledgement or the failure of an owner or stand-in, also of this node.
     pub(crate) fn handle_ack(&mut self, from: NodeId, acked: bool, out: &mut Outbox) {
         if self.awaits_relay(from) {
             return self.handle_relayed(from, &[], out);

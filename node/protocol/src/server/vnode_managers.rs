@@ -31,6 +31,7 @@ impl<C: Client, P> Server<C, P> {
                 self.coordinator.handle_output(now, output);
             }
             Output::Written { .. }
+            | Output::Synced { .. }
             | Output::Unheard { .. }
             | Output::Held { .. }
             | Output::Decided { .. }

@@ -10,9 +10,9 @@
 //!   event loop <─Vec<Output>──────┘ one message
 //! ```
 //!
-//! Inputs gather while a batch is being written, so batches grow with the load. No output leaves
-//! before its batch is as durable as its request asked. About once a second, a thread of its own
-//! syncs what did not have to be synced.
+//! Inputs gather while a batch is being written, so batches grow with the load. Nothing is
+//! acknowledged before it is as durable as its request asked. A thread of its own syncs meanwhile:
+//! as long as acknowledgements wait, and otherwise about once a second.
 //!
 //! The committer has a thread. While that sleeps, the network thread may commit small writes in its
 //! place: see [`NetworkThread`](crate::shard::NetworkThread).
@@ -114,7 +114,7 @@ impl Committer {
         let shared = Arc::new(Shared::default());
         let woken = Arc::clone(&shared);
         let wake = move || woken.thread.get().into_iter().for_each(Thread::unpark);
-        let syncer = Syncer::start(parts.store.clone(), wake)?;
+        let syncer = Syncer::start(parts.store.clone(), Arc::clone(&parts.views), wake)?;
         let worker = Worker::new(parts, inputs, Arc::clone(&shared), syncer);
         let worker = Arc::new(Mutex::new(worker));
         let locked = Arc::clone(&worker);

@@ -14,8 +14,8 @@
 //! Other reads take too long to be repeated, or to hold up the committer. A reader thread takes a
 //! snapshot of the store for them, and the number has to stay the same only until it has that.
 //!
-//! A monotonic read may show only what the log has. So batches are counted, and a view says after
-//! which batch it was published. If no barrier has followed that one, the committer answers.
+//! A monotonic read may show only what is as durable as it asks. So batches are counted, and a view
+//! says after which batch it was published. If no such barrier has followed, the committer answers.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -41,9 +41,11 @@ use wire::Durability;
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     vnodes: RwLock<FxHashMap<VnodeId, Arc<VnodeView>>>,
-    /// The batches that all shards have written, and how many of them the log certainly has.
+    /// The batches that all shards have written, and how many of them the log and the disk
+    /// certainly have.
     written: AtomicU64,
     logged: AtomicU64,
+    synced: AtomicU64,
 }
 
 /// The view of one vnode.
@@ -130,12 +132,15 @@ impl Views {
         self.written.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Makes all batches so far durable, and notes whether the log has them now.
+    /// Makes all batches so far durable, and notes that.
     pub(crate) fn barrier(&self, engine: &dyn Engine, level: Durability) -> Result<(), StoreError> {
         let written = self.written.load(Ordering::SeqCst);
         engine.barrier(level)?;
         if level >= Durability::Wal {
             self.logged.fetch_max(written, Ordering::SeqCst);
+        }
+        if level == Durability::Synced {
+            self.synced.fetch_max(written, Ordering::SeqCst);
         }
         Ok(())
     }
@@ -251,7 +256,7 @@ impl Views {
         match read.durable {
             None | Some(Durability::Memory) => true,
             Some(Durability::Wal) => batches <= self.logged.load(Ordering::SeqCst),
-            Some(Durability::Synced) => false,
+            Some(Durability::Synced) => batches <= self.synced.load(Ordering::SeqCst),
         }
     }
 

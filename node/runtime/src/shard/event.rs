@@ -100,6 +100,7 @@ impl Outlets {
         };
         match output {
             Output::Written { ticket, .. }
+            | Output::Synced { ticket, .. }
             | Output::RowsRead { ticket, .. }
             | Output::Unheard { ticket, .. }
             | Output::Held { ticket, .. }

@@ -98,6 +98,7 @@ impl Map {
             monotonic: false,
             scope: Scope::Local,
             precedes_removal: false,
+            durability: None,
         };
         set_options(&mut read);
         match self.cluster.request(NodeId(at), &Request::Read(read)) {

@@ -145,7 +145,7 @@ impl SingleNode {
         written.expect("the memory engine can be written");
         self.replica.handle_committed(now.time, commit.barrier);
         if commit.sync {
-            self.replica.handle_sync(true);
+            assert_eq!(self.replica.handle_sync(true), [], "no write is synced");
         }
         let changes = commit.changes.iter();
         let trimmed =

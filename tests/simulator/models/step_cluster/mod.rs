@@ -30,6 +30,7 @@ mod restocks;
 mod ring_changes;
 mod sessions;
 mod small_buckets;
+mod syncs;
 mod wall_clocks;
 mod watches;
 

@@ -104,7 +104,7 @@ impl ReplicaOnDisk {
     pub(crate) fn handle(&mut self, now: Moment, input: Input) -> Vec<Output> {
         let disk = &self.engine;
         let commit = self.replica.handle_batch(now, vec![input], disk);
-        let commit = commit.expect("the disk has no errors");
+        let mut commit = commit.expect("the disk has no errors");
         self.written += commit.changes.iter().count();
         self.engine
             .write(&commit.changes)
@@ -117,7 +117,7 @@ impl ReplicaOnDisk {
             self.engine
                 .barrier(Durability::Synced)
                 .expect("no fault is injected");
-            self.replica.handle_sync(true);
+            commit.outputs.extend(self.replica.handle_sync(true));
         }
         commit.outputs
     }

@@ -121,6 +121,7 @@ fn get(number: u64) -> ReadRequest {
         monotonic: false,
         scope: Scope::Local,
         precedes_removal: false,
+        durability: None,
     }
 }
 

@@ -46,6 +46,7 @@ impl Simulation {
                 monotonic: asked.is_monotonic,
                 scope: asked.scope,
                 precedes_removal: false,
+                durability: asked.is_monotonic.then_some(asked.durability),
             })
         } else {
             SessionWork::Write(WriteRequest {

@@ -105,7 +105,6 @@ impl Simulation {
             changes,
             barrier,
             outputs,
-            sync,
             touched,
             ..
         } = commit;
@@ -120,7 +119,6 @@ impl Simulation {
         let in_flight = InFlight {
             batch,
             barrier,
-            sync,
             outputs,
             touched,
             events,
@@ -198,9 +196,7 @@ impl Simulation {
             now,
             format_args!("n{node} wrote {rows} vnodes, {events} with events"),
         );
-        if batch.sync {
-            self.begin_sync(node);
-        }
+        self.begin_sync(node);
         self.observe_commit(node, &batch.events, &batch.rows);
         self.observe_start(node);
         self.continue_committer(node);
@@ -210,9 +206,15 @@ impl Simulation {
         self.schedule_timeout(node);
     }
 
-    /// Begins to sync everything written so far, while the committer continues. The disk syncs
-    /// either now or at the end of the step, so writes in between may or may not be synced.
+    /// Begins to sync everything written so far, if a shard asks for that, while the committer
+    /// continues. The disk syncs either now or at the end of the step, so writes in between may or
+    /// may not be synced.
     fn begin_sync(&mut self, node: usize) {
+        let now = self.moment_at(node).time;
+        let process = self.nodes[node].process.as_mut();
+        if !process.is_some_and(|process| process.manager.poll_sync(now)) {
+            return;
+        }
         let is_done = self.random.bool() && self.sync(node).is_ok();
         self.schedule_disk_step(node, Step::EndSync { is_done });
     }
@@ -231,13 +233,18 @@ impl Simulation {
     }
 
     fn finish_sync(&mut self, node: usize, synced: Result<(), StoreError>) {
-        if let Some(process) = &mut self.nodes[node].process {
-            process.manager.handle_sync(synced.is_ok());
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
+        let outputs = process.manager.handle_sync(synced.is_ok());
+        if let Err(error) = synced {
+            self.handle_store_failure(node, refusal_of(&error));
         }
-        match synced {
-            Ok(()) => self.schedule_timeout(node),
-            Err(error) => self.handle_store_failure(node, refusal_of(&error)),
+        self.begin_sync(node);
+        for output in outputs {
+            self.release_output(node, output);
         }
+        self.schedule_timeout(node);
     }
 
     fn sync(&self, node: usize) -> Result<(), StoreError> {
@@ -297,6 +304,10 @@ impl Simulation {
                 self.note_attempt(*ticket);
                 self.promise_written(node, *ticket, &written.sending);
             }
+            Output::Synced {
+                ticket,
+                result: Ok(()),
+            } => self.promise_synced(node, *ticket),
             Output::RowsRead {
                 ticket,
                 result: Ok(rows),

@@ -133,6 +133,7 @@ impl Simulation {
                     monotonic: false,
                     scope: Scope::Local,
                     precedes_removal: false,
+                    durability: None,
                 });
             }
         };

@@ -303,6 +303,7 @@ impl Simulation {
                 monotonic: false,
                 scope: Scope::Local,
                 precedes_removal: false,
+                durability: None,
             };
             (vec![self.owner_of_document(key)], Request::Read(read))
         } else {

@@ -46,9 +46,8 @@ impl Simulation {
             && kind != Kind::BoundedCounter;
         let min_owners = (may_be_sloppy && self.chance(0.6)).then(|| self.random.u8(0..=1));
         let durability = match self.random.u32(..10) {
-            _ if is_monotonic => Durability::Wal,
-            0..2 => Durability::Memory,
-            2..7 => Durability::Wal,
+            0..2 if !is_monotonic => Durability::Memory,
+            0..6 => Durability::Wal,
             _ => Durability::Synced,
         };
         Some(SimOperation {

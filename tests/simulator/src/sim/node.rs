@@ -116,8 +116,6 @@ pub(crate) struct SimProcess {
 pub(crate) struct InFlight {
     pub(crate) batch: WriteBatch,
     pub(crate) barrier: Durability,
-    /// A sync in the background begins when the batch is written.
-    pub(crate) sync: bool,
     pub(crate) outputs: Vec<Output>,
     /// The vnodes whose rows or clocks it changes.
     pub(crate) touched: Vec<VnodeId>,

@@ -96,6 +96,7 @@ impl Probe {
                 monotonic: false,
                 scope: Scope::Local,
                 precedes_removal: false,
+                durability: None,
             }),
             Wish::Write => {
                 let put = Mutation::Put(vec![1].into());

@@ -359,7 +359,9 @@ impl Simulation {
         let durability = self.ledger.operations[attempt.operation].durability;
         let now = self.queue.now();
         for dot in attempt.dots.clone() {
-            self.ledger.promise(dot, node, durability, now);
+            if durability < Durability::Synced {
+                self.ledger.promise(dot, node, durability, now);
+            }
             let Sending::Held(holders) = sending else {
                 continue;
             };
@@ -372,6 +374,14 @@ impl Simulation {
                     self.ledger.promise(dot, holder, Durability::Synced, now);
                 }
             }
+        }
+    }
+
+    /// Records the promise of a node that has synced a write which it coordinates.
+    pub(crate) fn promise_synced(&mut self, node: usize, ticket: u64) {
+        if let Some(attempt) = self.attempts.get(&ticket) {
+            self.ledger
+                .promise_all(&attempt.dots, node, self.queue.now());
         }
     }
 

@@ -74,6 +74,7 @@ impl SharedKey {
             monotonic: false,
             scope: Scope::Local,
             precedes_removal: false,
+            durability: None,
         })
     }
 }

@@ -179,6 +179,7 @@ pub(crate) fn whole_read(bucket: &str, subject: &TestKey) -> ReadRequest {
         monotonic: false,
         scope: Scope::Local,
         precedes_removal: false,
+        durability: None,
     }
 }
 

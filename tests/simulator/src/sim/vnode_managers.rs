@@ -23,6 +23,8 @@ pub(crate) struct VnodeManagers {
     dispatcher: Dispatcher,
     /// The shards that ask for a sync in the background with the current batch.
     asking: Vec<usize>,
+    /// The shards whose sync begins after the one in progress.
+    queued: Vec<usize>,
     /// The shards for which a sync in the background is in progress.
     syncing: Vec<usize>,
 }
@@ -48,6 +50,7 @@ impl VnodeManagers {
             shards: Shard::all(shards).map(manager).collect(),
             dispatcher: Dispatcher::new(shards),
             asking: Vec::new(),
+            queued: Vec::new(),
             syncing: Vec::new(),
         }
     }
@@ -101,7 +104,6 @@ impl VnodeManagers {
                 self.asking.push(shard);
             }
         }
-        all.sync = !self.asking.is_empty() && self.syncing.is_empty();
         Ok(all)
     }
 
@@ -109,21 +111,27 @@ impl VnodeManagers {
         for manager in &mut self.shards {
             manager.handle_committed(now, barrier);
         }
-        let asking = std::mem::take(&mut self.asking);
-        if self.syncing.is_empty() {
-            self.syncing = asking;
-        } else {
-            // One sync is under way at a time, so these shards ask again.
-            asking
-                .into_iter()
-                .for_each(|shard| self.shards[shard].handle_sync(false));
-        }
+        self.queued.append(&mut self.asking);
     }
 
-    pub(crate) fn handle_sync(&mut self, is_done: bool) {
-        for shard in std::mem::take(&mut self.syncing) {
-            self.shards[shard].handle_sync(is_done);
+    /// Returns true if a sync begins now. The shards share one sync at a time.
+    pub(crate) fn poll_sync(&mut self, now: Time) -> bool {
+        if !self.syncing.is_empty() {
+            return false;
         }
+        let shards = self.shards.iter_mut().enumerate();
+        let again = shards.filter_map(|(shard, manager)| manager.poll_sync(now).then_some(shard));
+        self.syncing = self.queued.drain(..).chain(again).collect();
+        !self.syncing.is_empty()
+    }
+
+    pub(crate) fn handle_sync(&mut self, is_done: bool) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        for shard in std::mem::take(&mut self.syncing) {
+            let answers = self.shards[shard].handle_sync(is_done).into_iter();
+            outputs.extend(answers.filter_map(|output| self.dispatcher.collect(shard, output)));
+        }
+        outputs
     }
 
     pub(crate) fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {

@@ -40,23 +40,53 @@ impl StepCluster {
     fn commit_all(&mut self, mut waiting: Inputs) -> Vec<Output> {
         let mut mine = Vec::new();
         while let Some((at, input)) = waiting.pop_front() {
-            for mut output in self.commit(at, input) {
-                if let Output::Answer { reply, .. } = &mut output {
-                    let fits = |forged: &mut _| discriminant(&*forged) == discriminant(reply);
-                    if let Some(forged) = self.forged_reply.take_if(fits) {
-                        *reply = forged;
-                    }
-                }
-                match output {
-                    output if self.strong.delays(at, &output) => self.strong.delay(output),
-                    output if is_for_server(&output) => self.pass_to_server(at, output),
-                    Output::Decided { ticket, result } => self.strong.decide(ticket, result),
-                    Output::Polled { ticket, result } => drop(self.polled.insert(ticket, result)),
-                    output => mine.push(output),
+            let outputs = self.commit(at, input);
+            mine.extend(self.deliver(at, outputs, &mut waiting));
+        }
+        mine
+    }
+
+    /// Ends the sync that hangs at a node; with `is_done` false, the sync has failed. Returns the
+    /// outputs that no server waits for.
+    ///
+    /// # Panics
+    /// If a fault was injected into its disk.
+    pub fn end_sync(&mut self, at: NodeId, is_done: bool) -> Vec<Output> {
+        let now = self.local_time(at).time;
+        let node = self.node_mut(at);
+        if is_done {
+            let synced = node.engine.barrier(Durability::Synced);
+            synced.expect("no fault is injected");
+        }
+        let mut outputs = node.manager.handle_sync(is_done);
+        if node.manager.poll_sync(now) && !node.is_disk_stuck {
+            outputs.extend(node.manager.handle_sync(is_done));
+        }
+        let mut waiting = Inputs::new();
+        let mut mine = self.deliver(at, outputs, &mut waiting);
+        mine.extend(self.commit_all(waiting));
+        mine
+    }
+
+    /// Passes on the outputs of a node. Returns those that no server waits for.
+    fn deliver(&mut self, at: NodeId, outputs: Vec<Output>, waiting: &mut Inputs) -> Vec<Output> {
+        let mut mine = Vec::new();
+        for mut output in outputs {
+            if let Output::Answer { reply, .. } = &mut output {
+                let fits = |forged: &mut _| discriminant(&*forged) == discriminant(reply);
+                if let Some(forged) = self.forged_reply.take_if(fits) {
+                    *reply = forged;
                 }
             }
-            self.carry_out_effects(at, &mut waiting);
+            match output {
+                output if self.strong.delays(at, &output) => self.strong.delay(output),
+                output if is_for_server(&output) => self.pass_to_server(at, output),
+                Output::Decided { ticket, result } => self.strong.decide(ticket, result),
+                Output::Polled { ticket, result } => drop(self.polled.insert(ticket, result)),
+                output => mine.push(output),
+            }
         }
+        self.carry_out_effects(at, waiting);
         mine
     }
 
@@ -142,7 +172,7 @@ impl StepCluster {
             source: &*engine,
             reads: 0.into(),
         };
-        let Ok(commit) = manager.handle_batch(now, vec![input], &source) else {
+        let Ok(mut commit) = manager.handle_batch(now, vec![input], &source) else {
             let outputs = manager.handle_failure(Refusal::Storage, &*engine);
             self.failures += 1;
             return outputs;
@@ -158,7 +188,7 @@ impl StepCluster {
             engine
                 .barrier(Durability::Synced)
                 .expect("no fault is injected");
-            manager.handle_sync(true);
+            commit.outputs.extend(manager.handle_sync(true));
         }
         commit.outputs
     }
@@ -211,6 +241,7 @@ impl StepCluster {
 fn is_for_server(output: &Output) -> bool {
     match *output {
         Output::Written { ticket, .. }
+        | Output::Synced { ticket, .. }
         | Output::Unheard { ticket, .. }
         | Output::RowsRead { ticket, .. }
         | Output::Held { ticket, .. }

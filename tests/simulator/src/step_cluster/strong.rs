@@ -163,11 +163,8 @@ impl StepCluster {
     /// # Panics
     /// If a fault was injected into its disk.
     pub fn resume_disk(&mut self, node: NodeId) {
-        let node = self.node_mut(node);
-        node.is_disk_stuck = false;
-        let synced = node.engine.barrier(wire::Durability::Synced);
-        synced.expect("no fault is injected");
-        node.manager.handle_sync(true);
+        self.node_mut(node).is_disk_stuck = false;
+        self.end_sync(node, true);
     }
 
     /// Sets the steady clock of a node ahead, as if the node had run `uptime` longer than the

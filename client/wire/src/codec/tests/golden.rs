@@ -31,6 +31,7 @@ fn read_request() -> Request {
         monotonic: true,
         scope: crate::Scope::Local,
         precedes_removal: false,
+        durability: None,
     })
 }
 

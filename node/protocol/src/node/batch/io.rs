@@ -28,7 +28,7 @@ pub enum Input {
         ticket: u64,
         vnode: VnodeId,
         command: Command,
-        /// How durable the write must be here before the answer.
+        /// How durable the write must be here before the local copy counts.
         durability: Durability,
         /// No owner can be reached, so this node accepts the write as a stand-in.
         stands_in: bool,
@@ -225,10 +225,15 @@ impl Input {
 /// A message to send once the batch is written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// The answer to [`Input::Write`].
+    /// The answer to [`Input::Write`]. If the write has to be synced, [`Output::Synced`] follows.
     Written {
         ticket: u64,
         result: Result<Written, WriteError>,
+    },
+    /// Whether a write that has to be synced is on this node's disk.
+    Synced {
+        ticket: u64,
+        result: Result<(), Refusal>,
     },
     /// The answer to an [`Input::Write`] that needs a clock query first. Nothing has changed.
     Unheard {
@@ -339,7 +344,7 @@ pub struct Commit {
     pub outputs: Vec<Output>,
     /// The vnodes whose rows or clocks the batch changes.
     pub touched: Vec<VnodeId>,
-    /// Sync everything written so far in the background, for which no output waits. Then call
+    /// Sync everything written so far in the background; these outputs do not wait. Then call
     /// [`VnodeManager::handle_sync`](crate::node::vnode_manager::VnodeManager::handle_sync).
     pub sync: bool,
     /// Ranges that the vnode manager will read soon, for the driver to prefetch.

@@ -1,6 +1,7 @@
 //! The inputs, outputs and working state of a batch of the
 //! [`VnodeManager`](crate::node::vnode_manager::VnodeManager).
 
+mod acks;
 mod deadlines;
 mod io;
 mod pending;
@@ -9,6 +10,7 @@ mod read_ahead;
 use crate::base::field_index::IndexSearch;
 use crate::base::storage::{ReadAhead, Source, Stage};
 use crate::mutants::mutant;
+pub(crate) use acks::Ack;
 use common::time::Moment;
 pub use io::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub(crate) use pending::Pending;
@@ -24,6 +26,8 @@ pub(crate) struct Batch<'a> {
     /// A sync in the background is due.
     pub(crate) sync: bool,
     pub(crate) outputs: Vec<Output>,
+    /// What vnodes acknowledge once a sync has covered this batch.
+    pub(crate) acks: Vec<(VnodeId, Ack)>,
     pub(crate) touched: Vec<VnodeId>,
     pub(crate) read_ahead: Vec<ReadAhead>,
     /// The bytes of the rows that writes return.
@@ -41,6 +45,7 @@ impl<'a> Batch<'a> {
             barrier: Durability::Memory,
             sync: false,
             outputs: Vec::with_capacity(inputs),
+            acks: Vec::new(),
             touched: Vec::with_capacity(inputs),
             read_ahead: Vec::new(),
             read_back_bytes: 0,
@@ -57,8 +62,7 @@ impl<'a> Batch<'a> {
             barrier,
             outputs: self.outputs,
             touched: self.touched,
-            // A synced barrier makes the background sync redundant.
-            sync: self.sync && barrier < Durability::Synced,
+            sync: self.sync,
             read_ahead: self.read_ahead,
         }
     }

@@ -72,16 +72,16 @@ impl WaitingRequest {
     fn send(&self, reply: PeerReply, has_answered: bool, batch: &mut Batch<'_>) {
         let to = self.from;
         let unrelated = self.unrelated.clone();
-        batch.outputs.push(match self.answer_to {
-            AnswerTo::Peer(call) if reply == PeerReply::Acked && !unrelated.is_empty() => {
-                Output::Answer {
-                    to,
-                    call,
-                    reply: PeerReply::AckedExcept(unrelated),
-                }
+        match self.answer_to {
+            AnswerTo::Peer(call) => {
+                let reply = if reply == PeerReply::Acked && !unrelated.is_empty() {
+                    PeerReply::AckedExcept(unrelated)
+                } else {
+                    reply
+                };
+                batch.answer((to, call), reply, (self.vnode, self.durability));
             }
-            AnswerTo::Peer(call) => Output::Answer { to, call, reply },
-            AnswerTo::Write(ticket) => Output::Held {
+            AnswerTo::Write(ticket) => batch.outputs.push(Output::Held {
                 ticket,
                 held: Held {
                     from: Some(to),
@@ -89,8 +89,8 @@ impl WaitingRequest {
                     has_answered,
                 },
                 unrelated,
-            },
-        });
+            }),
+        }
     }
 }
 
@@ -160,7 +160,7 @@ impl Replication<'_> {
         };
         let want = waiting.dots.difference(vnode.clock().dots());
         if want.is_empty() {
-            batch.barrier = batch.barrier.max(waiting.durability);
+            batch.log(waiting.durability);
             return Some(self.confirm_held(answer_to, id, &waiting.dots, batch));
         }
         let Conditions { room, gate, .. } = self.vnodes.conditions;
@@ -231,7 +231,7 @@ impl Replication<'_> {
         }
         let reply = self.confirm_held(waiting.answer_to, waiting.vnode, &waiting.dots, batch);
         if reply == PeerReply::Acked {
-            batch.barrier = batch.barrier.max(waiting.durability);
+            batch.log(waiting.durability);
         }
         waiting.send(reply, has_answered, batch);
         Ok(())

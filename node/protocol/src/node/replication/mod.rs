@@ -112,7 +112,7 @@ impl Replication<'_> {
             Ok(written) => written,
             Err(refusal) => return Ok(Err(WriteError::Refused(refusal))),
         };
-        batch.barrier = batch.barrier.max(durability);
+        batch.log(durability);
         batch.touched.push(id);
         if let Ok(written) = &written {
             if let Sending::Changes(changes) = &written.sending {
@@ -288,7 +288,7 @@ impl Replication<'_> {
         answers: &[Change],
         batch: &mut Batch<'_>,
     ) {
-        batch.barrier = batch.barrier.max(durability);
+        batch.log(durability);
         batch.touched.push(id);
         self.announce(id, answers, batch);
     }

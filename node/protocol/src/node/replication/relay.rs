@@ -10,14 +10,15 @@ use std::collections::BTreeMap;
 use crate::base::messages::{PeerReply, PeerRequest, Relay};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
-use crate::node::batch::{Batch, Output};
+use crate::node::batch::{Ack, Batch, Output};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Purpose, Replication};
 use crdt::Actor;
 use ring::{NodeId, VnodeId};
+use wire::Durability;
 
-/// Relayed writes that await acknowledgements, keyed by coordinator and call id. Every entry has a
-/// forwarded call in flight, and is removed at the latest when its last call ends.
+/// Relayed writes that await acknowledgements, keyed by coordinator and call id. Every entry
+/// waits for a forwarded call or for the local sync, and is removed at the latest with the last.
 #[derive(Debug, Default)]
 pub(crate) struct Forwarded(BTreeMap<(NodeId, u64), Acks>);
 
@@ -28,7 +29,7 @@ struct Acks {
     /// The other owners that have acknowledged the write.
     acked: Vec<NodeId>,
     needed: usize,
-    /// The number of owners that have not answered.
+    /// The number of owners that have not answered, with this node while it syncs.
     awaited: usize,
 }
 
@@ -47,18 +48,37 @@ impl Forwarded {
         vnodes: &Vnodes,
         batch: &mut Batch<'_>,
     ) {
-        let Some(acks) = self.0.get_mut(&(to, call)) else {
-            return;
-        };
+        let acked = (reply == Some(&PeerReply::Acked)).then_some(owner);
+        let answer = self.end_wait((to, call), vnodes, |acks| acks.acked.extend(acked));
+        batch.outputs.extend(answer);
+    }
+
+    /// Handles the end of the local sync. Returns the answer if that completes the write.
+    pub(crate) fn handle_sync(
+        &mut self,
+        request: (NodeId, u64),
+        stored_by: Option<(VnodeId, Actor)>,
+        vnodes: &Vnodes,
+    ) -> Option<Output> {
+        self.end_wait(request, vnodes, |acks| acks.stored_by = stored_by)
+    }
+
+    fn end_wait(
+        &mut self,
+        (to, call): (NodeId, u64),
+        vnodes: &Vnodes,
+        count: impl FnOnce(&mut Acks),
+    ) -> Option<Output> {
+        let acks = self.0.get_mut(&(to, call))?;
         debug_assert!(!acks.is_final(), "an answered write is no longer tracked");
         acks.awaited = acks.awaited.saturating_sub(1);
-        acks.acked
-            .extend((reply == Some(&PeerReply::Acked)).then_some(owner));
-        if acks.is_final() {
-            let reply = PeerReply::Relayed(acks.holders(vnodes));
-            batch.outputs.push(Output::Answer { to, call, reply });
-            self.0.remove(&(to, call));
+        count(acks);
+        if !acks.is_final() {
+            return None;
         }
+        let reply = PeerReply::Relayed(acks.holders(vnodes));
+        self.0.remove(&(to, call));
+        Some(Output::Answer { to, call, reply })
     }
 }
 
@@ -100,11 +120,13 @@ impl Replication<'_> {
         let mut owners = self.vnodes.other_owners(replicate.vnode);
         owners.retain(|owner| to.contains(owner));
         let vnode = self.vnodes.get(&replicate.vnode).filter(|_| is_stored);
+        let mut stored_by = vnode.map(|vnode| (vnode.id(), vnode.actor()));
+        let unsynced = stored_by.take_if(|_| replicate.durability == Durability::Synced);
         let acks = Acks {
-            stored_by: vnode.map(|vnode| (vnode.id(), vnode.actor())),
+            stored_by,
             acked: Vec::new(),
             needed,
-            awaited: owners.len(),
+            awaited: owners.len() + usize::from(unsynced.is_some()),
         };
         let is_final = acks.is_final();
         for &owner in &owners {
@@ -121,6 +143,9 @@ impl Replication<'_> {
         });
         if is_final {
             return Ok(Some(PeerReply::Relayed(acks.holders(self.vnodes))));
+        }
+        if unsynced.is_some() {
+            batch.acks.push((replicate.vnode, Ack::Relay(from, call)));
         }
         self.peers.forwarded.0.insert((from, call), acks);
         Ok(None)

@@ -106,6 +106,13 @@ impl RightsQueue {
         concerned.for_each(|waiting| waiting.changes = None);
     }
 
+    /// Has the requests that wait in a vnode tried again at once, after the sync of a release.
+    pub(crate) fn handle_sync(&mut self, id: VnodeId) {
+        let waiting = self.waiting.iter_mut();
+        let concerned = waiting.filter(|waiting| waiting.request.vnode == id);
+        concerned.for_each(|waiting| waiting.shortage.retry_at = Time::default());
+    }
+
     /// Returns true if a search for rights is under way in this vnode.
     pub(crate) fn is_waiting_in(&self, id: VnodeId) -> bool {
         self.searches.are_in(id)
@@ -314,8 +321,7 @@ impl RightsHandler<'_> {
         };
         let shortage = shortage.filter(|_| self.queue.may_wait(deadline, batch.now.time));
         if shortage.is_none() {
-            let ticket = spend.ticket;
-            batch.outputs.push(Output::Written { ticket, result });
+            batch.answer_write(spend.ticket, result, (id, spend.durability));
         }
         Ok(shortage)
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::base::messages::{Again, PeerReply, PeerRequest};
 use crate::base::storage::SourceError;
-use crate::node::batch::Batch;
+use crate::node::batch::{Ack, Batch};
 use crate::node::replication::Purpose;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::rights_queue::search::{Calls, Counter};
@@ -80,7 +80,7 @@ impl RightsHandler<'_> {
         let new = events.difference(&release.events);
         if !new.is_empty() {
             release.events.join(&new);
-            batch.barrier = Durability::Synced;
+            batch.acks.push((*id, Ack::Rights));
             for owner in owners {
                 let request = PeerRequest::Again(Again {
                     vnode: *id,

@@ -173,6 +173,7 @@ impl Dispatcher {
                 (done.count() == self.shards).then_some(Output::PhaseDone(phase))
             }
             Output::Written { .. }
+            | Output::Synced { .. }
             | Output::RowsRead { .. }
             | Output::Unheard { .. }
             | Output::Held { .. }

@@ -4,7 +4,7 @@
 //! writes the returned changes as one atomic batch, raises the requested [`Commit::barrier`], calls
 //! [`VnodeManager::handle_committed`], and only then sends the [`Output`]s. If the batch cannot be
 //! written, [`VnodeManager::handle_failure`] returns the answers instead, and every vnode restarts
-//! from the store.
+//! from the store. What has to be synced is acknowledged later, by [`VnodeManager::handle_sync`].
 //!
 //! The manager owns all state and routes each input to a handler, which borrows only the fields
 //! that it needs (`handlers`).
@@ -16,6 +16,7 @@ mod passes;
 mod replies;
 mod report;
 mod requests;
+mod syncs;
 mod timers;
 #[cfg(feature = "mutants")]
 mod wrong;
@@ -39,12 +40,11 @@ use crate::node::rights_queue::{RightsQueue, Spend};
 use crate::node::shards::Shard;
 use crate::node::strong::StrongKeys;
 use crate::node::watches::Watches;
-use crate::vnode::core::Vnode;
 use crate::vnode::retries::FinishedReports;
 use common::time::{Moment, Time};
 use housekeeping::Housekeeping;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
-use timers::Syncs;
+use syncs::Syncs;
 use wire::Durability;
 
 pub use crate::base::certainty::Certainty;
@@ -184,7 +184,7 @@ impl VnodeManager {
             return Err(error);
         }
         self.vnodes.publish_archives(&mut batch);
-        batch.sync |= self.strong.awaits_sync() && self.syncs.may_begin();
+        self.await_sync(&mut batch);
         mutant!(StateAfterBatch => wrong::return_last_states(&mut batch.outputs));
         let now = batch.now.time;
         let commit = batch.finish();
@@ -195,42 +195,9 @@ impl VnodeManager {
         Ok(commit)
     }
 
-    /// Notes that the batch is written and its barrier raised.
-    pub fn handle_committed(&mut self, now: Time, barrier: Durability) {
-        self.pending.clear();
-        self.pace.end_batch(now);
-        if barrier == Durability::Synced {
-            self.syncs.handle_synced(now);
-            self.visit_unsynced(Vnode::handle_synced);
-            self.strong.handle_sync();
-            self.ring_work.begin_sync();
-            self.ring_work.end_sync(true);
-        } else if self.syncs.handle_written() {
-            self.visit_unsynced(Vnode::begin_disk_sync);
-            self.ring_work.begin_sync();
-        }
-    }
-
-    /// Handles the end of the background sync that a [`Commit`] requested. `is_done` is true if all
-    /// writes from before the sync are on disk.
-    pub fn handle_sync(&mut self, is_done: bool) {
-        self.syncs.end(is_done);
-        self.ring_work.end_sync(is_done);
-        self.strong.handle_sync();
-        if is_done {
-            self.visit_unsynced(Vnode::end_disk_sync);
-        }
-    }
-
     /// Notes whether the store is behind with its compactions. Transfers slow down meanwhile.
     pub fn set_compaction_lag(&mut self, lags: bool) {
         self.pace.compaction_lags = lags;
-    }
-
-    /// Visits the vnodes and hint stores that may have unsynced writes. Quiet vnodes have none.
-    fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) {
-        self.vnodes.visit_awake(visit);
-        self.hints.vnodes_mut().for_each(visit);
     }
 
     /// Returns refusals for a batch that could not be built or written. Every vnode restarts from
@@ -239,7 +206,6 @@ impl VnodeManager {
         self.vnodes.restart_all(self.last_tick, source);
         self.stand_in().load_hints(source);
         self.ring_work.handle_failure();
-        self.syncs.handle_failure();
         self.peers.forwarded.clear();
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
@@ -248,7 +214,8 @@ impl VnodeManager {
         self.pulls.give_up(&mut pending);
         self.pace.end_batch(self.last_tick);
         let pending = pending.into_iter();
-        pending.map(|waiting| waiting.refused(refusal)).collect()
+        let refusals = pending.map(|waiting| waiting.refused(refusal));
+        refusals.chain(self.give_up_syncs(refusal)).collect()
     }
 
     /// Returns which writes the free disk space allows.
@@ -322,12 +289,9 @@ impl VnodeManager {
                     return self.handle_write(ticket, vnode, command, durability, until, batch);
                 }
                 let result = self.stand_in().write(vnode, &command, durability, batch)?;
-                batch.outputs.push(Output::Written { ticket, result });
+                batch.answer_write(ticket, result, (vnode, durability));
             }
-            Input::Read { ticket, read, .. } => {
-                let result = self.read(&read, batch)?;
-                batch.outputs.push(Output::RowsRead { ticket, result });
-            }
+            Input::Read { ticket, read, .. } => self.handle_read(ticket, &read, batch)?,
             Input::Hold {
                 ticket,
                 vnode,
@@ -444,13 +408,12 @@ impl VnodeManager {
             let mut rights = self.rights();
             return rights.handle_refused_spend(id, spend, refusal, batch);
         }
-        batch.outputs.push(match result {
-            Err(WriteError::Rejected(Rejected::Unheard)) => Output::Unheard {
-                ticket,
-                command: Box::new(command),
-            },
-            result => Output::Written { ticket, result },
-        });
+        if let Err(WriteError::Rejected(Rejected::Unheard)) = result {
+            let command = Box::new(command);
+            batch.outputs.push(Output::Unheard { ticket, command });
+        } else {
+            batch.answer_write(ticket, result, (id, durability));
+        }
         Ok(())
     }
 

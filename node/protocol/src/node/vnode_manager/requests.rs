@@ -1,18 +1,19 @@
 //! Answers to the requests of peers.
 
 use crate::base::messages::{
-    CopyJournal, Fitness, Outlook, OwnFitness, PeerReply, PeerRequest, Pull, PullKey, ReadRows,
-    Refusal, Replicate, RowsRead, Selection,
+    CopyJournal, Fitness, Kept, Outlook, OwnFitness, PeerReply, PeerRequest, Pull, PullKey,
+    ReadRows, Refusal, Replicate, RowsRead, Selection,
 };
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
-use crate::node::batch::{Batch, Output};
+use crate::node::batch::{Ack, Batch, Output};
 use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
 use common::gate::Feature;
 use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
+use wire::Durability;
 
 impl VnodeManager {
     /// Handles a peer's request. The answer is deferred if something must be fetched first.
@@ -23,11 +24,67 @@ impl VnodeManager {
         request: PeerRequest,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
-        if let Some(reply) = self.answer(from, call, request, batch)? {
-            let to = from;
-            batch.outputs.push(Output::Answer { to, call, reply });
+        let asked = self.asked_durability(&request);
+        match (self.answer(from, call, request, batch)?, asked) {
+            (Some(reply), Some(asked)) => batch.answer((from, call), reply, asked),
+            (Some(reply), None) => {
+                let to = from;
+                batch.outputs.push(Output::Answer { to, call, reply });
+            }
+            (None, _) => {}
         }
         Ok(())
+    }
+
+    /// Handles a read of this node's coordinator.
+    pub(super) fn handle_read(
+        &mut self,
+        ticket: u64,
+        read: &ReadRows,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        match self.read(read, batch)? {
+            Ok(rows) if self.durability_of(read) == Durability::Synced => {
+                let ack = Ack::Read(ticket, Box::new(rows));
+                batch.acks.push((read.vnode, ack));
+            }
+            result => batch.outputs.push(Output::RowsRead { ticket, result }),
+        }
+        Ok(())
+    }
+
+    /// Returns which vnode must be how durable before the reply to a request leaves.
+    fn asked_durability(&self, request: &PeerRequest) -> Option<(VnodeId, Durability)> {
+        match request {
+            PeerRequest::Replicate(replicate) | PeerRequest::Keep(Kept::Changes(replicate)) => {
+                Some((replicate.vnode, replicate.durability))
+            }
+            PeerRequest::Again(again) | PeerRequest::Keep(Kept::Again(again)) => {
+                Some((again.vnode, again.durability))
+            }
+            PeerRequest::Absorb(absorb) => Some((absorb.vnode, absorb.durability)),
+            PeerRequest::Read(read) => Some((read.vnode, self.durability_of(read))),
+            // Relays and votes wait for the sync themselves.
+            PeerRequest::Relay(_)
+            | PeerRequest::Strong(..)
+            | PeerRequest::Grant(_)
+            | PeerRequest::Repair { .. }
+            | PeerRequest::Compare(_)
+            | PeerRequest::Pull(_)
+            | PeerRequest::PullKey(_)
+            | PeerRequest::Sync(_)
+            | PeerRequest::SyncRun(..)
+            | PeerRequest::Journal(_)
+            | PeerRequest::Survey(_)
+            | PeerRequest::Examine(_) => None,
+        }
+    }
+
+    /// Returns the durability that a read waits for. A full disk cannot raise a barrier, so a read
+    /// waits for none then, and only a vnode that is durable already answers.
+    fn durability_of(&self, read: &ReadRows) -> Durability {
+        let durable = read.durable.filter(|_| self.room().takes_writes());
+        durable.unwrap_or(Durability::Memory)
     }
 
     /// Returns the reply to a peer's request, or `None` if the reply is deferred.
@@ -127,20 +184,19 @@ impl VnodeManager {
     }
 
     /// Reads the selected rows together with the matching clock.
-    pub(super) fn read(
+    fn read(
         &mut self,
         read: &ReadRows,
         batch: &mut Batch<'_>,
     ) -> Result<Result<RowsRead, Refusal>, SourceError> {
-        if let Some(durability) = read.durable {
-            // A full disk cannot raise a barrier, so only a fully durable vnode may answer then.
-            let is_synced = |vnode: &Vnode| vnode.owners().durable() == vnode.clock();
-            if self.vnodes.conditions.room.takes_writes() {
-                batch.barrier = batch.barrier.max(durability);
-            } else if !self.vnodes.get(&read.vnode).is_some_and(is_synced) {
-                return Ok(Err(Refusal::DiskFull));
-            }
+        let is_synced = |vnode: &Vnode| vnode.owners().durable() == vnode.clock();
+        if read.durable.is_some()
+            && !self.room().takes_writes()
+            && !self.vnodes.get(&read.vnode).is_some_and(is_synced)
+        {
+            return Ok(Err(Refusal::DiskFull));
         }
+        batch.log(self.durability_of(read));
         if let Selection::Keys { .. } = read.selection {
             // Listings use the bucket index, which must include this batch's earlier writes.
             self.vnodes.update_bucket_indexes(&mut batch.stage)?;

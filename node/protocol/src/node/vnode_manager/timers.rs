@@ -2,79 +2,11 @@
 
 use std::time::Duration;
 
-use crate::base::storage::{SourceError, WriteBatch};
+use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{Purpose, Unanswered};
 use crate::node::vnode_manager::VnodeManager;
 use common::time::Time;
-
-/// Schedules background syncs for batches that were written without a sync.
-#[derive(Debug, Default)]
-pub(super) struct Syncs {
-    is_needed: bool,
-    /// When the last background sync began, or the last synced batch was committed.
-    last: Time,
-    background: Background,
-}
-
-/// The sync that continues while further batches are written.
-#[derive(Debug, Default, PartialEq, Eq)]
-enum Background {
-    #[default]
-    None,
-    /// The sync begins once the current batch is written.
-    Begins,
-    UnderWay,
-}
-
-impl Syncs {
-    pub(super) fn handle_changes(&mut self, changes: &WriteBatch) {
-        self.is_needed |= !changes.is_empty();
-    }
-
-    pub(super) fn handle_synced(&mut self, now: Time) {
-        self.is_needed = false;
-        self.last = now;
-    }
-
-    /// Notes that the current batch begins a sync in the background.
-    pub(super) fn begin(&mut self, now: Time) {
-        debug_assert!(self.may_begin(), "background syncs do not overlap");
-        self.handle_synced(now);
-        self.background = Background::Begins;
-    }
-
-    /// Notes that the current batch is written. Returns true if a background sync begins now.
-    pub(super) fn handle_written(&mut self) -> bool {
-        let begins = self.background == Background::Begins;
-        if begins {
-            self.background = Background::UnderWay;
-        }
-        begins
-    }
-
-    /// Notes that the current batch will not be written.
-    pub(super) fn handle_failure(&mut self) {
-        if self.background == Background::Begins {
-            self.end(false);
-        }
-    }
-
-    pub(super) fn end(&mut self, is_done: bool) {
-        self.is_needed |= !is_done;
-        self.background = Background::None;
-    }
-
-    pub(super) fn may_begin(&self) -> bool {
-        self.background == Background::None
-    }
-
-    /// Returns when to begin the next sync. `None` while a sync is running, or if there are no
-    /// unsynced writes and no sync is awaited.
-    fn next(&self, every: Duration, is_awaited: bool) -> Option<Time> {
-        (self.may_begin() && (self.is_needed || is_awaited)).then(|| self.last.after(every))
-    }
-}
 
 impl VnodeManager {
     /// Returns when to hand in [`Input::Tick`](crate::node::vnode_manager::Input::Tick).

@@ -32,7 +32,6 @@ use crate::node::batch::Input;
 use crate::server::Queued;
 use common::time::Time;
 use ring::Token;
-use wire::Durability;
 
 /// The inputs that wait for the committer.
 #[derive(Debug)]
@@ -95,7 +94,7 @@ impl CommitQueue {
         self.lanes.iter().all(VecDeque::is_empty)
     }
 
-    /// Returns whether only cheap writes wait, none of which needs a sync.
+    /// Returns whether only cheap writes wait.
     #[must_use]
     pub fn is_quick(&self) -> bool {
         let mut entries = self.lanes.iter().flatten();
@@ -247,36 +246,24 @@ fn written_tokens(input: &Input) -> Vec<Token> {
 }
 
 fn is_quick(input: &Input) -> bool {
-    let durability = match input {
-        Input::Write { durability, .. } => *durability,
-        Input::Request {
-            request: PeerRequest::Replicate(replicate),
-            ..
-        } => replicate.durability,
-        Input::Request {
-            request: PeerRequest::Relay(relay),
-            ..
-        } => relay.replicate.durability,
-        // Votes wait for the syncer, not for a barrier.
-        Input::Strong { .. }
-        | Input::Poll { .. }
-        | Input::Find { .. }
-        | Input::Request {
-            request: PeerRequest::Strong(..),
-            ..
-        }
-        | Input::Reply {
-            reply: Some(PeerReply::Strong(_) | PeerReply::Acked | PeerReply::Relayed(_)),
-            ..
-        } => Durability::Memory,
-
-        Input::Request {
-            request: PeerRequest::Again(again),
-            ..
-        } => again.durability,
-        _ => return false,
-    };
-    durability < Durability::Synced
+    matches!(
+        input,
+        Input::Write { .. }
+            | Input::Strong { .. }
+            | Input::Poll { .. }
+            | Input::Find { .. }
+            | Input::Request {
+                request: PeerRequest::Replicate(_)
+                    | PeerRequest::Relay(_)
+                    | PeerRequest::Again(_)
+                    | PeerRequest::Strong(..),
+                ..
+            }
+            | Input::Reply {
+                reply: Some(PeerReply::Strong(_) | PeerReply::Acked | PeerReply::Relayed(_)),
+                ..
+            }
+    )
 }
 
 /// With three replicas, a node stores two copies for each write that it coordinates.

@@ -97,6 +97,8 @@ impl ClientApi {
         };
         let vnode = location.vnode;
         let r = quorum(&location, read)?;
+        let usual = location.bucket.life.defaults.durability();
+        let durability = read.durability.unwrap_or(usual);
         let operation = ReadOperation {
             local: read.local,
             session,
@@ -108,7 +110,7 @@ impl ClientApi {
             is_costly: matches!(read.part, Part::Count(_)),
             // The samples of two replicas have different rows, which says nothing of the replicas.
             repair: (read.part != Part::Estimate).then_some(location.prefix),
-            monotonic: read.monotonic.then_some(Durability::Wal),
+            monotonic: read.monotonic.then_some(durability.max(Durability::Wal)),
             precedes_removal: read.precedes_removal,
             ..ReadOperation::new(vnode, selection, r, deadline(now, read.timeout_ms)?)
         };

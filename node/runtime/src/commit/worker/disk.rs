@@ -221,13 +221,14 @@ impl Worker {
         if error.is_corruption() {
             self.parts.metrics.corruptions.inc();
         }
+        let mut outputs = Vec::new();
         if let Some(sync) = self.syncer.wait() {
             if let Err(error) = &sync
                 && error.must_abort()
             {
                 self.abort(error);
             }
-            self.finish_sync(&sync);
+            outputs = self.finish_sync(&sync);
         }
         let now = self.parts.clock.time();
         if let Some(disk) = &mut self.disk {
@@ -237,7 +238,8 @@ impl Worker {
             self.failure = Some(error.to_string());
         }
         self.show_room();
-        self.restart_vnodes(refusal_of(error))
+        outputs.extend(self.restart_vnodes(refusal_of(error)));
+        outputs
     }
 
     /// Keeps the newest topology until a batch with it is written, so that it is not lost with a

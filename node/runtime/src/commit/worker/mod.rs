@@ -86,9 +86,13 @@ impl Worker {
         if !self.gather() && self.queue.is_empty() {
             return None;
         }
+        let acknowledgements = self.check_sync();
+        if !acknowledgements.is_empty() {
+            // Clients wait for these, so they leave before the next batch.
+            return Some(acknowledgements);
+        }
         let mut outputs = self.check_disk();
         self.check_backlog();
-        outputs.extend(self.check_sync());
         let now = self.parts.clock.time();
         let next_tick = self.parts.manager.poll_timeout();
         let tick = next_tick.filter(|time| *time <= now).map(|_| Input::Tick);
@@ -208,7 +212,7 @@ impl Worker {
         let mut commit = handled.map_err(|error| BatchError::Read { error, reshapes })?;
         let stall = self.disk.as_ref().and_then(Disk::stall);
         if let Some(stall) = stall {
-            // Every write was refused, so no acknowledgement depends on a barrier.
+            // Every write was refused, and so is every request that waits for a sync.
             commit.barrier = Durability::Memory;
             stall.explain(&mut commit.outputs);
         }
@@ -216,7 +220,7 @@ impl Worker {
             .map_err(|error| BatchError::Write { error, reshapes })?;
         self.succeed(count, &commit);
         if commit.sync && stall.is_some() {
-            self.parts.manager.handle_sync(false);
+            commit.outputs.extend(self.parts.manager.handle_sync(false));
         } else if commit.sync {
             self.syncer.begin(self.parts.clock.time());
         }
@@ -225,24 +229,26 @@ impl Worker {
         Ok(commit.outputs)
     }
 
-    /// Checks whether the background sync has ended. If it has failed, returns the answers to the
-    /// affected requests.
+    /// Checks whether the background sync has ended. Returns the answers that waited for it.
     fn check_sync(&mut self) -> Vec<Output> {
         let Some(result) = self.syncer.poll(self.parts.clock.time()) else {
             return Vec::new();
         };
-        self.finish_sync(&result);
+        let mut outputs = self.finish_sync(&result);
+        let now = self.parts.clock.time();
         match result {
-            Ok(()) => Vec::new(),
-            Err(error) => self.handle_failed_write(&error, false),
+            Ok(()) if self.parts.manager.poll_sync(now) => self.syncer.begin(now),
+            Ok(()) => {}
+            Err(error) => outputs.extend(self.handle_failed_write(&error, false)),
         }
+        outputs
     }
 
     /// Tells the vnode manager how a background sync has ended. The sync counts as failed if
     /// another shard has reopened the store meanwhile, because earlier writes may be lost.
-    fn finish_sync(&mut self, result: &Result<(), StoreError>) {
+    fn finish_sync(&mut self, result: &Result<(), StoreError>) -> Vec<Output> {
         let is_same = self.parts.store.borrow().opening() == Some(self.opening);
-        self.parts.manager.handle_sync(result.is_ok() && is_same);
+        self.parts.manager.handle_sync(result.is_ok() && is_same)
     }
 
     fn log_read_error(&mut self) {

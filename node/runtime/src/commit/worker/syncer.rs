@@ -1,16 +1,17 @@
 //! Syncs the store in a thread of its own, while the committer keeps writing.
 //!
-//! A disk takes some milliseconds for a sync, and a slow one a second. Writes with durability
-//! `wal`, which is the default, do not wait for that. Those with `synced` do, in the committer.
-//! Votes on strong keys wait for this thread, and hold up nothing else. Once a sync has failed, so
-//! does every later one, in either thread.
+//! A disk takes some milliseconds for a sync, and a slow one a second. The acknowledgements of
+//! `synced` writes and the votes on strong keys wait for this thread, and hold up nothing else. Once
+//! a sync has failed, so does every later one, in either thread.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::commit::shared_store::SharedStore;
+use crate::commit::view::Views;
 use protocol::time::Time;
 use store::StoreError;
 use wire::Durability;
@@ -31,6 +32,7 @@ impl Syncer {
     /// When the operating system has no thread left.
     pub(in crate::commit) fn start(
         store: SharedStore,
+        views: Arc<Views>,
         wake: impl Fn() + Send + 'static,
     ) -> io::Result<Self> {
         let (requests, wanted) = mpsc::channel();
@@ -38,7 +40,7 @@ impl Syncer {
         let thread = thread::Builder::new().name("syncer".to_owned());
         let thread = thread.spawn(move || {
             while wanted.recv().is_ok() {
-                let result = store.borrow().barrier(Durability::Synced);
+                let result = views.barrier(&*store.borrow(), Durability::Synced);
                 // The committer takes every result before it ends.
                 ended.send(result).ok();
                 wake();

@@ -159,6 +159,7 @@ impl Job<'_> {
                 monotonic: false,
                 scope: Scope::Local,
                 precedes_removal: false,
+                durability: None,
             })
         })
         .await

@@ -212,6 +212,7 @@ pub(super) fn read(kind: Kind, part: Part) -> ReadRequest {
         monotonic: false,
         scope: wire::Scope::Local,
         precedes_removal: false,
+        durability: None,
     }
 }
 

@@ -289,6 +289,7 @@ impl Simulation {
                 monotonic: false,
                 scope: Scope::Local,
                 precedes_removal: false,
+                durability: None,
             };
             list_change.inspect(|change| change.select_page(&current.wish, &mut read));
             return Request::Read(read);

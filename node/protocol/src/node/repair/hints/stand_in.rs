@@ -92,7 +92,7 @@ impl StandIn<'_> {
                 if !self.hints.holds(vnode, dots.iter()) {
                     return refused(Refusal::Behind);
                 }
-                batch.barrier = batch.barrier.max(durability);
+                batch.log(durability);
                 Ok(Some(PeerReply::Acked))
             }
             KeepResult::Refused(refusal) => refused(refusal),
@@ -127,7 +127,7 @@ impl StandIn<'_> {
         if let Err(refusal) = self.may_stand_in(id) {
             return Ok(Err(WriteError::Refused(refusal)));
         }
-        batch.barrier = batch.barrier.max(durability);
+        batch.log(durability);
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let setup = setup(id, self.vnodes);
         let limits = &self.config.limits;
@@ -224,7 +224,7 @@ impl StandIn<'_> {
             KeepResult::Lacks(_) => Refusal::Behind,
         };
         let reply = if self.hints.holds(waiting.vnode, waiting.dots.iter()) {
-            batch.barrier = batch.barrier.max(waiting.durability);
+            batch.log(waiting.durability);
             PeerReply::Acked
         } else {
             PeerReply::Refused(refusal)

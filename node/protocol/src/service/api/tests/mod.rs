@@ -134,6 +134,7 @@ pub(crate) fn read(bucket: &str, kind: Kind) -> ReadRequest {
         monotonic: false,
         scope: wire::Scope::Local,
         precedes_removal: false,
+        durability: None,
     }
 }
 
