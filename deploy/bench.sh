@@ -46,6 +46,9 @@ row() {
     echo "| $name | ${figures// / | } |"
 }
 
+echo 'All writes have the durability of a new bucket, unless a row names another one:'
+"$starling" --json bench --workload put --count 1 --keys 1 | grep -o '"durability":"[a-z]*"'
+
 table '20,000 keys'
 for workload in put get counter set-add; do
     row "\`$workload\`" --workload "$workload" --keys 20000
@@ -53,6 +56,8 @@ done
 for workload in put get; do
     row "\`$workload\`, one at a time" --workload "$workload" --keys 20000 --concurrency 1
 done
+row '`put`, `wal`' --workload put --keys 20000 --durability wal
+row '`put`, `wal`, one at a time' --workload put --keys 20000 --durability wal --concurrency 1
 
 mapfile -t nodes < <(pgrep --parent "$demo")
 "$(dirname "${BASH_SOURCE[0]}")/bench_redis.sh" "$starling" "${nodes[@]}"

@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 
 use crate::text::milliseconds;
 use starling::{
-    BucketDetails, BucketProperties, BucketTtl, Client, Durability, Error, ErrorKind, FailureCode,
-    KeyExpiry, Kind, NewBucket,
+    BucketDetails, BucketProperties, BucketTtl, Client, Error, ErrorKind, FailureCode, KeyExpiry,
+    Kind, NewBucket,
 };
 
 /// The properties of a bucket.
@@ -89,11 +89,7 @@ impl BucketView {
                 bucket.r
             },
             w: bucket.w,
-            durability: match bucket.durability {
-                Durability::Memory => "memory",
-                Durability::Wal => "wal",
-                Durability::Synced => "synced",
-            },
+            durability: bucket.durability.name(),
             siblings: bucket.siblings.to_string(),
             sloppy: bucket.sloppy,
             ttl_ms: ttl.default.map(milliseconds),

@@ -48,7 +48,7 @@ use latency_log::LatencyLog;
 use report::BenchReport;
 use schedule::StopAfter;
 use starling::wire::MAX_VALUE;
-use starling::{Client, Context, Siblings};
+use starling::{Client, Context, Durability, Siblings};
 use views::bucket::BucketKind;
 use views::clock::Stopwatch;
 use worker::{Benchmark, KeyContexts};
@@ -194,7 +194,7 @@ pub async fn run(
     port_in: PortIn,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let bucket = prepare_bucket(client, &options).await?;
+    let (bucket, durability) = prepare_bucket(client, &options).await?;
     other_data::check(client, &options, &bucket).await?;
     let log = options.latency_log.as_deref().map(LatencyLog::create);
     let log = log.transpose()?;
@@ -232,7 +232,7 @@ pub async fn run(
         .schedule
         .missed(benchmark.done.load(Ordering::Relaxed));
     let mut tally = benchmark.tally();
-    let report = BenchReport::new(&options, &tally, elapsed, used, missed);
+    let report = BenchReport::new(&options, durability, &tally, elapsed, used, missed);
     report.print(output)?;
     tally.log.take().map(LatencyLog::finish).transpose()?;
     Ok(if tally.errors.is_empty() {
@@ -242,8 +242,12 @@ pub async fn run(
     })
 }
 
-/// Returns the name of the bucket, and creates it unless there is one that suits the options.
-async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Result<String> {
+/// Returns the name of the bucket and the durability of the run's writes. Creates the bucket unless
+/// there is one that suits the options.
+async fn prepare_bucket(
+    client: &Client,
+    options: &BenchOptions,
+) -> anyhow::Result<(String, Durability)> {
     let kind = options.workload.kind();
     let has_quorums = options.r.or(options.w).is_some() || options.durability.is_some();
     if kind == BucketKind::Strong && has_quorums {
@@ -262,12 +266,14 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
     let topology = client.topology();
     let existing = topology.bucket(&name);
     let overwrites = options.workload == Workload::Overwrite;
-    let suits = existing.is_some_and(|bucket| {
+    let suitable = existing.filter(|bucket| {
         BucketKind::of(bucket) == kind
             && options.n.is_none_or(|n| n == bucket.n)
             && (!overwrites || bucket.siblings == Siblings::Latest)
     });
-    if !suits {
+    let usual = if let Some(bucket) = suitable {
+        bucket.durability
+    } else {
         let mut create = kind.create(client, &name);
         if let Some(n) = options.n {
             create = create.n(n);
@@ -278,9 +284,9 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
         if overwrites {
             create = create.siblings(Siblings::Latest);
         }
-        create.await?;
-    }
-    Ok(name)
+        create.await?.durability
+    };
+    Ok((name, options.durability.map_or(usual, Into::into)))
 }
 
 /// Runs the workers. Each starts with the contexts of its preloaded keys.

@@ -10,11 +10,13 @@ use super::cpu::ResourceUsage;
 use super::worker::OperationTally;
 use super::{BenchOptions, Output};
 use crate::output::{Style, TableCell};
+use starling::Durability;
 use views::text::{group_digits, per_second, seconds};
 
 /// The result of a benchmark.
 pub(super) struct BenchReport<'a> {
     options: &'a BenchOptions,
+    durability: &'static str,
     tally: &'a OperationTally,
     elapsed: Duration,
     used: ResourceUsage,
@@ -25,6 +27,7 @@ pub(super) struct BenchReport<'a> {
 impl<'a> BenchReport<'a> {
     pub(super) fn new(
         options: &'a BenchOptions,
+        durability: Durability,
         tally: &'a OperationTally,
         elapsed: Duration,
         used: ResourceUsage,
@@ -32,6 +35,7 @@ impl<'a> BenchReport<'a> {
     ) -> Self {
         Self {
             options,
+            durability: durability.name(),
             tally,
             elapsed,
             used,
@@ -48,7 +52,7 @@ impl<'a> BenchReport<'a> {
         }
         let options = self.options;
         output.line(format_args!(
-            "{}   {} operations in {}   {} keys{}, {} values, concurrency {}{}",
+            "{}   {} operations in {}   {} keys{}, {} values, concurrency {}{}, {}",
             options.workload.name(),
             group_digits(self.tally.operations()),
             seconds(self.elapsed),
@@ -56,7 +60,8 @@ impl<'a> BenchReport<'a> {
             self.elements(),
             options.value_size,
             options.concurrency(),
-            self.target_rate()
+            self.target_rate(),
+            self.durability
         ))?;
         let names = options.workload.names();
         let mut rows = Vec::new();
@@ -221,6 +226,7 @@ impl<'a> BenchReport<'a> {
             "rate": self.options.rate,
             "r": self.options.r,
             "w": self.options.w,
+            "durability": self.durability,
             "seconds": self.elapsed.as_secs_f64(),
             "operations": self.tally.operations(),
             "reads": latencies(&self.tally.reads),
