@@ -13,6 +13,8 @@ mod listing;
 mod long_life;
 mod many_operations;
 #[cfg(feature = "rocksdb")]
+mod power_failure;
+#[cfg(feature = "rocksdb")]
 mod readiness;
 mod restart;
 #[cfg(feature = "rocksdb")]

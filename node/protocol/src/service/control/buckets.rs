@@ -26,7 +26,7 @@ use crate::service::cluster::{
 };
 use common::time::Moment;
 use ring::{NodeId, RingState};
-use wire::{Bucket, BucketChange, Confirmation, Failure, Response};
+use wire::{Bucket, BucketChange, Confirmation, Durability, Failure, Response};
 
 /// What a client wants done with a bucket.
 #[derive(Debug)]
@@ -73,7 +73,11 @@ impl Control {
             BucketTask::Create(properties) if properties.defaults.key_expiry.is_some() => {
                 self.fail(ticket, failure::gate_closed("cannot let whole keys expire"));
             }
-            BucketTask::Create(properties) if properties.defaults == Defaults::default() => {
+            BucketTask::Create(mut properties)
+                if properties.as_recorded().defaults == Defaults::default() =>
+            {
+                // This format has no place for another durability.
+                properties.defaults.durability = Some(Durability::Wal);
                 self.create_bucket(now, ticket, &name, properties);
             }
             BucketTask::Create(_) | BucketTask::Change(_) => {

@@ -48,7 +48,7 @@ impl Change {
     fn waits_for_all(&self) -> bool {
         match self {
             Self::Intended { .. } => false,
-            Self::NewBucket(record) => !record.is_plain(),
+            Self::NewBucket(record) => !record.is_ordinary(),
             Self::Bucket { .. } | Self::Access { .. } => true,
         }
     }

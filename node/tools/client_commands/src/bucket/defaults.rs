@@ -18,7 +18,7 @@ pub struct DefaultOptions {
     #[arg(short, long, value_name = "COUNT|majority")]
     #[arg(value_parser = |text: &str| parse_quorum(text).map(BucketSetting::W))]
     w: Option<BucketSetting>,
-    /// Durability of a write at each replica. A new bucket has 'wal'.
+    /// Durability of a write at each replica. A new bucket has 'synced'.
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
     /// Time to live of what is written from now on. With --key-expiry it applies to whole keys, and

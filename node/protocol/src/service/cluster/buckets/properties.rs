@@ -34,7 +34,8 @@ pub struct Defaults {
     pub r: Option<u8>,
     /// The w of writes. `None` for a majority.
     pub w: Option<u8>,
-    /// The durability of writes. `None` for that of the write-ahead log.
+    /// The durability of writes. In a bucket's record, `None` stands for that of the write-ahead
+    /// log, as in every release. In a request, it leaves the choice to the node.
     pub durability: Option<Durability>,
     /// The time to live of writes. `None` if they do not expire.
     pub ttl_ms: Option<u64>,
@@ -71,6 +72,22 @@ impl BucketProperties {
         }
     }
 
+    /// Returns what a request for these properties gives a bucket that does not exist yet.
+    pub(super) fn of_new_bucket(mut self) -> Self {
+        if !self.is_strong {
+            self.defaults.durability.get_or_insert(Durability::Synced);
+        }
+        self.as_recorded()
+    }
+
+    /// Returns these properties in the one form that a record has for them.
+    #[must_use]
+    pub fn as_recorded(mut self) -> Self {
+        let durability = &mut self.defaults.durability;
+        durability.take_if(|level| *level == Durability::Wal);
+        self
+    }
+
     /// Returns the name of its kind, as operators write it.
     pub(super) fn kind_name(self) -> &'static str {
         if self.is_strong {
@@ -100,10 +117,7 @@ impl BucketProperties {
             match setting {
                 BucketSetting::R(r) => self.defaults.r = self.checked_quorum("r", r)?,
                 BucketSetting::W(w) => self.defaults.w = self.checked_quorum("w", w)?,
-                BucketSetting::Durability(durability) => {
-                    self.defaults.durability =
-                        Some(durability).filter(|&level| level != Durability::Wal);
-                }
+                BucketSetting::Durability(level) => self.defaults.durability = Some(level),
                 BucketSetting::Ttl(ttl) => {
                     self.defaults.ttl_ms = ttl.map(|ttl| self.checked_ttl(ttl)).transpose()?;
                 }

@@ -88,6 +88,7 @@ pub struct BucketStamp {
 impl BucketRecord {
     /// Returns the record of a bucket whose name is used for the first time.
     pub(super) fn new(name: &str, properties: BucketProperties, stamp: BucketStamp) -> Self {
+        let properties = properties.of_new_bucket();
         Self {
             id: BucketId::of_name(name),
             name: name.to_owned(),
@@ -143,6 +144,14 @@ impl BucketRecord {
         self.life == Life::default()
     }
 
+    /// Returns whether it is the first generation, and has no defaults but its durability.
+    #[must_use]
+    pub fn is_ordinary(&self) -> bool {
+        let mut life = Life::default();
+        life.defaults.durability = self.life.defaults.durability;
+        self.life == life
+    }
+
     /// Describes each of the `wanted` properties that this bucket does not have. Defaults that an
     /// operator has changed do not count: a program that creates its bucket must still start.
     #[must_use]
@@ -153,7 +162,7 @@ impl BucketRecord {
             sloppy,
             defaults,
             ..
-        } = wanted;
+        } = wanted.as_recorded();
         let kind = wanted.kind_name();
         let fixed = [
             (kind != self.kind_name()).then(|| format!("kind {kind}")),
@@ -194,6 +203,7 @@ impl BucketRecord {
 
     /// Takes over the defaults of `properties`.
     pub(super) fn set_defaults(&mut self, properties: BucketProperties) {
+        let properties = properties.as_recorded();
         if properties != self.properties() {
             self.siblings = properties.siblings;
             self.sloppy = properties.sloppy;
