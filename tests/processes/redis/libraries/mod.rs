@@ -1,6 +1,6 @@
 //! Real libraries, unchanged, at two fronts. `make redis` installs them and runs these tests.
 //!
-//! The fronts have the options of the package, and those that the manual gives for locks.
+//! The fronts have the options of the package, and those that the manual gives for the libraries.
 
 use std::fs;
 use std::path::Path;

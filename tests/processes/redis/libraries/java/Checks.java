@@ -186,6 +186,9 @@ public final class Checks {
             return false;
         } catch (RedisException error) {
             return error.getMessage().contains("UNSUPPORTED");
+        } catch (IllegalMonitorStateException error) {
+            // A non-reentrant lock takes any error of its script for a second acquisition.
+            return true;
         }
     }
 

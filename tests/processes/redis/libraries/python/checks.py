@@ -24,7 +24,7 @@ from django.core.cache import caches
 URLS = sys.argv[1:]
 CLIENTS = [redis.Redis.from_url(url) for url in URLS]
 IS_STARLING = CLIENTS[0].info().get("server_name") == "starling"
-REFUSAL = re.compile(r"\b(UNSUPPORTED|LIMIT) ")
+REFUSAL = re.compile(r"\b(UNSUPPORTED|LIMIT|REFUSED) ")
 
 
 def django_cache():
