@@ -34,7 +34,7 @@ impl Unescaper {
         let place = |name: &str| header.iter().position(|own| own.eq_ignore_ascii_case(name));
         let has_keys = COLUMNS.iter().all(|name| place(name).is_some());
         let of_records = header.iter().position(|own| own == ESCAPED_CELLS);
-        let list_at = of_records.or(place(ESCAPED).filter(|_| has_keys))?;
+        let list_at = of_records.or_else(|| place(ESCAPED).filter(|_| has_keys))?;
         header.remove(list_at);
         let headings = header.clone();
         if of_records.is_some() {
