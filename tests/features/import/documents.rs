@@ -33,7 +33,8 @@ async fn a_struct_reads_imported_records_and_a_repeat_duplicates_nothing() -> an
         file(&cluster, &format!("a.{format}"), content)?;
         let line = format!(
             "import a.{format} --bucket {format} --kind map --key-field id --counter-field visits \
-             --counter-field address.parcels --set-field tags --whole-field billing"
+             --counter-field address.parcels --set-field tags --whole-field billing \
+             --accept repeated-keys"
         );
         let typo = cluster.run_line(&line.replace("visits", "vists")).await?;
         ensure!(

@@ -223,7 +223,7 @@ const REFUSED: &[Refused] = &[
         name: "cp1252.csv",
         content: b"sku,name,quantity\nA-1,Caf\xe9,5\n",
         options: COUNTS,
-        says: &["cp1252.csv:2:", "iconv -f WINDOWS-1252 -t UTF-8"],
+        says: &["cp1252.csv:2:", "--encoding windows-1252"],
     },
     Refused {
         name: "cut-off.json",

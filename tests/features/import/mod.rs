@@ -1,10 +1,12 @@
 //! `starling import` and `starling export` against real nodes: files in the formats of common
 //! programs, and copies of buckets in another cluster.
 
+mod ambiguous_files;
 mod documents;
 mod exports;
 mod formulas;
 mod inputs;
+mod losses;
 mod mishaps;
 mod other_files;
 mod real_files;

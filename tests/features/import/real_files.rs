@@ -27,22 +27,17 @@ async fn stored(cluster: &Cluster, bucket: &str) -> anyhow::Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_with_one_key_merge_in_order_and_get_a_warning() -> anyhow::Result<()> {
+async fn records_with_one_key_merge_in_order_on_request() -> anyhow::Result<()> {
     let cluster = cluster(1).await?;
     let films = r#"{"id":"Ferry","by":"Voss","prize":"none","cast":{"lead":"Ida"}}
         {"id":"Ferry","prize":{"name":"Gull"},"cast":"unknown"}"#;
-    let warning = ["1 record with the same key", "\"Ferry\" (line 2)"];
-    let imported = import(&cluster, "a.json", films, "--key-field id").await?;
-    imported.expect(0, &warning)?;
+    let options = "--key-field id --accept repeated-keys,mixed-types";
+    import(&cluster, "a.json", films, options)
+        .await?
+        .expect(0, &[])?;
     let found = stored(&cluster, "a").await?;
     let merged = json!({"id": "Ferry", "by": "Voss", "prize": {"name": "Gull"}, "cast": "unknown"});
     ensure!(found == json!([merged]), "{found}");
-
-    let line = "import a.json --key-field id --bucket";
-    let values = expect(&cluster, &format!("{line} v --kind value")).await?;
-    values.expect(0, &warning)?;
-    let counters = expect(&cluster, &format!("{line} c --kind counter")).await?;
-    ensure!(counters.err.is_empty(), "{counters:?}");
     cluster.finish()
 }
 
@@ -65,7 +60,11 @@ async fn headings_sets_and_nested_keys_are_read_as_they_are_meant() -> anyhow::R
     ensure!(!imported.err.contains("is an object"), "{imported:?}");
     ensure!(expect(&cluster, "keys b").await?.out == "u:2a\t3\n");
     let imported = import(&cluster, "c.json", item, "--key-field _id").await?;
-    imported.expect(0, &["c.json:1: the field _id is an object", "'_id.$oid'"])?;
+    imported.expect(1, &["c.json:1: the field _id is an object", "'_id.$oid'"])?;
+    let options = "--key-field _id --accept object-keys";
+    import(&cluster, "c.json", item, options)
+        .await?
+        .expect(0, &[])?;
     cluster.finish()
 }
 
@@ -84,7 +83,11 @@ async fn the_refusal_of_an_outer_object_names_the_option_that_imports_it() -> an
         imported.expect(0, &["2 records written"])?;
     }
     let imported = import(&cluster, "c.json", small, "--key-field type").await?;
-    imported.expect(0, &["only one record", "--records-in features"])?;
+    imported.expect(1, &["only one record", "--records-in features"])?;
+    let options = "--key-field type --accept one-record";
+    import(&cluster, "c.json", small, options)
+        .await?
+        .expect(0, &[])?;
     cluster.finish()
 }
 
@@ -103,7 +106,7 @@ async fn a_record_has_the_limits_of_a_save_with_and_without_a_counter() -> anyho
         + &record("grows", 1..4, &large)
         + &record("grows", 4..7, &large);
     for (name, counter) in [("a.json", ""), ("b.json", "--counter-field f0")] {
-        let options = format!("--key-field id {counter}");
+        let options = format!("--key-field id --accept repeated-keys {counter}");
         let imported = import(&cluster, name, &content, &options).await?;
         let refusals = [
             ":2: document large",

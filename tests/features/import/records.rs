@@ -95,11 +95,11 @@ async fn export_get_and_find_print_the_same_record_and_guess_no_type() -> anyhow
     let content = r#"{"id":"a","age":36,"zip":1067,"n":2}{"id":"b","age":7,"zip":"01067"}"#;
     file(&cluster, "a.json", content.replace("}{", "}\n{"))?;
     let line = "import a.json --bucket b --kind map --key-field id --counter-field n";
-    let notes = [
-        "starling export b --records --no-key --json-field age\n",
-        "values come back as strings: \"zip\".",
-    ];
-    expect(&cluster, line).await?.expect(0, &notes)?;
+    let refused = cluster.run_line(line).await?;
+    refused.expect(1, &["come back as strings: \"zip\""])?;
+    let notes = ["starling export b --records --no-key --json-field age\n"];
+    let line = format!("{line} --accept mixed-types");
+    expect(&cluster, &line).await?.expect(0, &notes)?;
     expect(&cluster, "index create b id").await?;
     for (options, age) in [("", json!("36")), ("--json-field age", json!(36))] {
         let expected = json!({"_key": "a", "id": "a", "age": age, "zip": "1067", "n": 2});

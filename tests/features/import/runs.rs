@@ -117,7 +117,7 @@ async fn every_new_import_writes_its_records() -> anyhow::Result<()> {
         expect(&cluster, &line).await?;
     }
     ensure!(expect(&cluster, "get hits /a").await?.out == "2\n");
-    for flags in ["", "--restart", ""] {
+    for flags in ["", "--restart", "--replace"] {
         let line =
             format!("import monday.csv --bucket pages --kind value --key-field page {flags}");
         expect(&cluster, &line).await?;
@@ -164,18 +164,18 @@ async fn an_import_that_is_killed_again_and_again_counts_once() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn warnings_and_advice_fit_the_file() -> anyhow::Result<()> {
+async fn refusals_and_advice_fit_the_file() -> anyhow::Result<()> {
     let cluster = cluster(1).await?;
     for (number, (rows, code, expected)) in [
         ("a,1\nb,2\nc,3\n", 0, None),
         ("", 0, Some("has no records")),
         (
             "a,1\nb,2\nTotal,3\n",
-            0,
+            1,
             Some(":4: the last record, \"Total\""),
         ),
-        ("a,1\nb,2\nc,4\nSumme,7\n", 0, Some("looks like the total")),
-        ("a,1\nb,\"1,250\"\n", 1, Some("correct them in a new file")),
+        ("a,1\nb,2\nc,4\nSumme,7\n", 1, Some("looks like the total")),
+        ("a,1\nb,many\n", 1, Some("correct them in a new file")),
     ]
     .into_iter()
     .enumerate()

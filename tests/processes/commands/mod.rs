@@ -287,7 +287,7 @@ async fn a_csv_file_can_be_imported_into_every_kind_except_lists() -> anyhow::Re
     ] {
         let line = format!(
             "import {file} --bucket {kind} --kind {kind} --key-field name --value-field {field} \
-             --progress-file {file}.{kind}"
+             --progress-file {file}.{kind} --accept repeated-keys"
         );
         let output = cluster.run_line(&line).await?;
         ensure!(

@@ -21,7 +21,7 @@ async fn status_reports_no_problem_during_an_import() -> anyhow::Result<()> {
     std::fs::write(&file, format!("key,value\n{}", people.collect::<String>()))?;
     wait_for(&cluster, "the cluster is healthy", |shown| shown.code == 0).await?;
     let import = format!(
-        "import {} --bucket people --kind value --key-field key --value-field value",
+        "import {} --bucket people --kind value --key-field key --value-field value --restart",
         file.display()
     );
     let mut looks = 0;

@@ -1,22 +1,27 @@
 //! Reads the lines of a text file, whichever program saved it.
 //!
-//! The text is UTF-8, or UTF-16 if the file starts with a byte-order mark. Lines end with `\n`,
-//! `\r\n` or `\r`. The file may be compressed.
+//! A byte-order mark tells the encoding. Without one, the text is UTF-8 unless the caller names
+//! another encoding. Lines end with `\n`, `\r\n` or `\r`. The file may be compressed.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::compression::decompress;
 
 /// A text file that is being read.
 pub(crate) struct TextFile {
     path: PathBuf,
+    encoding: &'static Encoding,
     reader: BufReader<Box<dyn Read + Send>>,
     /// The number of the next line, from 1.
     line: u64,
+    /// The length at which lines are cut.
+    max_line: usize,
 }
 
 /// A line of a text file.
@@ -28,39 +33,44 @@ pub(crate) struct TextLine {
     pub(crate) text: String,
     /// The line ending; empty at the end of the file.
     pub(crate) end: &'static str,
-    /// Whether the line is longer than [`MAX_RECORD`].
+    /// Whether the line is longer than the limit, which is [`MAX_RECORD`] by default.
     pub(crate) is_cut: bool,
 }
 
 impl TextFile {
     /// Opens a file, and skips its byte-order mark.
-    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
-        let mut file = decompress(open(path)?, path)?;
-        let mut mark = Vec::new();
-        let read = file.by_ref().take(4).read_to_end(&mut mark);
-        read.with_context(|| unreadable(path))?;
-        let (length, is_big_endian) = match mark[..] {
-            [0xef, 0xbb, 0xbf, ..] => (3, None),
-            [0xff, 0xfe, 0, 0] => bail!("{}", not_utf8(path, 1, "UTF-32LE")),
-            [0xff, 0xfe, ..] => (2, Some(false)),
-            [0xfe, 0xff, ..] => (2, Some(true)),
-            _ => (0, None),
-        };
-        let file = io::Cursor::new(mark.split_off(length)).chain(file);
-        let reader: Box<dyn Read + Send> = match is_big_endian {
-            None => Box::new(file),
-            Some(is_big_endian) => Box::new(Utf16::new(file, is_big_endian)),
-        };
+    pub(crate) fn open(path: &Path, encoding: Option<&'static Encoding>) -> anyhow::Result<Self> {
+        let mut file = BufReader::new(decompress(open(path)?, path)?);
+        let marked = Encoding::for_bom(file.fill_buf().with_context(|| unreadable(path))?);
+        let encoding = marked.map(|(own, _)| own).or(encoding).unwrap_or(UTF_8);
+        // UTF-8 passes unchanged, so that its errors can be told from a U+FFFD in the text.
+        let reader = DecodeReaderBytesBuilder::new()
+            .encoding((encoding != UTF_8).then_some(encoding))
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(file);
         Ok(Self {
             path: path.to_owned(),
-            reader: BufReader::with_capacity(64 * 1024, reader),
+            encoding,
+            reader: BufReader::with_capacity(64 * 1024, Box::new(reader)),
             line: 1,
+            max_line: MAX_RECORD,
         })
     }
 
-    /// Returns the text as UTF-8, for a caller that allows longer lines.
-    pub(crate) fn into_reader(self) -> impl BufRead {
-        self.reader
+    /// Sets the length at which lines are cut.
+    pub(crate) fn with_max_line(self, max_line: usize) -> Self {
+        Self { max_line, ..self }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Skips the lines before the one with this number.
+    pub(crate) fn skip_to(&mut self, line: u64) -> anyhow::Result<()> {
+        while self.line < line && self.next_line()?.is_some() {}
+        Ok(())
     }
 
     /// Returns the next line, or `None` at the end.
@@ -71,7 +81,7 @@ impl TextFile {
         };
         let number = self.line;
         self.line += 1;
-        let is_cut = bytes.len() > MAX_RECORD;
+        let is_cut = bytes.len() > self.max_line;
         let text = if is_cut {
             String::from_utf8_lossy(&bytes).into_owned()
         } else {
@@ -104,14 +114,24 @@ impl TextFile {
 
     /// Converts bytes of this file to text. The line, on which they start, is for the error.
     pub(crate) fn decode(&self, line: u64, bytes: Vec<u8>) -> anyhow::Result<String> {
-        let is_utf16 = self.line <= 2 && bytes.contains(&0);
-        ensure!(!is_utf16, "{}", not_utf8(&self.path, line, "UTF-16LE"));
-        let text = String::from_utf8(bytes);
-        text.map_err(|_other| anyhow::anyhow!(not_utf8(&self.path, line, "WINDOWS-1252")))
+        // UTF-16 without its mark can be valid UTF-8. The decoder replaces what it cannot read.
+        let has_zeros = line == 1 && bytes.contains(&0);
+        let is_whole = |text: &String| self.encoding == UTF_8 || !text.contains('\u{fffd}');
+        let text = String::from_utf8(bytes).ok();
+        let text = text.filter(|text| !has_zeros && is_whole(text));
+        text.with_context(|| {
+            format!(
+                "{}:{line}: the text is not {}; nothing was imported: name its encoding, such as \
+                 --encoding windows-1252 or --encoding utf-16le, or convert the file to UTF-8",
+                self.path.display(),
+                self.encoding.name()
+            )
+        })
     }
 
-    /// Reads a line of at most [`MAX_RECORD`] bytes, and returns its ending.
+    /// Reads a line up to the limit, and returns its ending.
     fn read_line(&mut self, bytes: &mut Vec<u8>) -> anyhow::Result<Option<&'static str>> {
+        let max_line = self.max_line;
         let mut is_empty = true;
         loop {
             let buffer = self.fill()?;
@@ -123,7 +143,7 @@ impl TextFile {
             let line = buffer
                 .get(..end.unwrap_or(buffer.len()))
                 .unwrap_or_default();
-            let free = (MAX_RECORD + 1).saturating_sub(bytes.len());
+            let free = (max_line + 1).saturating_sub(bytes.len());
             bytes.extend(line.iter().take(free));
             let ended_by = end.and_then(|end| buffer.get(end)).copied();
             let read = line.len() + usize::from(end.is_some());
@@ -169,80 +189,8 @@ fn unreadable(path: &Path) -> String {
     format!("{} cannot be read to its end", path.display())
 }
 
-fn not_utf8(path: &Path, line: u64, guess: &str) -> String {
-    let path = path.display();
-    format!(
-        "{path}:{line}: the file is not UTF-8, and has no byte-order mark; nothing was imported: \
-         convert it to UTF-8. If it is {guess}, use `iconv -f {guess} -t UTF-8 {path} > NEW-FILE`"
-    )
-}
-
-/// Converts UTF-16 to UTF-8.
-struct Utf16<R> {
-    inner: R,
-    is_big_endian: bool,
-    /// Bytes that were read, but are not a complete character yet.
-    raw: Vec<u8>,
-    /// Text that was decoded, but not returned yet.
-    decoded: io::Cursor<Vec<u8>>,
-}
-
-impl<R: Read> Utf16<R> {
-    fn new(inner: R, is_big_endian: bool) -> Self {
-        Self {
-            inner,
-            is_big_endian,
-            raw: Vec::new(),
-            decoded: io::Cursor::default(),
-        }
-    }
-
-    /// Decodes the next bytes. Returns false at the end.
-    fn decode(&mut self) -> io::Result<bool> {
-        let read = self.inner.by_ref().take(CHUNK).read_to_end(&mut self.raw)?;
-        let (pairs, _odd) = self.raw.as_chunks::<2>();
-        let unit = |pair: &[u8; 2]| {
-            if self.is_big_endian {
-                u16::from_be_bytes(*pair)
-            } else {
-                u16::from_le_bytes(*pair)
-            }
-        };
-        let mut units: Vec<u16> = pairs.iter().map(unit).collect();
-        // The first half of a surrogate pair waits for the second.
-        if read > 0 {
-            units.pop_if(|last| (0xd800..0xdc00).contains(last));
-        }
-        let text: Result<String, _> = char::decode_utf16(units.iter().copied()).collect();
-        let wrong =
-            |_lone| io::Error::new(io::ErrorKind::InvalidData, "the file is not valid UTF-16");
-        self.decoded = io::Cursor::new(text.map_err(wrong)?.into_bytes());
-        self.raw.drain(..2 * units.len());
-        if read == 0 && !self.raw.is_empty() {
-            return Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "the file ends in the middle of a UTF-16 character",
-            ));
-        }
-        Ok(read > 0)
-    }
-}
-
-impl<R: Read> Read for Utf16<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let read = self.decoded.read(buffer)?;
-            if read > 0 || buffer.is_empty() || !self.decode()? {
-                return Ok(read);
-            }
-        }
-    }
-}
-
 /// The longest record: 8 MiB, enough for the largest value in any encoding.
 pub(crate) const MAX_RECORD: usize = 8 * 1024 * 1024;
-/// Bytes of UTF-16 to decode at a time.
-const CHUNK: u64 = 64 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -251,13 +199,17 @@ mod tests {
 
     use flate2::write::GzEncoder;
 
-    use super::{MAX_RECORD, TextFile, TextLine};
+    use super::{Encoding, MAX_RECORD, TextFile, TextLine};
 
     fn lines(content: &[u8]) -> anyhow::Result<Vec<TextLine>> {
+        lines_in(content, "")
+    }
+
+    fn lines_in(content: &[u8], encoding: &str) -> anyhow::Result<Vec<TextLine>> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("text");
         fs::write(&path, content).unwrap();
-        let mut text = TextFile::open(&path)?;
+        let mut text = TextFile::open(&path, Encoding::for_label(encoding.as_bytes()))?;
         let mut all = Vec::new();
         while let Some(line) = text.next_line()? {
             all.push(line);
@@ -328,22 +280,30 @@ mod tests {
     }
 
     #[test]
-    fn a_character_may_span_two_chunks() {
-        let text = format!("x{}", "🦜".repeat(40_000));
-        assert_eq!(texts(&utf16(&text, u16::to_le_bytes)), [text]);
+    fn a_named_encoding_applies_unless_the_file_has_a_mark() {
+        for (bytes, encoding) in [
+            (&b"\x80\xe4"[..], "windows-1252"),
+            (b"\xac\x20\xe4\0", "utf-16le"),
+            ("\u{feff}€ä".as_bytes(), "windows-1252"),
+        ] {
+            assert_eq!(lines_in(bytes, encoding).unwrap()[0].text, "€ä");
+        }
     }
 
     #[test]
-    fn other_encodings_are_refused_with_the_command_to_convert_them() {
-        let cases = [
-            (&b"a\nCaf\xe9"[..], ":2:", "iconv -f WINDOWS-1252"),
-            (b"a\0b\0\n\0", ":1:", "iconv -f UTF-16LE"),
-            (b"\xff\xfe\0\0a\0\0\0", ":1:", "iconv -f UTF-32LE"),
-        ];
-        for (bytes, line, command) in cases {
-            let error = lines(bytes).unwrap_err().to_string();
-            assert!(error.contains(line) && error.contains(command), "{error}");
+    fn bytes_that_do_not_fit_the_encoding_are_never_replaced() {
+        for (bytes, encoding, cause) in [
+            (&b"a\nCaf\xe9"[..], "", ":2: the text is not UTF-8"),
+            (b"\xef\xbb\xbfCaf\xe9", "", ":1: the text is not UTF-8"),
+            (b"a\0b\0\n\0", "", ":1: the text is not UTF-8"),
+            (b"\xff\xfe\0\0a\0\0\0", "", "not UTF-16LE"),
+            (b"\xff\xfea\0b", "", "not UTF-16LE"),
+            (b"a\n\x82", "shift_jis", ":2: the text is not Shift_JIS"),
+        ] {
+            let error = lines_in(bytes, encoding).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+            assert!(error.contains("--encoding"), "{error}");
         }
-        assert!(lines(b"\xff\xfea\0b").is_err());
+        assert_eq!(texts("\u{fffd}".as_bytes()), ["\u{fffd}"]);
     }
 }

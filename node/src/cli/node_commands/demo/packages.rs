@@ -72,6 +72,7 @@ pub(super) async fn import(
             w: None,
             durability: None,
             ttl: None,
+            is_permanent: false,
             bucket_ttl: starling::BucketTtl::default(),
             is_strong: false,
         };

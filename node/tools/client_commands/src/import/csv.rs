@@ -3,23 +3,31 @@
 //! The crate `csv` accepts broken quotes as text: one quote that is never closed turns all rows
 //! after it into a single field. Here it is an error, which names the line where the quote opens.
 //!
+//! In the other dialects, a quote is an ordinary character.
+//!
 //! By the RFC, spaces belong to their field. People write `id, name` anyway, so the reader can skip
 //! spaces outside of quotes. The header shows in which columns to do that.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::bail;
 
+use super::dialect::Dialect;
 use crate::text_file::{MAX_RECORD, TextFile, TextLine};
 
 /// Reads the rows of a file.
 pub(super) struct CsvReader {
-    path: PathBuf,
     text: TextFile,
     separator: char,
+    dialect: Dialect,
     /// The spaces to skip in each column; `None` for all spaces.
     padding: Option<Vec<Padding>>,
 }
+
+/// A row that cannot be split into fields. The reader goes on after the line with the error.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct BrokenRow(String);
 
 /// On which sides a field has spaces outside of its quotes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,7 +41,13 @@ pub(super) struct Padding {
 pub(super) struct CsvRow {
     /// The number of its first line.
     pub(super) line: u64,
+    pub(super) last_line: u64,
+    /// The fields. Those of PostgreSQL still have their escapes.
     pub(super) fields: Vec<String>,
+    /// Which fields were in quotes.
+    pub(super) quoted: Vec<bool>,
+    /// How many fields the first and the last line would have if quotes meant nothing.
+    pub(super) outer_widths: [usize; 2],
     /// The spaces that were skipped around each field.
     pub(super) padding: Vec<Padding>,
     /// Whether a backslash precedes a quote inside quotes, where it may be meant as an escape.
@@ -43,6 +57,7 @@ pub(super) struct CsvRow {
 /// Parses a row, line by line.
 struct RowParser<'a> {
     separator: char,
+    dialect: Dialect,
     /// The spaces to skip in each column; `None` for all spaces.
     padding: Option<&'a [Padding]>,
     row: CsvRow,
@@ -68,17 +83,19 @@ enum ParserState {
     Closed,
     /// In the spaces after a closing quote.
     Ended,
+    /// After a backslash that begins an escape.
+    Escaped,
 }
 
 impl CsvReader {
-    /// Opens a file. All spaces around fields are skipped until [`CsvReader::set_padding`].
-    pub(super) fn open(path: &Path, separator: char) -> anyhow::Result<Self> {
-        Ok(Self {
-            path: path.to_owned(),
-            text: TextFile::open(path)?,
+    /// Creates a reader. All spaces around fields are skipped until [`CsvReader::set_padding`].
+    pub(super) fn new(text: TextFile, separator: char, dialect: Dialect) -> Self {
+        Self {
+            text,
             separator,
+            dialect,
             padding: None,
-        })
+        }
     }
 
     /// Sets the spaces to skip in each column. Further columns keep theirs.
@@ -93,7 +110,8 @@ impl CsvReader {
     /// If the rest of the file cannot be split into rows.
     pub(super) fn next_row(&mut self) -> anyhow::Result<Option<CsvRow>> {
         while let Some(row) = self.read_row()? {
-            if row.fields.iter().any(|field| !field.trim().is_empty()) {
+            let is_end_mark = self.dialect == Dialect::Postgres && row.fields == [r"\."];
+            if !is_end_mark && row.fields.iter().any(|field| !field.trim().is_empty()) {
                 return Ok(Some(row));
             }
         }
@@ -104,18 +122,24 @@ impl CsvReader {
         let Some(mut line) = self.text.next_line()? else {
             return Ok(None);
         };
-        let mut parser = RowParser::new(self.separator, self.padding.as_deref(), line.number);
+        let padding = self.padding.as_deref();
+        let mut parser = RowParser::new(self.separator, self.dialect, padding, line.number);
         loop {
             if let Err(why) = parser.feed(&line) {
-                bail!(parser.refusal(&self.path, &why));
+                bail!(parser.refusal(self.text.path(), &why));
             }
-            if parser.state != ParserState::Quoted {
-                break;
-            }
+            let why = match parser.state {
+                ParserState::Quoted => format!("a quote opens here and never closes{OR_PLAIN}"),
+                ParserState::Escaped => "the file ends after a backslash".to_owned(),
+                _ => break,
+            };
             line = match self.text.next_line()? {
                 Some(next) => next,
-                None => bail!(parser.refusal(&self.path, "a quote opens here and never closes")),
+                None => bail!(parser.refusal(self.text.path(), &why)),
             };
+            if parser.state == ParserState::Escaped {
+                parser.state = ParserState::Plain;
+            }
         }
         parser.end_field();
         Ok(Some(parser.row))
@@ -123,12 +147,16 @@ impl CsvReader {
 }
 
 impl<'a> RowParser<'a> {
-    fn new(separator: char, padding: Option<&'a [Padding]>, line: u64) -> Self {
+    fn new(separator: char, dialect: Dialect, padding: Option<&'a [Padding]>, line: u64) -> Self {
         Self {
             separator,
+            dialect,
             padding,
             row: CsvRow {
                 line,
+                last_line: line,
+                quoted: Vec::new(),
+                outer_widths: [0; 2],
                 fields: Vec::new(),
                 padding: Vec::new(),
                 has_backslash_quote: false,
@@ -136,17 +164,21 @@ impl<'a> RowParser<'a> {
             field: String::new(),
             skipped: Padding::default(),
             state: ParserState::Start,
-            opened: 0,
+            opened: line,
             size: 0,
         }
     }
 
-    fn refusal(&self, path: &Path, why: &str) -> String {
+    fn refusal(&self, path: &Path, why: &str) -> BrokenRow {
         let why = match self.row.has_backslash_quote {
             true => BACKSLASH_ESCAPES,
             false => why,
         };
-        format!("{}:{}: {why}; {NOT_IMPORTED}", path.display(), self.opened)
+        BrokenRow(format!(
+            "{}:{}: {why}; {NOT_IMPORTED}",
+            path.display(),
+            self.opened
+        ))
     }
 
     fn feed(&mut self, line: &TextLine) -> Result<(), String> {
@@ -155,8 +187,17 @@ impl<'a> RowParser<'a> {
             if self.state != ParserState::Quoted {
                 self.opened = line.number;
             }
-            return Err(format!("a row is longer than {MAX_RECORD} bytes"));
+            let advice = if self.state == ParserState::Quoted {
+                OR_PLAIN
+            } else {
+                ""
+            };
+            return Err(format!("a row is longer than {MAX_RECORD} bytes{advice}"));
         }
+        let width = line.text.split(self.separator).count();
+        let [first_width, _] = self.row.outer_widths;
+        self.row.outer_widths = [if first_width == 0 { width } else { first_width }, width];
+        self.row.last_line = line.number;
         for letter in line.text.chars() {
             self.take(letter, line.number)?;
             // An empty field takes one byte in the file, and many more in memory.
@@ -165,14 +206,23 @@ impl<'a> RowParser<'a> {
                 return Err(format!("a row has more than {MAX_COLUMNS} fields"));
             }
         }
-        if self.state == ParserState::Quoted {
+        if matches!(self.state, ParserState::Quoted | ParserState::Escaped) {
             self.field.push_str(line.end);
         }
         Ok(())
     }
 
     fn take(&mut self, letter: char, line: u64) -> Result<(), String> {
+        let has_quotes = self.dialect == Dialect::Quoted;
         self.state = match (self.state, letter) {
+            (ParserState::Escaped, _) => {
+                self.field.push(letter);
+                ParserState::Plain
+            }
+            (_, '\\') if self.dialect == Dialect::Postgres => {
+                self.field.push(letter);
+                ParserState::Escaped
+            }
             (state, _) if letter == self.separator && state != ParserState::Quoted => {
                 self.end_field();
                 ParserState::Start
@@ -185,7 +235,7 @@ impl<'a> RowParser<'a> {
                 self.skipped.after = true;
                 ParserState::Ended
             }
-            (ParserState::Start, '"') => {
+            (ParserState::Start, '"') if has_quotes => {
                 self.opened = line;
                 ParserState::Quoted
             }
@@ -199,13 +249,16 @@ impl<'a> RowParser<'a> {
             }
             (ParserState::Closed | ParserState::Ended, _) => {
                 return Err(format!(
-                    "text follows a closing quote, after \"{}\": double any quote within a field",
+                    "text follows a closing quote, after \"{}\": double any quote within a \
+                     field{OR_PLAIN}",
                     excerpt(&self.field)
                 ));
             }
-            (ParserState::Plain, '"') if self.field.trim().is_empty() => {
+            (ParserState::Plain, '"') if has_quotes && self.field.trim().is_empty() => {
                 self.opened = line;
-                return Err("there is a space before the opening quote: remove the space".into());
+                return Err(format!(
+                    "there is a space before the opening quote: remove the space{OR_PLAIN}"
+                ));
             }
             (ParserState::Start | ParserState::Plain, _) => {
                 self.field.push(letter);
@@ -238,6 +291,8 @@ impl<'a> RowParser<'a> {
             self.skipped.after = self.field.ends_with(' ');
             self.field.truncate(self.field.trim_end_matches(' ').len());
         }
+        let is_quoted = matches!(self.state, ParserState::Closed | ParserState::Ended);
+        self.row.quoted.push(is_quoted);
         self.row.fields.push(std::mem::take(&mut self.field));
         self.row.padding.push(std::mem::take(&mut self.skipped));
     }
@@ -253,6 +308,10 @@ fn excerpt(text: &str) -> String {
 pub(super) const BACKSLASH_ESCAPES: &str = "the file seems to escape quotes with backslashes \
     (\\\"), but CSV doubles them (\"\"): export it again with the quote as its escape character";
 
+/// The other remedy for a broken quote.
+const OR_PLAIN: &str = ". If quotes are ordinary characters in this file, add --dialect plain or \
+    --dialect postgres";
+
 /// More than the fields that one write can store.
 const MAX_COLUMNS: usize = 32_768;
 
@@ -263,30 +322,37 @@ const NOT_IMPORTED: &str = "nothing was imported, because the rows after it cann
 mod tests {
     use std::fs;
 
-    use super::{CsvReader, CsvRow, MAX_COLUMNS, Padding};
+    use super::{CsvReader, Dialect, MAX_COLUMNS, TextFile};
 
-    fn rows(content: &str) -> anyhow::Result<Vec<CsvRow>> {
+    /// The first line of a row, and its fields.
+    type Row = (u64, Vec<String>);
+
+    fn rows(content: &str) -> anyhow::Result<Vec<Row>> {
+        rows_in(content, Dialect::Quoted)
+    }
+
+    fn rows_in(content: &str, dialect: Dialect) -> anyhow::Result<Vec<Row>> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("rows.csv");
         fs::write(&path, content).unwrap();
-        let mut rows = CsvReader::open(&path, ',')?;
+        let mut rows = CsvReader::new(TextFile::open(&path, None)?, ',', dialect);
         rows.set_padding(Vec::new());
         let mut all = Vec::new();
         while let Some(row) = rows.next_row()? {
-            all.push(row);
+            all.push((row.line, row.fields));
         }
         Ok(all)
     }
 
-    fn row(line: u64, fields: &[&str]) -> CsvRow {
-        let padding = vec![Padding::default(); fields.len()];
-        let fields = fields.iter().map(|field| (*field).to_owned()).collect();
-        CsvRow {
-            line,
-            fields,
-            padding,
-            has_backslash_quote: false,
-        }
+    fn row(line: u64, fields: &[&str]) -> Row {
+        (line, fields.iter().map(|it| (*it).to_owned()).collect())
+    }
+
+    #[test]
+    fn a_backslash_of_postgresql_protects_a_separator_and_a_line_feed() {
+        let found = rows_in("\"a,b\\,c\\\nd,\\\\\n\\.\n", Dialect::Postgres);
+        assert_eq!(found.unwrap(), [row(1, &["\"a", "b\\,c\\\nd", "\\\\"])]);
+        assert!(rows_in("a\\", Dialect::Postgres).is_err());
     }
 
     #[test]

@@ -1,125 +1,139 @@
-//! Finds the records of a file that repeat a key, in bounded memory.
+//! Finds the records of a file that repeat a key: exactly, and in bounded memory.
 //!
-//! The hashes of the keys are kept up to a limit. Beyond it, only keys whose hashes lie below a
-//! threshold are followed, and the count is extrapolated from that sample.
+//! Hashes of 128 bits stand for the keys. When too many are in memory, they move to temporary
+//! files, which divide them by some of their bits. Equal keys meet in one file, and each file is
+//! then checked in the same way, by the next bits.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use starling::Key;
-use views::text::{excerpt, group_digits, quantity};
 
 /// Follows the keys of a file.
 #[derive(Debug)]
 pub(super) struct Duplicates {
-    /// How often each key of the sample was repeated, by its hash.
-    repeats: BTreeMap<u64, u32>,
+    /// The first record with each hash, since the last move to the files.
+    seen: BTreeMap<u128, u64>,
     limit: usize,
-    /// The sample has one key in two to the power of this.
-    halvings: u32,
-    /// The first repeated keys, each with the line that repeats it.
-    first: Vec<String>,
+    /// How many bits of the hashes have divided them so far.
+    used_bits: u32,
+    parts: Vec<BufWriter<File>>,
+    repeats: Repeats,
+}
+
+/// The records that have the key of an earlier one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Repeats {
+    pub(super) count: u64,
+    /// The number of the first of them, and that of the earlier record with its key.
+    pub(super) first: Option<(u64, u64)>,
 }
 
 impl Duplicates {
     pub(super) fn new() -> Self {
         Self {
-            repeats: BTreeMap::new(),
+            seen: BTreeMap::new(),
             limit: MAX_KEYS,
-            halvings: 0,
-            first: Vec::new(),
+            used_bits: 0,
+            parts: Vec::new(),
+            repeats: Repeats::default(),
         }
     }
 
-    pub(super) fn handle_key(&mut self, line: u64, key: &Key) {
-        let hash = xxh3_64_with_seed(&key.sort, xxh3_64(&key.partition));
-        if hash.leading_zeros() < self.halvings {
-            return;
-        }
-        let repeats = self.repeats.entry(hash);
-        let repeats = *repeats
-            .and_modify(|count| *count = count.saturating_add(1))
-            .or_default();
-        if repeats == 1 && self.first.len() < MAX_SHOWN {
-            let key = excerpt(key.to_string().as_bytes(), 60);
-            self.first.push(format!("\"{key}\" (line {line})"));
-        }
-        if self.repeats.len() > self.limit {
-            self.halvings += 1;
-            self.repeats.split_off(&(1 << (u64::BITS - self.halvings)));
-        }
+    pub(super) fn handle_key(&mut self, record: u64, key: &Key) -> io::Result<()> {
+        let hash = xxh3_128_with_seed(&key.partition, xxh3_64(&key.sort));
+        self.insert(hash, record)
     }
 
-    /// Returns whether it is certain that no key repeats.
-    pub(super) fn are_ruled_out(&self) -> bool {
-        self.first.is_empty() && self.halvings == 0
-    }
-
-    /// Returns how many records repeat the key of an earlier one; an estimate for a large file.
-    pub(super) fn count(&self) -> u64 {
-        let sampled: u64 = self.repeats.values().copied().map(u64::from).sum();
-        let shown = u64::try_from(self.first.len()).unwrap_or_default();
-        sampled.saturating_mul(1 << self.halvings).max(shown)
-    }
-
-    /// Returns a warning, unless duplicates are ruled out. `effect` says what becomes of them.
-    pub(super) fn warning(&self, effect: &str) -> Option<String> {
-        if self.first.is_empty() {
-            return (self.halvings > 0).then(|| {
-                format!(
-                    "only one key in {} of this large file was checked for duplicates; none of \
-                     those repeats",
-                    group_digits(1 << self.halvings)
-                )
-            });
+    fn insert(&mut self, hash: u128, record: u64) -> io::Result<()> {
+        match self.seen.entry(hash) {
+            Entry::Vacant(entry) => drop(entry.insert(record)),
+            Entry::Occupied(earlier) => {
+                let pair = (record, *earlier.get());
+                self.repeats.count += 1;
+                self.repeats.first = Some(self.repeats.first.map_or(pair, |it| it.min(pair)));
+            }
         }
-        Some(format!(
-            "the file has {}{} with the same key as an earlier one, first {}. {effect}: if they \
-             are different things, import them into a new bucket with --sort-field or \
-             --key-template",
-            if self.halvings > 0 { "about " } else { "" },
-            quantity(self.count(), "record"),
-            self.first.join(", ")
-        ))
+        if self.seen.len() >= self.limit {
+            self.move_to_files()?;
+        }
+        Ok(())
+    }
+
+    fn move_to_files(&mut self) -> io::Result<()> {
+        while self.parts.len() < 1 << PART_BITS {
+            self.parts.push(BufWriter::new(tempfile::tempfile()?));
+        }
+        for (hash, record) in std::mem::take(&mut self.seen) {
+            let [.., bits] = hash.rotate_right(self.used_bits).to_be_bytes();
+            let part = &mut self.parts[usize::from(bits) % (1 << PART_BITS)];
+            part.write_all(&hash.to_be_bytes())?;
+            part.write_all(&record.to_be_bytes())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self) -> io::Result<Repeats> {
+        if !self.parts.is_empty() {
+            self.move_to_files()?;
+        }
+        for part in self.parts {
+            let mut part = BufReader::new(part.into_inner()?);
+            part.rewind()?;
+            let mut inner = Self {
+                limit: self.limit,
+                used_bits: self.used_bits + PART_BITS,
+                repeats: self.repeats,
+                ..Self::new()
+            };
+            let (mut hash, mut record) = ([0; 16], [0; 8]);
+            while !part.fill_buf()?.is_empty() {
+                part.read_exact(&mut hash)?;
+                part.read_exact(&mut record)?;
+                inner.insert(u128::from_be_bytes(hash), u64::from_be_bytes(record))?;
+            }
+            self.repeats = inner.finish()?;
+        }
+        Ok(self.repeats)
     }
 }
 
-/// These take about 50 MB.
+/// These take about 80 MB.
 const MAX_KEYS: usize = 2_000_000;
-const MAX_SHOWN: usize = 5;
+/// The hashes are divided among 32 files.
+const PART_BITS: u32 = 5;
 
 #[cfg(test)]
 mod tests {
-    use super::{Duplicates, Key};
+    use super::{Duplicates, Key, Repeats};
 
-    fn follow(keys: impl Iterator<Item = u64>) -> Duplicates {
+    fn follow(keys: impl Iterator<Item = u64>) -> Repeats {
         let mut duplicates = Duplicates::new();
-        duplicates.limit = 1_000;
-        for (line, key) in (1..).zip(keys) {
-            duplicates.handle_key(line, &Key::new("k", key.to_string()));
-            assert!(duplicates.repeats.len() <= 1_000);
+        duplicates.limit = 100;
+        for (record, key) in (1..).zip(keys) {
+            let key = Key::new("k", key.to_string());
+            duplicates.handle_key(record, &key).unwrap();
+            assert!(duplicates.seen.len() < 100);
         }
-        duplicates
+        duplicates.finish().unwrap()
     }
 
     #[test]
     fn a_small_file_is_counted_exactly() {
-        assert!(follow(0..1_000).are_ruled_out());
-        let warning = follow([1, 2, 1, 1, 2].into_iter()).warning("").unwrap();
-        assert!(warning.contains("has 3 records"), "{warning}");
-        assert!(
-            warning.contains("\"k/1\" (line 3), \"k/2\" (line 5)."),
-            "{warning}"
-        );
+        let repeats = follow([1, 2, 1, 1, 2].into_iter());
+        assert_eq!((repeats.count, repeats.first), (3, Some((3, 1))));
     }
 
     #[test]
-    fn a_file_of_ten_times_the_limit_is_sampled_and_says_so() {
-        let count = follow((0..10_000).chain(0..5_000)).count();
-        assert!((4_000..6_000).contains(&count), "{count}");
-        let unique = follow(0..10_000);
-        assert!(!unique.are_ruled_out());
-        assert!(unique.warning("").unwrap().contains("one key in 16"));
+    fn a_file_of_a_hundred_times_the_limit_is_counted_exactly() {
+        assert_eq!(follow(0..10_000), Repeats::default());
+        let one = follow((0..10_000).chain([7]));
+        assert_eq!((one.count, one.first), (1, Some((10_001, 8))));
+        let many = follow((0..10_000).chain([9, 9]).chain(0..5_000));
+        assert_eq!((many.count, many.first), (5_002, Some((10_001, 10))));
     }
 }

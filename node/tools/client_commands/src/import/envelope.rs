@@ -34,9 +34,8 @@ enum Found {
 
 /// Returns advice if the first object of a file has arrays of objects. The longest of them may be
 /// the records.
-pub(super) fn advice(file: &Path) -> Option<String> {
-    let mut text = TextFile::open(file).ok()?;
-    let mut envelope = Envelope::new(file, "");
+pub(super) fn advice(mut text: TextFile) -> Option<String> {
+    let mut envelope = Envelope::new(text.path(), "");
     let mut longest = None;
     while let Found::Array(path) = envelope.find(&mut text).ok()? {
         let (first, _) = next_token(&mut text).ok()??;
@@ -45,7 +44,7 @@ pub(super) fn advice(file: &Path) -> Option<String> {
     }
     let member = shell_word(&column_of(&longest?.1));
     Some(format!(
-        "If the records are inside the array {member}, add --records-in {member}"
+        "if the records are inside the array {member}, add --records-in {member}"
     ))
 }
 
@@ -179,20 +178,18 @@ const MAX_NAME: usize = 2_048;
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::super::json::JsonReader;
-    use super::advice;
+    use super::{TextFile, advice};
 
-    fn with_file<T>(content: &str, read: impl FnOnce(&Path) -> T) -> T {
+    fn with_file<T>(content: &str, read: impl FnOnce(TextFile) -> T) -> T {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, content).unwrap();
-        read(file.path())
+        read(TextFile::open(file.path(), None).unwrap())
     }
 
     fn records(content: &str, member: &str) -> anyhow::Result<String> {
-        with_file(content, |path| {
-            let mut objects = JsonReader::open_member(path, member)?;
+        with_file(content, |text| {
+            let mut objects = JsonReader::open_member(text, member);
             let mut all = String::new();
             while let Some(object) = objects.next_object()? {
                 all += &object.text.unwrap();

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
+use encoding_rs::Encoding;
 use serde::de::IgnoredAny;
 
 use super::envelope::Envelope;
@@ -48,8 +49,8 @@ enum ReaderState {
 
 impl JsonReader {
     /// Opens a file, and detects its layout from the first line that is not empty.
-    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
-        let mut text = TextFile::open(path)?;
+    pub(super) fn open(path: &Path, encoding: Option<&'static Encoding>) -> anyhow::Result<Self> {
+        let mut text = TextFile::open(path, encoding)?;
         let first = loop {
             match text.next_line()? {
                 Some(line) if line.text.trim().is_empty() => {}
@@ -64,20 +65,20 @@ impl JsonReader {
         };
         Ok(Self {
             path: path.to_owned(),
-            text: TextFile::open(path)?,
+            text: TextFile::open(path, encoding)?,
             state,
             envelope: None,
         })
     }
 
     /// Opens a file whose records are the elements of an array in each outer object.
-    pub(super) fn open_member(path: &Path, member: &str) -> anyhow::Result<Self> {
-        Ok(Self {
-            path: path.to_owned(),
-            text: TextFile::open(path)?,
+    pub(super) fn open_member(text: TextFile, member: &str) -> Self {
+        Self {
+            path: text.path().to_owned(),
             state: ReaderState::End,
-            envelope: Some(Envelope::new(path, member)),
-        })
+            envelope: Some(Envelope::new(text.path(), member)),
+            text,
+        }
     }
 
     /// Returns the next object, or `None` at the end. Skips empty lines.
@@ -200,7 +201,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("objects.json");
         fs::write(&path, content).unwrap();
-        let mut objects = JsonReader::open(&path)?;
+        let mut objects = JsonReader::open(&path, None)?;
         let mut all = Vec::new();
         while let Some(object) = objects.next_object()? {
             all.push(object);

@@ -4,35 +4,44 @@
 //! when the import starts, and the number of the record. The progress is saved in a file next to
 //! the input, and the same command continues an interrupted import with the same ids. So a record
 //! that is sent again counts once, for as long as the cluster remembers operation ids. The progress
-//! file is removed when all records are imported. After that, the same command is a new import.
+//! file is removed when all records are imported. If a repetition would count them again, a list of
+//! finished imports takes its place.
 //!
 //! | files | job |
 //! |---|---|
-//! | `source`, `csv`, `header`, `json`, `envelope` | split a file into records |
-//! | `record`, `names`, `number` | a record, and finding and parsing its fields |
+//! | `reading`, `source`, `table`, `csv`, `header`, `json`, `envelope` | from a file to records |
+//! | `record`, `names`, `number`, `conversion` | a record, and finding and parsing its fields |
 //! | `plan`, `document` | from a record to a write |
-//! | `precheck`, `remarks`, `duplicates`, `total` | checks before the first write |
+//! | `precheck`, `remarks`, `doubt` | the check before the first write |
+//! | `dialect`, `duplicates`, `notation`, `total` | what that check looks for |
 //! | `run`, `write` | the loop, and one write |
-//! | `progress`, `generation` | the progress file, and whether the bucket still has its records |
+//! | `progress`, `finished`, `generation` | what is imported, and whether the bucket still has it |
 
+mod conversion;
 mod csv;
+mod dialect;
 mod document;
+mod doubt;
 mod duplicates;
 mod envelope;
+mod finished;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod generation;
 mod header;
 mod json;
 mod names;
+mod notation;
 mod number;
 mod plan;
 mod precheck;
 mod progress;
+mod reading;
 mod record;
 mod remarks;
 mod run;
 mod source;
+mod table;
 mod total;
 mod write;
 
@@ -53,11 +62,12 @@ pub use crate::format::Format;
 use document::DocumentOptions;
 pub use document::DocumentSpec;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
+use reading::ReadOptions;
 use redis_front::Existing;
 use remarks::Remarks;
 pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
-use starling::{BucketTtl, Client, Kind};
+use starling::{BucketProperties, BucketTtl, Client, Kind, Siblings};
 use views::bucket::BucketKind;
 use views::text::{group_digits, per_second, quantity, seconds};
 
@@ -75,12 +85,8 @@ pub struct ImportOptions {
     /// Format of the file; inferred from its extension if omitted.
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Separator of the fields in a table, such as ';' or 'tab'; detected if omitted.
-    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
-    separator: Option<char>,
-    /// For JSON: the member of an outer object that holds the array of records, such as 'features'.
-    #[arg(long, value_name = "FIELD")]
-    records_in: Option<String>,
+    #[command(flatten)]
+    reading: ReadOptions,
     /// The field that holds the key, such as 'id' or 'Item.id.S'. Without this and --key-template,
     /// the file must be one that `starling export` wrote.
     #[arg(long, value_name = "FIELD")]
@@ -109,17 +115,21 @@ pub struct ImportOptions {
     /// Durability of the write at each replica.
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
-    /// Time to live of the imported data. The default of the bucket does not apply.
+    /// Time to live of the imported data. If omitted, an export keeps its own times, and other
+    /// records get the default of the bucket.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     ttl: Option<Duration>,
+    /// Give the records no time to live, even if the bucket has a default.
+    #[arg(long, conflicts_with = "ttl")]
+    no_ttl: bool,
     /// Stop after this many records that cannot be imported.
     #[arg(long, default_value_t = 1000, value_name = "COUNT")]
     max_errors: usize,
     /// Where to save the progress; FILE.starling-progress if omitted.
     #[arg(long, value_name = "FILE")]
     progress_file: Option<PathBuf>,
-    /// Start a new import, and forget the earlier one. All records are written again, so counters
-    /// count them again.
+    /// Start a new import, even if an earlier one is interrupted or finished. All records are
+    /// written again, so counters count them again.
     #[arg(long)]
     restart: bool,
     /// Resume an import even if some of its records may count twice, because the import is old or a
@@ -151,7 +161,9 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         return database.import(&options.file, existing, output).await;
     }
     let source = options.source()?;
-    let existing = bucket_kind(client, &options).await;
+    let properties = find_bucket(client, &options).await;
+    let existing = properties.as_ref().map(BucketKind::of);
+    let keeps_latest = properties.is_some_and(|bucket| bucket.siblings == Siblings::Latest);
     let kind = match (existing, options.kind) {
         (Some(existing), Some(requested)) if existing != requested => {
             let bucket = &options.bucket;
@@ -181,18 +193,34 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     }
     let progress_file = import.progress.clone();
     let _lock = progress_file.as_deref().map(progress::lock).transpose()?;
-    let prepared = import.prepare(client).await?;
+    let mut prepared = import.prepare(client).await?;
     if existing.is_none() {
         kind.create(client, &bucket).await?;
     }
     let remarks = prepared.remarks().clone();
+    // A bucket that keeps only the latest value gets no siblings from a repetition.
+    let counts_again = remarks.counts_again && !(keeps_latest && kind.of_keys() == Kind::Value);
+    let finished = prepared.completion(client).await?;
+    if counts_again && let Some(summary) = prepared.already_done(&finished)? {
+        print(&summary, &remarks, &bucket, output)?;
+        output.note(
+            "this import is already done, so nothing was written: add --restart to write all \
+             records again, on top of the first import",
+        );
+        return Ok(Exit::Done);
+    }
     let summary = prepared.run(client, max_errors, output).await?;
     let printed = print(&summary, &remarks, &bucket, output);
     if summary.errors > 0 || !summary.is_complete {
         return printed.map(|()| Exit::Failed);
     }
     // Only after the summary: a command that is killed before it must not start over next time.
-    progress_file.as_deref().map(progress::remove).transpose()?;
+    if let Some(path) = &progress_file {
+        if counts_again {
+            finished.save(path)?;
+        }
+        progress::remove(path)?;
+    }
     printed.map(|()| Exit::Done)
 }
 
@@ -205,14 +233,14 @@ async fn bucket_ttl(client: &Client, bucket: &str) -> anyhow::Result<BucketTtl> 
     }
 }
 
-/// Returns the kind of the bucket, or `None` if it does not exist. A new bucket may not be known to
-/// all nodes yet. So this asks for a while, unless the bucket would be created anyway.
-async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<BucketKind> {
+/// Returns the bucket, or `None` if it does not exist. A new bucket may not be known to all nodes
+/// yet. So this asks for a while, unless the bucket would be created anyway.
+async fn find_bucket(client: &Client, options: &ImportOptions) -> Option<BucketProperties> {
     for _ in 0..ATTEMPTS {
         // If no node answers, use what the client already knows.
         client.refresh().await.unwrap_or_default();
         if let Ok(Some(bucket)) = client.find_bucket(&options.bucket).await {
-            return Some(BucketKind::of(&bucket));
+            return Some(bucket);
         }
         if options.kind.is_some() || options.is_exported() {
             return None;
@@ -225,13 +253,9 @@ async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<BucketK
 impl ImportOptions {
     fn source(&self) -> anyhow::Result<SourceFile> {
         let source = SourceFile::new(self.file.clone(), self.format)?;
-        if self.records_in.is_some() && source.format != Format::Jsonl {
-            let why = "--records-in is only for JSON; nothing was imported: remove the option";
-            return Err(UsageError(why.to_owned()).into());
-        }
+        self.reading.check(source.format)?;
         Ok(SourceFile {
-            separator: self.separator,
-            records_in: self.records_in.clone(),
+            options: self.reading.clone(),
             ..source
         })
     }
@@ -263,6 +287,10 @@ impl ImportOptions {
                            the key";
                 return Err(UsageError(why.to_owned()).into());
             }
+            if self.no_ttl {
+                let why = "an export keeps its own expiry; nothing was imported: remove --no-ttl";
+                return Err(UsageError(why.to_owned()).into());
+            }
             (KeySpec::field("key"), ValueSpec::Exported)
         } else {
             let key = match (&self.key_field, &self.key_template) {
@@ -292,6 +320,7 @@ impl ImportOptions {
                 w: self.w,
                 durability: self.durability.map(Into::into),
                 ttl: self.ttl,
+                is_permanent: self.no_ttl,
                 bucket_ttl: BucketTtl::default(),
                 is_strong,
             },
@@ -300,19 +329,6 @@ impl ImportOptions {
             restarts: self.restart,
             is_forced: self.force,
         })
-    }
-}
-
-/// Parses the separator of the fields.
-fn separator(text: &str) -> Result<char, String> {
-    let mut letters = text.chars();
-    match (text, letters.next(), letters.next()) {
-        ("tab" | "\\t", ..) => Ok('\t'),
-        (_, Some(letter), None) if letter != '"' && !letter.is_alphanumeric() => Ok(letter),
-        _ => Err(
-            "expected one character that is not a letter, digit or quote, or the word tab"
-                .to_owned(),
-        ),
     }
 }
 
@@ -420,10 +436,19 @@ fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
         .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
-const NOT_WITH_REDIS: [&str; 19] = [
+const NOT_WITH_REDIS: [&str; 29] = [
     "kind",
     "format",
+    "encoding",
     "separator",
+    "dialect",
+    "nulls",
+    "skip_footer",
+    "times",
+    "time_zone",
+    "decimals",
+    "booleans",
+    "accepted",
     "records_in",
     "key_field",
     "key_template",
@@ -436,6 +461,7 @@ const NOT_WITH_REDIS: [&str; 19] = [
     "w",
     "durability",
     "ttl",
+    "no_ttl",
     "max_errors",
     "progress_file",
     "restart",

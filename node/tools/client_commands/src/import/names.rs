@@ -26,12 +26,20 @@ pub(super) fn missing_field(name: &str, existing: &[&str]) -> String {
     for (index, own) in existing.iter().take(MAX_SHOWN).enumerate() {
         let comma = if index == 0 { "" } else { ", " };
         // Writing to a string does not fail.
-        write!(text, "{comma}{own:?}").unwrap_or_default();
+        write!(text, "{comma}{}", quote(own)).unwrap_or_default();
     }
     if existing.len() > MAX_SHOWN {
         write!(text, " and {} more", existing.len() - MAX_SHOWN).unwrap_or_default();
     }
     text
+}
+
+/// Quotes a text of the file for a message; only its start if the text is long.
+pub(super) fn quote(text: &str) -> String {
+    match text.char_indices().nth(MAX_QUOTED) {
+        Some((end, _)) => format!("{:?}…", &text[..end]),
+        None => format!("{text:?}"),
+    }
 }
 
 /// Whether two names are equivalent in Unicode, whichever code points they use.
@@ -58,6 +66,8 @@ pub(super) fn trim(name: &str) -> &str {
 
 /// Names that an error lists at most.
 const MAX_SHOWN: usize = 20;
+/// Characters of a text that an error shows at most.
+const MAX_QUOTED: usize = 60;
 
 #[cfg(test)]
 mod tests {

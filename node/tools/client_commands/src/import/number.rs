@@ -1,11 +1,13 @@
 //! Parses whole numbers and flags, as files contain them.
 
+use super::names::quote;
+
 /// Parses a whole number exactly. Accepts `12.0` and `1.2e1` as well, which some programs write
 /// because all of their numbers are floating-point.
 pub(super) fn whole_number(text: &str) -> Result<i64, String> {
     let number = text.trim();
     let parsed = number.parse().ok().or_else(|| whole_decimal(number));
-    parsed.ok_or_else(|| format!("{text:?} is not a 64-bit integer"))
+    parsed.ok_or_else(|| format!("{} is not a 64-bit integer", quote(text)))
 }
 
 /// Parses a whole number from a table. Refuses `1.000`, which is one or a thousand, depending on
@@ -20,7 +22,7 @@ pub(super) fn whole_number_of_table(text: &str) -> Result<i64, String> {
     if is_ambiguous {
         let thousands = digits.replace('.', "");
         return Err(format!(
-            "{text:?} can mean {thousands}, or {digits} with a fraction: remove the point if it \
+            "{digits} can mean {thousands}, or have a fraction: remove the point if it \
              separates thousands, or write the fraction with fewer decimals"
         ));
     }
@@ -62,7 +64,8 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
         "on" | "true" | "yes" | "1" => Ok(true),
         "off" | "false" | "no" | "0" => Ok(false),
         _ => Err(format!(
-            "{text:?} is not a flag: use on, true, yes or 1, or off, false, no or 0"
+            "{} is not a flag: use on, true, yes or 1, or off, false, no or 0",
+            quote(text)
         )),
     }
 }

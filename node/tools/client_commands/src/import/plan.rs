@@ -7,7 +7,9 @@ use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::document::DocumentSpec;
+use super::doubt::{Doubt, Objection};
 use super::header::RequiredFields;
+use super::names::is_same_trimmed;
 use super::number::{switch, whole_number, whole_number_of_table};
 use super::record::Record;
 use super::source::ContentDigest;
@@ -37,7 +39,9 @@ pub struct ImportPlan {
     pub durability: Option<Durability>,
     /// Time to live of the imported data.
     pub ttl: Option<Duration>,
-    /// How the data of the bucket expires. Its default must not apply.
+    /// Whether the imported data never expires, whatever the default of the bucket.
+    pub is_permanent: bool,
+    /// How the data of the bucket expires.
     pub bucket_ttl: BucketTtl,
     /// Whether the bucket holds strong keys.
     pub is_strong: bool,
@@ -133,15 +137,13 @@ impl KeySpec {
         }
     }
 
-    /// Returns a warning if an object is a part of the key, where the user meant one of its values.
-    pub(super) fn object_warning(&self, record: &Record) -> Option<String> {
+    /// Objects to an object in the key, where the user probably meant one of its values.
+    pub(super) fn objection(&self, line: u64, record: &Record) -> Option<Objection> {
         let member_of = |name| Some((name, record.first_member_of(name)?));
         let (name, member) = self.fields().find_map(member_of)?;
-        Some(format!(
-            "the field {name} is an object, so the key contains its JSON: to use only a value, \
-             name its member {} instead, and import the file into a new bucket",
-            shell_word(&member)
-        ))
+        let cause = format!("the field {name} is an object, so the key would contain its JSON");
+        let remedy = format!("name a member instead, such as {}", shell_word(&member));
+        Some(Doubt::ObjectKeys.at(line, cause, remedy))
     }
 
     fn fields(&self) -> impl Iterator<Item = &str> {
@@ -222,24 +224,51 @@ impl ImportPlan {
         self.value == ValueSpec::Exported
     }
 
-    /// Returns what becomes of records with the same key, unless they are meant to add up.
-    pub(super) fn effect_of_duplicates(&self) -> Option<&'static str> {
-        match (&self.value, self.kind) {
-            (ValueSpec::Exported, _) => None,
-            (ValueSpec::Document(_), _) => {
-                Some("They merge into one document, in the order of the file")
-            }
-            (_, Kind::Value) if self.has_siblings() && !self.replaces => {
-                Some("They become siblings, if the bucket keeps those")
-            }
-            (_, Kind::Value | Kind::Register) => Some("Any one of them may be the one that stays"),
-            _ => None,
+    /// Whether the bucket's default time to live must not apply. An export has its own times.
+    pub(super) fn ignores_default_ttl(&self) -> bool {
+        self.is_permanent || self.is_export()
+    }
+
+    /// Whether a record overwrites or contradicts an earlier one with its key, where others add up.
+    pub(super) fn needs_own_key(&self) -> bool {
+        match self.kind {
+            Kind::Value | Kind::Register => true,
+            Kind::Map => !self.is_export(),
+            Kind::Flag | Kind::DisableFlag => self.value != ValueSpec::One,
+            Kind::Counter
+            | Kind::BoundedCounter
+            | Kind::List
+            | Kind::Set
+            | Kind::Max
+            | Kind::Min
+            | Kind::GrowSet
+            | Kind::RemoveSet
+            | Kind::Sketch => false,
+        }
+    }
+
+    /// Whether a new import of this write would add to the first one, instead of changing nothing.
+    pub(super) fn counts_again(&self, write: &ExportRecord) -> bool {
+        let adds = |edit: &Edit| match edit.kind {
+            Kind::Value => self.kind == Kind::Map || (self.has_siblings() && !self.replaces),
+            kind => matches!(kind, Kind::Counter | Kind::BoundedCounter | Kind::List),
+        };
+        self.document().is_none() && write.edits.iter().any(adds)
+    }
+
+    /// Whether the cells of this column must be whole numbers.
+    pub(super) fn needs_whole_number(&self, heading: &str) -> bool {
+        let counts = [Kind::Counter, Kind::BoundedCounter, Kind::Max, Kind::Min];
+        match &self.value {
+            ValueSpec::Field(name) => counts.contains(&self.kind) && is_same_trimmed(name, heading),
+            ValueSpec::Document(document) => document.is_counter(heading),
+            ValueSpec::Record | ValueSpec::One | ValueSpec::Exported => false,
         }
     }
 
     /// Whether the records of one key must be written in the order of the file.
     pub(super) fn is_ordered(&self) -> bool {
-        self.is_export() || self.document().is_some()
+        self.is_export() || self.needs_own_key()
     }
 
     /// Returns how records become documents, if they do.
@@ -368,6 +397,7 @@ mod tests {
             w: None,
             durability: None,
             ttl: None,
+            is_permanent: false,
             bucket_ttl: starling::BucketTtl::default(),
             is_strong: false,
         }

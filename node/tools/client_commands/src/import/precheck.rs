@@ -6,14 +6,18 @@
 use anyhow::{anyhow, bail};
 
 use super::document::DocumentSpec;
+use super::doubt::{self, Doubt, Objection};
+use super::duplicates::Repeats;
 use super::envelope;
 use super::header::RequiredFields;
+use super::names::quote;
 use super::plan::ImportPlan;
 use super::remarks::{RemarkFinder, Remarks};
-use super::source::SourceFile;
+use super::source::{NumberedRecord, SourceFile};
 use crate::export::{COLUMNS, ExportRecord};
 use crate::format::Format;
 use starling::Kind;
+use views::text::quantity;
 
 /// What the check of a file has found.
 pub(super) struct Checked {
@@ -25,27 +29,29 @@ pub(super) struct Checked {
 /// Reads all records. `is_older_import` says that a release before 0.6.0 has written some of them.
 ///
 /// # Errors
-/// If the file cannot be read to its end, or if none of its records can be imported.
+/// If the file cannot be read to its end, if none of its records can be imported, or if the import
+/// would lose or misread data in a way that the options do not accept.
 pub(super) fn check(
     source: &SourceFile,
     plan: &ImportPlan,
     is_older_import: bool,
 ) -> anyhow::Result<Checked> {
-    let may_be_envelope = source.format == Format::Jsonl && source.records_in.is_none();
-    let advice = || may_be_envelope.then(|| envelope::advice(&source.file))?;
-    let checked = read_all(source, plan, is_older_import);
-    let mut checked = checked.map_err(|error| match advice() {
-        Some(advice) => anyhow!("{error:#}. {advice}"),
+    let may_be_envelope = source.format == Format::Jsonl && source.options.records_in.is_none();
+    let advice = || may_be_envelope.then(|| envelope::advice(source.text().ok()?))?;
+    let read = read_all(source, plan, is_older_import);
+    let (checked, mut objections) = read.map_err(|error| match advice() {
+        Some(advice) => anyhow!("{error:#}. Or, {advice}"),
         None => error,
     })?;
-    let file = source.file.display();
-    checked.remarks.warnings.extend(match checked.count {
-        0 => Some(format!(
-            "{file} has no records, so there is nothing to import"
-        )),
-        1 if !plan.is_export() => advice().map(|it| format!("{file} is only one record. {it}")),
-        _ => None,
-    });
+    if checked.count == 1 && !plan.is_export() {
+        let cause = "the whole file is only one record".to_owned();
+        objections.extend(advice().map(|advice| Doubt::OneRecord.at(1, cause, advice)));
+    }
+    let accepted = &source.options.accepted;
+    if !accepted.contains(&Doubt::RepeatedKeys) {
+        objections.extend(repeated_keys(source, plan, checked.remarks.repeats)?);
+    }
+    doubt::refuse(&source.file, objections, accepted)?;
     Ok(checked)
 }
 
@@ -53,9 +59,10 @@ fn read_all(
     source: &SourceFile,
     plan: &ImportPlan,
     is_older_import: bool,
-) -> anyhow::Result<Checked> {
+) -> anyhow::Result<(Checked, Vec<Objection>)> {
     let file = source.file.display();
     let mut records = source.records(&plan.required_fields())?;
+    let is_export = plan.is_export() || records.is_exported_table();
     let mut count = 0;
     let mut has_valid = false;
     let mut first_error = None;
@@ -65,38 +72,55 @@ fn read_all(
         .into_iter()
         .flat_map(DocumentSpec::names)
         .collect();
-    while let Some(entry) = records.next()? {
+    while let Some(NumberedRecord {
+        number,
+        line,
+        record,
+    }) = records.next()?
+    {
         count += 1;
-        if !has_valid || plan.may_lose_expiry() {
-            let record = entry.record.as_ref().map_err(String::clone);
-            match record.and_then(|record| plan.convert(record)) {
-                Ok(record) if plan.may_lose_expiry() && record.expires_as_whole() => bail!(
-                    "{file}:{}: the key expires as a whole; nothing was imported: first create a \
-                     bucket for it with `starling bucket create --key-expiry`",
-                    entry.line
-                ),
-                Ok(_) => has_valid = true,
-                Err(why) => {
-                    first_error.get_or_insert((entry.line, why));
-                }
+        let record = match record {
+            Ok(record) => record,
+            Err(why) => {
+                first_error.get_or_insert((line, why));
+                continue;
+            }
+        };
+        match plan.convert(&record) {
+            Ok(write) if plan.may_lose_expiry() && write.expires_as_whole() => bail!(
+                "{file}:{line}: the key expires as a whole; nothing was imported: first create a \
+                 bucket for it with `starling bucket create --key-expiry`"
+            ),
+            Ok(write) => {
+                has_valid = true;
+                remarks.handle_write(number, &record, &write, plan)?;
+            }
+            Err(why) => {
+                first_error.get_or_insert((line, why));
             }
         }
-        if let Ok(record) = entry.record {
-            if let Some(document) = plan.document() {
-                unseen.retain(|name| !document.has_field(&record, name));
-                if is_older_import && document.was_read_differently(&record) {
-                    bail!(
-                        "{file}:{}: an earlier version began this import, and has misread a \
-                         heading or a set in this row; nothing more was imported: import the \
-                         file into a new bucket with --restart",
-                        entry.line
-                    );
-                }
+        if let Some(document) = plan.document() {
+            unseen.retain(|name| !document.has_field(&record, name));
+            if is_older_import && document.was_read_differently(&record) {
+                bail!(
+                    "{file}:{line}: an earlier version began this import, and has misread a \
+                     heading or a set in this row; nothing more was imported: import the file \
+                     into a new bucket with --restart"
+                );
             }
-            remarks.handle_record(entry.line, record, plan);
+        }
+        if !is_export {
+            remarks.handle_record(line, record, plan);
         }
     }
+    let unseen = unseen.first().copied().or_else(|| records.unseen_field());
+    let unseen = unseen.filter(|_| count > 0).map(str::to_owned);
+    let (remarks, of_records) = remarks.finish(plan)?;
+    let mut objections = records.objections();
+    objections.extend(of_records);
     if let Some((line, why)) = first_error.filter(|_| !has_valid) {
+        // An objection names the option with which the records may be valid.
+        doubt::refuse(&source.file, objections, &source.options.accepted)?;
         let others = match count {
             1 => "the file has no other record",
             _ => "none of the other records can be imported either",
@@ -109,14 +133,46 @@ fn read_all(
         bail!("{file}:{line}: {why}; nothing was imported: {others}{advice}");
     }
     // After a typo in an option, the intended field would be stored with the wrong kind.
-    if let Some(name) = unseen.first().filter(|_| count > 0) {
+    if let Some(name) = unseen {
         bail!(
             "{file}: no record has the field {name}; nothing was imported: correct or remove the \
              option that names this field"
         );
     }
-    let remarks = remarks.finish(&source.file, plan);
-    Ok(Checked { count, remarks })
+    Ok((Checked { count, remarks }, objections))
+}
+
+/// Objects to repeated keys. Only their hashes were kept, so the first one is read again.
+fn repeated_keys(
+    source: &SourceFile,
+    plan: &ImportPlan,
+    repeats: Repeats,
+) -> anyhow::Result<Option<Objection>> {
+    let Some((later, earlier)) = repeats.first else {
+        return Ok(None);
+    };
+    let mut records = source.records(&plan.required_fields())?;
+    let mut find = |number| loop {
+        match records.next()? {
+            Some(entry) if entry.number < number => {}
+            Some(entry) => return Ok(entry),
+            None => bail!(
+                "{} has changed; nothing was imported",
+                source.file.display()
+            ),
+        }
+    };
+    let earlier = find(earlier)?;
+    let later = find(later)?;
+    let write = later.record.and_then(|record| plan.convert(&record));
+    let cause = format!(
+        "the key {} is also that of line {}, and the file has {} with the key of an earlier one",
+        quote(&write.map(|write| write.key.to_string()).unwrap_or_default()),
+        earlier.line,
+        quantity(repeats.count, "record")
+    );
+    let remedy = "tell the records apart with --sort-field or --key-template";
+    Ok(Some(Doubt::RepeatedKeys.at(later.line, cause, remedy)))
 }
 
 /// Returns the kind of an exported bucket, from the first record; `None` if there is none.

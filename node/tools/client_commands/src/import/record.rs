@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::names;
+use super::names::{self, quote};
 use views::column::{column_of, path_of};
 
 /// The fields of a record by name, and the whole record as text.
@@ -19,6 +20,16 @@ pub(super) struct Record {
     fields: BTreeMap<String, String>,
     /// The record as the file has it; `None` if the file is not JSON.
     text: Option<String>,
+    /// The columns whose cells have the mark for no value.
+    nulls: Vec<String>,
+}
+
+/// How a converted value is written into a JSON record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JsonType {
+    String,
+    Number,
+    Boolean,
 }
 
 impl Record {
@@ -45,8 +56,10 @@ impl Record {
                 Some(_) if value.is_empty() => {}
                 Some(existing) if !existing.is_empty() => {
                     return Err(format!(
-                        "two columns are called {name:?}, with the values {existing:?} and \
-                         {value:?}"
+                        "two columns are called {}, with the values {} and {}",
+                        quote(name),
+                        quote(existing),
+                        quote(&value)
                     ));
                 }
                 _ => {
@@ -54,7 +67,55 @@ impl Record {
                 }
             }
         }
-        Ok(Self { fields, text: None })
+        Ok(Self {
+            fields,
+            text: None,
+            nulls: Vec::new(),
+        })
+    }
+
+    /// Turns the empty cells of these columns into missing values.
+    pub(super) fn with_nulls(mut self, mut nulls: Vec<String>) -> Self {
+        nulls.retain(|name| self.fields.get(name).is_some_and(String::is_empty));
+        for name in &nulls {
+            self.fields.remove(name);
+        }
+        Self { nulls, ..self }
+    }
+
+    /// Replaces the value of a field, unless it is blank. Returns whether the record has the field.
+    pub(super) fn rewrite(
+        &mut self,
+        name: &str,
+        json_type: JsonType,
+        convert: impl FnOnce(&str) -> Result<String, String>,
+    ) -> Result<bool, String> {
+        let Some(json) = &self.text else {
+            let mut cells = self.fields.iter_mut();
+            let cell = cells.find(|(own, _)| names::is_same_trimmed(own, name));
+            if let Some((_, cell)) = cell.filter(|(_, cell)| !cell.trim().is_empty()) {
+                *cell = convert(cell)?;
+            }
+            // The header was checked.
+            return Ok(true);
+        };
+        let Ok((_, old)) = member(json, name) else {
+            return Ok(false);
+        };
+        // A JSON number leaves no doubt about its point.
+        if json_type == JsonType::Number && old.parse::<f64>().is_ok() {
+            return Ok(true);
+        }
+        let text = to_text(old).map_err(|error| error.to_string())?;
+        let new = match text.filter(|text| !text.trim().is_empty()) {
+            None => "null".to_owned(),
+            Some(text) if json_type == JsonType::String => Value::from(convert(&text)?).to_string(),
+            Some(text) => convert(&text)?,
+        };
+        // The member is a slice of the record, whose other bytes stay as they are.
+        let start = old.as_ptr().addr() - json.as_ptr().addr();
+        *self = Self::from_json(&[&json[..start], &new, &json[start + old.len()..]].concat())?;
+        Ok(true)
     }
 
     /// Parses the record of a JSON object.
@@ -67,6 +128,7 @@ impl Record {
         Ok(Self {
             fields,
             text: Some(text.to_owned()),
+            nulls: Vec::new(),
         })
     }
 
@@ -78,6 +140,13 @@ impl Record {
         }
         let value = match &self.text {
             Some(json) => to_text(member(json, name)?.1).map_err(|error| error.to_string())?,
+            None if self
+                .nulls
+                .iter()
+                .any(|own| names::is_same_trimmed(own, name)) =>
+            {
+                None
+            }
             None => {
                 let existing = Vec::from_iter(self.fields.keys().map(String::as_str));
                 self.fields.get(names::find(name, &existing)?).cloned()
@@ -121,8 +190,11 @@ impl Record {
 
     /// Returns the whole record as JSON.
     pub(super) fn text(&self) -> String {
-        let to_json = || serde_json::json!(self.fields).to_string();
-        self.text.clone().unwrap_or_else(to_json)
+        self.text.clone().unwrap_or_else(|| {
+            let cells = self.fields.iter().map(|(name, cell)| (name, Some(cell)));
+            let nulls = self.nulls.iter().map(|name| (name, None));
+            serde_json::json!(BTreeMap::from_iter(cells.chain(nulls))).to_string()
+        })
     }
 }
 

@@ -1,17 +1,19 @@
-//! Collects what the user should know about how the records of a file are read.
+//! Collects what speaks against the import of a file, and what the user should know after it.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use serde::de::IgnoredAny;
+use anyhow::Context;
 use serde_json::{Value, json};
 
-use super::csv::BACKSLASH_ESCAPES;
 use super::document::{FieldTypes, TypeSummary, path_of};
-use super::duplicates::Duplicates;
+use super::doubt::{Doubt, Objection};
+use super::duplicates::{Duplicates, Repeats};
+use super::names::quote;
+use super::notation::NotationFinder;
 use super::plan::ImportPlan;
 use super::record::Record;
 use super::total::TotalFinder;
+use crate::export::ExportRecord;
 use crate::text::shell_word;
 
 /// Follows the records of a file.
@@ -19,23 +21,21 @@ use crate::text::shell_word;
 pub(super) struct RemarkFinder {
     duplicates: Duplicates,
     total: TotalFinder,
-    /// The first warning of each sort, with its line.
-    notation: Option<(u64, String)>,
-    object_as_key: Option<(u64, String)>,
-    escaped_quote: Option<(u64, String)>,
+    notation: NotationFinder,
+    object_as_key: Option<Objection>,
     /// `None` unless JSON records become documents.
     types: Option<FieldTypes>,
     dotted_columns: BTreeSet<String>,
+    counts_again: bool,
 }
 
 /// What there is to say about a file.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Remarks {
-    /// Possible mistakes that do not stop the import. They are printed before the first write.
-    pub(super) warnings: Vec<String>,
-    /// Whether no two records have the same key.
-    pub(super) has_unique_keys: bool,
-    duplicates: u64,
+    /// The records with the key of an earlier one, unless they add up.
+    pub(super) repeats: Repeats,
+    /// Whether a second import would add to the first one.
+    pub(super) counts_again: bool,
     types: Option<TypeSummary>,
     /// The columns that become fields of nested maps.
     nested_columns: Vec<String>,
@@ -46,62 +46,72 @@ impl RemarkFinder {
         Self {
             duplicates: Duplicates::new(),
             total: TotalFinder::default(),
-            notation: None,
+            notation: NotationFinder::default(),
             object_as_key: None,
-            escaped_quote: None,
             types: None,
             dotted_columns: BTreeSet::new(),
+            counts_again: false,
         }
     }
 
-    pub(super) fn handle_record(&mut self, line: u64, record: Record, plan: &ImportPlan) {
-        if plan.effect_of_duplicates().is_some()
-            && let Ok(key) = plan.key.key(&record)
-        {
-            self.duplicates.handle_key(line, &key);
-        }
-        if self.object_as_key.is_none() && !plan.is_export() {
-            self.object_as_key = plan.key.object_warning(&record).map(|it| (line, it));
-        }
-        if self.escaped_quote.is_none() && !plan.is_export() {
-            self.escaped_quote = escape_warning(&record).map(|it| (line, it));
+    /// Follows the write of a valid record.
+    pub(super) fn handle_write(
+        &mut self,
+        number: u64,
+        record: &Record,
+        write: &ExportRecord,
+        plan: &ImportPlan,
+    ) -> anyhow::Result<()> {
+        self.counts_again |= plan.counts_again(write);
+        if plan.needs_own_key() && !write.is_sibling {
+            let handled = self.duplicates.handle_key(number, &write.key);
+            handled.context(NO_TEMPORARY_FILE)?;
         }
         if let Some(document) = plan.document() {
-            if self.notation.is_none() {
-                self.notation = document.notation_warning(&record).map(|it| (line, it));
-            }
-            if record.json().is_some() && plan.convert(&record).is_ok() {
-                document.note_types(&record, self.types.get_or_insert_default());
+            if record.json().is_some() {
+                document.note_types(record, self.types.get_or_insert_default());
             }
             let headings = record.filled_cells().map(|(heading, _)| heading);
             let dotted = headings.filter(|heading| heading.contains('.'));
             self.dotted_columns.extend(dotted.map(str::to_owned));
         }
+        Ok(())
+    }
+
+    /// Follows a record of a file that is no export, even an invalid record.
+    pub(super) fn handle_record(&mut self, line: u64, record: Record, plan: &ImportPlan) {
+        if self.object_as_key.is_none() {
+            self.object_as_key = plan.key.objection(line, &record);
+        }
+        self.notation.handle_record(line, &record, plan);
         self.total.handle_record(line, record, plan);
     }
 
-    pub(super) fn finish(self, file: &Path, plan: &ImportPlan) -> Remarks {
-        let file = file.display();
-        let at_lines = [
-            self.object_as_key,
-            self.escaped_quote,
-            self.notation,
-            self.total.warning(plan),
-        ];
-        let at_lines = at_lines.into_iter().flatten();
-        let effect = plan.effect_of_duplicates();
-        let duplicates = effect.and_then(|effect| self.duplicates.warning(effect));
+    pub(super) fn finish(self, plan: &ImportPlan) -> anyhow::Result<(Remarks, Vec<Objection>)> {
         let columns = self.dotted_columns.into_iter();
-        Remarks {
-            warnings: at_lines
-                .map(|(line, warning)| format!("{file}:{line}: {warning}"))
-                .chain(duplicates.map(|warning| format!("{file}: {warning}")))
-                .collect(),
-            has_unique_keys: self.duplicates.are_ruled_out(),
-            duplicates: self.duplicates.count(),
+        let remarks = Remarks {
+            repeats: self.duplicates.finish().context(NO_TEMPORARY_FILE)?,
+            counts_again: self.counts_again,
             types: self.types.as_ref().map(FieldTypes::summary),
             nested_columns: columns.filter(|it| path_of(it).len() > 1).collect(),
-        }
+        };
+        let mixed = remarks.mixed_fields();
+        let mixed = (!mixed.is_empty()).then(|| Objection {
+            line: None,
+            doubt: Some(Doubt::MixedTypes),
+            cause: format!(
+                "these fields have strings and other values, or strings among more than 2,000 \
+                 different members, so that all of their values would come back as strings: {}",
+                listed(mixed)
+            ),
+            remedy: "pass them to --whole-field, which keeps the types".to_owned(),
+        });
+        let others = [self.object_as_key, self.total.objection(plan), mixed];
+        let objections = self
+            .notation
+            .objections()
+            .chain(others.into_iter().flatten());
+        Ok((remarks, objections.collect()))
     }
 }
 
@@ -119,7 +129,7 @@ impl Remarks {
         if let Some(options) = self.export_options() {
             let words = Vec::from_iter(options.into_iter().map(shell_word));
             let purpose = match words.iter().any(|word| word == "--json-field") {
-                true => "warning: documents do not store JSON types; to get them back",
+                true => "documents do not store JSON types; to get them back",
                 false => "to get the records back",
             };
             notes.push(format!(
@@ -127,20 +137,12 @@ impl Remarks {
                 words.join(" ")
             ));
         }
-        if !self.mixed_fields().is_empty() {
-            notes.push(format!(
-                "these fields had several types, or strings among more than 2,000 different \
-                 members, so that values come back as strings: {}. To keep the types, import them \
-                 with --whole-field",
-                listed(self.mixed_fields())
-            ));
-        }
         notes
     }
 
     /// Adds the same facts to a summary in JSON.
     pub(super) fn add_to(&self, summary: &mut Value) {
-        summary["duplicates"] = json!(self.duplicates);
+        summary["duplicates"] = json!(self.repeats.count);
         summary["nested_columns"] = json!(self.nested_columns);
         summary["export_options"] = json!(self.export_options());
         summary["mixed_fields"] = json!(self.mixed_fields());
@@ -163,22 +165,14 @@ impl Remarks {
     }
 }
 
-/// Returns a warning if a cell has a backslash before a quote, other than in JSON.
-fn escape_warning(record: &Record) -> Option<String> {
-    let is_json = |cell| serde_json::from_str::<IgnoredAny>(cell).is_ok();
-    let mut cells = record.filled_cells();
-    let (heading, _) = cells.find(|(_, cell)| cell.contains("\\\"") && !is_json(cell))?;
-    Some(format!(
-        "the column {heading} keeps its backslash; {BACKSLASH_ESCAPES}"
-    ))
-}
-
 fn listed(names: &[String]) -> String {
-    let shown = Vec::from_iter(names.iter().take(MAX_LISTED).map(|it| format!("\"{it}\"")));
+    let shown = Vec::from_iter(names.iter().take(MAX_LISTED).map(|it| quote(it)));
     match names.len() - shown.len() {
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),
     }
 }
 
+const NO_TEMPORARY_FILE: &str = "the keys of this large file could not be compared in temporary \
+    files; nothing was imported: set TMPDIR to a folder with 24 free bytes for each record";
 const MAX_LISTED: usize = 50;

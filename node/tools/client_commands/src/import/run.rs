@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
+use super::finished::FinishedImport;
 use super::generation;
 use super::plan::ImportPlan;
 use super::precheck::{self, Checked};
@@ -105,23 +106,33 @@ pub struct PreparedImport {
     progress: Progress,
     records: RecordReader,
     checked: Checked,
+    /// What to remember when the import has finished.
+    finished: FinishedImport,
 }
 
 impl Import {
     /// Reads the whole file, and checks it. Writes nothing.
     ///
     /// # Errors
-    /// If the file cannot be read to its end, if none of its records can be imported, or if the
-    /// bucket has lost the records of an earlier run.
+    /// If the file cannot be read to its end, if none of its records can be imported, if data would
+    /// be lost or misread, or if the bucket has lost the records of an earlier run.
     pub async fn prepare(mut self, client: &Client) -> anyhow::Result<PreparedImport> {
         let map = client.topology();
         let prepare = move || {
-            let id = self.plan.fingerprint(self.source.digest()?, map.cluster());
+            let digest = self.source.digest()?;
+            let as_read = digest ^ u128::from(self.source.options_digest());
+            let id = self.plan.fingerprint(as_read, map.cluster());
             // A cluster that has formed again lacks the records that were imported before. The
             // progress of an earlier release names no forming.
-            let in_forming = (id.0 ^ map.forming().map_or(0, |forming| forming.0), id.1);
+            let forming = map.forming().map_or(0, |forming| forming.0);
+            let in_forming = |id: (u64, u64)| (id.0 ^ forming, id.1);
+            let finished = FinishedImport {
+                id: in_forming(self.plan.fingerprint(digest, map.cluster())),
+                stamp: self.source.stamp()?,
+                generation: None,
+            };
             let progress = self
-                .load_progress(in_forming)
+                .load_progress(in_forming(id))
                 .or_else(|_| self.load_progress(id))?;
             self.source.is_verbatim = progress.is_verbatim();
             let is_older_import = progress.generation.is_none() && !progress.has_written_nothing();
@@ -130,6 +141,7 @@ impl Import {
                 records: self.source.records(&self.plan.required_fields())?,
                 checked: precheck::check(&self.source, &self.plan, is_older_import)?,
                 import: self,
+                finished,
             })
         };
         // On another thread, so that the client keeps its connections alive.
@@ -158,28 +170,65 @@ impl PreparedImport {
         &self.checked.remarks
     }
 
+    /// Returns what to remember when the import has finished, in the present generation of the
+    /// bucket, which must exist.
+    pub(super) async fn completion(&mut self, client: &Client) -> anyhow::Result<FinishedImport> {
+        self.note_generation(client).await?;
+        Ok(FinishedImport {
+            generation: self.progress.generation,
+            ..self.finished
+        })
+    }
+
+    /// Returns the summary if an earlier command has finished this import.
+    pub(super) fn already_done(
+        &self,
+        finished: &FinishedImport,
+    ) -> anyhow::Result<Option<ImportSummary>> {
+        // An interrupted `--restart` is continued.
+        let is_new = !self.import.restarts && self.progress.has_written_nothing();
+        let is_done = match &self.import.progress {
+            Some(path) if is_new => finished.is_listed(path, &self.import.source.file)?,
+            _ => false,
+        };
+        Ok(is_done.then(|| ImportSummary {
+            skipped: self.checked.count,
+            is_complete: true,
+            ..ImportSummary::default()
+        }))
+    }
+
+    async fn note_generation(&mut self, client: &Client) -> anyhow::Result<()> {
+        if self.progress.generation.is_none() {
+            self.progress.generation = Generation::of(client, &self.import.plan.bucket).await?;
+        }
+        Ok(())
+    }
+
     /// Imports the records. Saves the progress and stops after `max_errors` records with errors, on
     /// Ctrl-C, or if the cluster accepts no writes for [`OuterRetries::LIMIT`].
     pub async fn run(
-        self,
+        mut self,
         client: &Client,
         max_errors: usize,
         output: Output,
     ) -> anyhow::Result<ImportSummary> {
+        self.note_generation(client).await?;
         let Self {
             import,
-            mut progress,
+            progress,
             mut records,
             checked,
+            ..
         } = self;
+        let file = import.source.file.display();
         for note in &records.notes {
-            output.note(format_args!("{}: {note}", import.source.file.display()));
+            output.note(format_args!("{file}: {note}"));
         }
-        for warning in &checked.remarks.warnings {
-            output.note(format_args!("warning: {warning}"));
-        }
-        if progress.generation.is_none() {
-            progress.generation = Generation::of(client, &import.plan.bucket).await?;
+        if checked.count == 0 {
+            output.note(format_args!(
+                "{file} has no records, so there is nothing to import"
+            ));
         }
         let reads = document_reads(client, &import.plan, &checked.remarks).await;
         let watch = Stopwatch::start();
@@ -225,7 +274,7 @@ async fn document_reads(client: &Client, plan: &ImportPlan, remarks: &Remarks) -
     }
     match client.bucket(&plan.bucket).keys().try_next().await {
         Err(error) if error.kind() == ErrorKind::Denied => DocumentReads::None,
-        Ok(None) if remarks.has_unique_keys => DocumentReads::Large,
+        Ok(None) if remarks.repeats.count == 0 => DocumentReads::Large,
         Ok(_) | Err(_) => DocumentReads::All,
     }
 }

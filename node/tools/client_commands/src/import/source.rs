@@ -3,20 +3,25 @@
 //! Records are numbered from 1, regardless of line feeds and of how many lines a record takes. The
 //! number is part of the operation id of the record's write. The line is for error messages.
 
+use std::collections::VecDeque;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use anyhow::Context;
-use xxhash_rust::xxh3::Xxh3;
+use anyhow::{Context, anyhow};
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use super::csv::{BACKSLASH_ESCAPES, CsvReader};
-use super::header::{self, RequiredFields};
+use super::conversion::Converter;
+use super::csv::CsvReader;
+use super::doubt::Objection;
+use super::header::RequiredFields;
 use super::json::JsonReader;
+use super::reading::ReadOptions;
 use super::record::Record;
+use super::table::TableReader;
 use crate::compression::inner_name;
-use crate::export::Unescaper;
 use crate::format::Format;
-use crate::text_file::open;
+use crate::text_file::{TextFile, open};
 
 /// A file with records.
 #[derive(Debug, Clone)]
@@ -25,10 +30,7 @@ pub struct SourceFile {
     pub(crate) file: PathBuf,
     /// The format of the file.
     pub(crate) format: Format,
-    /// The separator of the fields; `None` to detect it.
-    pub(crate) separator: Option<char>,
-    /// The member of an outer JSON object whose elements are the records.
-    pub(crate) records_in: Option<String>,
+    pub(super) options: ReadOptions,
     /// Whether the headings of a table must match exactly, and its cells keep all spaces.
     pub(crate) is_verbatim: bool,
 }
@@ -49,20 +51,20 @@ pub(super) type ContentDigest = u128;
 
 /// Reads the records of a file.
 pub(super) struct RecordReader {
+    file: PathBuf,
     input: RecordInput,
     number: u64,
+    /// The last records that were read, which may turn out to be the footer.
+    ahead: VecDeque<NumberedRecord>,
+    footer: usize,
+    converter: Converter,
     /// Remarks about the file, for the user.
     pub(super) notes: Vec<String>,
 }
 
 enum RecordInput {
-    Table {
-        rows: CsvReader,
-        header: Vec<String>,
-        /// Set if `export` has written the table, and escaped its formulas.
-        unescaper: Option<Unescaper>,
-    },
-    Json(JsonReader),
+    Table(Box<TableReader>),
+    Json(Box<JsonReader>),
 }
 
 impl SourceFile {
@@ -75,8 +77,7 @@ impl SourceFile {
         Ok(Self {
             file,
             format,
-            separator: None,
-            records_in: None,
+            options: ReadOptions::default(),
             is_verbatim: false,
         })
     }
@@ -86,7 +87,8 @@ impl SourceFile {
         let mut file = open(&self.file)?;
         let mut hasher = Xxh3::new();
         // Another member has other records.
-        hasher.update(self.records_in.as_deref().unwrap_or_default().as_bytes());
+        let member = self.options.records_in.as_deref();
+        hasher.update(member.unwrap_or_default().as_bytes());
         let mut buffer = vec![0; 64 * 1024];
         loop {
             let length = file.read(&mut buffer);
@@ -98,9 +100,31 @@ impl SourceFile {
         }
     }
 
-    /// Opens a table to read up to its header.
-    pub(super) fn rows(&self, separator: char) -> anyhow::Result<CsvReader> {
-        let mut rows = CsvReader::open(&self.file, separator)?;
+    /// Identifies the options that change the contents of records; zero for the defaults.
+    pub(super) fn options_digest(&self) -> u64 {
+        match self.options.description().as_bytes() {
+            [] => 0,
+            description => xxh3_64(description),
+        }
+    }
+
+    /// Tells a file from one that was saved later with the same content, or is read in another way.
+    pub(super) fn stamp(&self) -> anyhow::Result<u64> {
+        let metadata = open(&self.file)?.metadata()?;
+        let saved = (metadata.mtime(), metadata.mtime_nsec());
+        let all = (saved, self.options_digest(), self.options.skip_footer);
+        Ok(xxh3_64(&serde_json::to_vec(&all)?))
+    }
+
+    pub(super) fn text(&self) -> anyhow::Result<TextFile> {
+        TextFile::open(&self.file, self.options.encoding)
+    }
+
+    /// Opens a table at a line that is not below its header.
+    pub(super) fn rows(&self, separator: char, line: u64) -> anyhow::Result<CsvReader> {
+        let mut text = self.text()?;
+        text.skip_to(line)?;
+        let mut rows = CsvReader::new(text, separator, self.options.dialect.unwrap_or_default());
         if self.is_verbatim {
             rows.set_padding(Vec::new());
         }
@@ -114,32 +138,26 @@ impl SourceFile {
     pub(super) fn records(&self, required: &RequiredFields<'_>) -> anyhow::Result<RecordReader> {
         let (input, notes) = match self.format {
             Format::Jsonl => {
-                let objects = match &self.records_in {
-                    Some(member) => JsonReader::open_member(&self.file, member)?,
-                    None => JsonReader::open(&self.file)?,
+                let objects = match &self.options.records_in {
+                    Some(member) => JsonReader::open_member(self.text()?, member),
+                    None => JsonReader::open(&self.file, self.options.encoding)?,
                 };
-                (RecordInput::Json(objects), Vec::new())
+                (RecordInput::Json(Box::new(objects)), Vec::new())
             }
             Format::Csv | Format::Tsv => {
-                let table = header::find(self, required)?;
-                let mut rows = self.rows(table.separator)?;
-                while let Some(row) = rows.next_row()?
-                    && row.line < table.line
-                {}
-                rows.set_padding(table.padding);
-                let mut header = table.header;
-                let unescaper = Unescaper::of_header(&mut header);
-                let table_input = RecordInput::Table {
-                    rows,
-                    header,
-                    unescaper,
-                };
-                (table_input, table.notes)
+                let mut required = required.clone();
+                required.names.extend(self.options.conversions.names());
+                let (table, notes) = TableReader::open(self, &required)?;
+                (RecordInput::Table(Box::new(table)), notes)
             }
         };
         Ok(RecordReader {
+            file: self.file.clone(),
             input,
             number: 0,
+            ahead: VecDeque::new(),
+            footer: self.options.skip_footer.into(),
+            converter: Converter::new(&self.options.conversions),
             notes,
         })
     }
@@ -149,41 +167,61 @@ impl RecordReader {
     /// Returns the next record, or `None` at the end.
     ///
     /// # Errors
-    /// If the rest of the file cannot be read.
+    /// If the rest of the file cannot be read, or if a value does not fit its conversion.
     pub(super) fn next(&mut self) -> anyhow::Result<Option<NumberedRecord>> {
-        let (line, record) = match &mut self.input {
-            RecordInput::Table {
-                rows,
-                header,
-                unescaper,
-            } => {
-                let Some(mut row) = rows.next_row()? else {
-                    return Ok(None);
-                };
-                if let Some(unescaper) = unescaper {
-                    unescaper.unescape(&mut row.fields);
-                }
-                let record = Record::from_row(header, row.fields);
-                let explain = |why| match row.has_backslash_quote {
-                    true => format!("{why}; {BACKSLASH_ESCAPES}"),
-                    false => why,
-                };
-                (row.line, record.map_err(explain))
-            }
-            RecordInput::Json(objects) => match objects.next_object()? {
-                Some(object) => {
-                    let record = object.text.and_then(|text| Record::from_json(&text));
-                    (object.line, record)
-                }
-                None => return Ok(None),
-            },
-        };
-        self.number += 1;
-        Ok(Some(NumberedRecord {
-            number: self.number,
+        while self.ahead.len() <= self.footer {
+            let Some(entry) = self.read()? else {
+                return Ok(None);
+            };
+            self.ahead.push_back(entry);
+        }
+        let mut entry = self.ahead.pop_front();
+        if let Some(NumberedRecord {
             line,
-            record,
+            record: Ok(record),
+            ..
+        }) = &mut entry
+        {
+            let converted = self.converter.convert(record);
+            converted.map_err(|why| anyhow!("{}:{line}: {why}", self.file.display()))?;
+        }
+        Ok(entry)
+    }
+
+    fn read(&mut self) -> anyhow::Result<Option<NumberedRecord>> {
+        let next = match &mut self.input {
+            RecordInput::Table(table) => table.next()?,
+            RecordInput::Json(objects) => objects.next_object()?.map(|object| {
+                let record = object.text.and_then(|text| Record::from_json(&text));
+                (object.line, record)
+            }),
+        };
+        Ok(next.map(|(line, record)| {
+            self.number += 1;
+            NumberedRecord {
+                number: self.number,
+                line,
+                record,
+            }
         }))
+    }
+
+    /// Whether the file is a table that `export` has written, whose cells mean what they say.
+    pub(super) fn is_exported_table(&self) -> bool {
+        matches!(&self.input, RecordInput::Table(table) if table.is_export())
+    }
+
+    /// Returns a field that is to be converted, but that no record has had so far.
+    pub(super) fn unseen_field(&self) -> Option<&str> {
+        self.converter.unseen.first().map(String::as_str)
+    }
+
+    /// Returns why the rows so far may have been misread.
+    pub(super) fn objections(self) -> Vec<Objection> {
+        match self.input {
+            RecordInput::Table(table) => table.objections(),
+            RecordInput::Json(_) => Vec::new(),
+        }
     }
 }
 

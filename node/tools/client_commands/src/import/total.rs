@@ -1,5 +1,7 @@
 //! Recognises a last row that sums up the others, as spreadsheets often have.
 
+use super::doubt::{Doubt, Objection};
+use super::names::quote;
 use super::plan::{ImportPlan, ValueSpec};
 use super::record::Record;
 
@@ -11,20 +13,22 @@ pub(super) struct TotalFinder {
     /// The sum of the values before it, and how many they are.
     sum: f64,
     summed: u64,
+    has_several: bool,
 }
 
 impl TotalFinder {
     pub(super) fn handle_record(&mut self, line: u64, record: Record, plan: &ImportPlan) {
         let before = self.last.replace((line, record));
+        self.has_several = before.is_some();
         if let Some(number) = before.and_then(|(_, record)| number(&record, plan)) {
             self.sum += number;
             self.summed += 1;
         }
     }
 
-    /// Returns the line of the last record and a warning, if that record looks like a total.
-    pub(super) fn warning(self, plan: &ImportPlan) -> Option<(u64, String)> {
-        let (line, record) = self.last.filter(|_| !plan.is_export())?;
+    /// Objects to a last record that looks like a total.
+    pub(super) fn objection(self, plan: &ImportPlan) -> Option<Objection> {
+        let (line, record) = self.last.filter(|_| self.has_several)?;
         let key = plan.key.key(&record).ok()?;
         let key = String::from_utf8_lossy(&key.partition);
         let name = key.trim().trim_end_matches(':').to_lowercase();
@@ -32,12 +36,11 @@ impl TotalFinder {
         let is_sum = number(&record, plan).is_some_and(|number| {
             self.summed >= 3 && number != 0.0 && (number - self.sum).abs() <= number.abs() * 1e-12
         });
-        (is_sum || NAMES.contains(&name.as_str())).then(|| {
-            let warning = format!(
-                "the last record, {key:?}, looks like the total of the others. It is imported like \
-                 any other record: if it is not data, remove that key from the bucket"
-            );
-            (line, warning)
+        // Programs that write JSON add no totals without naming them.
+        ((is_sum && record.json().is_none()) || NAMES.contains(&name.as_str())).then(|| {
+            let key = quote(&key);
+            let cause = format!("the last record, {key}, looks like the total of the others");
+            Doubt::Total.at(line, cause, "add --skip-footer 1 to leave it out")
         })
     }
 }

@@ -223,16 +223,20 @@ impl RecordWrite {
         self.plan.document().is_some() && (has_counters || is_wide || is_large)
     }
 
-    /// Returns the expiry of the record's key, if the keys of the bucket expire as a whole.
+    /// Returns the expiry of the record's key, if the keys of the bucket expire as a whole and the
+    /// bucket's own rule does not apply.
     fn key_expiry(&self) -> Option<Expiry> {
         self.plan.bucket_ttl.key_expiry?;
         let record = &self.record;
         let of_contents = record.expires_ms.filter(|_| !self.has_own_expiry());
         let exported = record.key_expires_ms.or(of_contents);
-        Some(match self.plan.ttl {
-            Some(ttl) => Expiry::After(milliseconds(ttl)),
-            None => exported.map_or(Expiry::Never, Expiry::At),
-        })
+        match self.plan.ttl {
+            Some(ttl) => Some(Expiry::After(milliseconds(ttl))),
+            None if self.plan.ignores_default_ttl() => {
+                Some(exported.map_or(Expiry::Never, Expiry::At))
+            }
+            None => None,
+        }
     }
 
     /// Returns whether the expiry of the record's contents is not that of its whole key.
@@ -331,7 +335,9 @@ impl RecordWrite {
         write = match (ttl, plan.bucket_ttl.key_expiry) {
             (Some(ttl), Some(_)) => write.element_ttl(ttl),
             (Some(ttl), None) => write.ttl(ttl),
-            (None, None) if plan.bucket_ttl.default.is_some() => write.no_ttl(),
+            (None, None) if plan.bucket_ttl.default.is_some() && plan.ignores_default_ttl() => {
+                write.no_ttl()
+            }
             (None, _) => write,
         };
         let write = write.operation_id(self.operation).tried_before(age);

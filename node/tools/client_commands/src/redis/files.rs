@@ -1,6 +1,6 @@
 //! `export --redis` and `import --redis`: a database as JSON, with one [key](Record) on each line.
 
-use std::io::{BufRead, BufWriter, Read, Write};
+use std::io::{BufWriter, Write};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
@@ -166,25 +166,20 @@ fn lines(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line
         "{} is not a file; nothing was imported",
         path.display()
     );
-    let mut file = TextFile::open(path)?.into_reader();
-    let texts = std::iter::from_fn(move || {
-        let mut text = String::new();
-        let read = (&mut file).take(MAX_LINE).read_line(&mut text);
-        read.map(|length| (length > 0).then_some(text)).transpose()
-    });
-    let parse = |text: std::io::Result<String>| {
-        let (key, record) = Record::from_json(&text?)?;
+    let mut file = TextFile::open(path, None)?.with_max_line(MAX_LINE);
+    let lines = std::iter::from_fn(move || file.next_line().transpose());
+    let parse = |text: &str| {
+        let (key, record) = Record::from_json(text)?;
         check_limits(&key, &record.contents).map(|()| (key, record))
     };
-    let is_empty =
-        |text: &std::io::Result<String>| text.as_ref().is_ok_and(|it| it.trim().is_empty());
-    let texts = (1_u64..)
-        .zip(texts)
-        .filter(move |(_, text)| !is_empty(text));
-    Ok(texts.map(move |(number, text)| parse(text).with_context(|| format!("line {number}"))))
+    let filled = lines.filter(|line| !line.as_ref().is_ok_and(|it| it.text.trim().is_empty()));
+    Ok(filled.map(move |line| {
+        let line = line?;
+        parse(&line.text).with_context(|| format!("line {}", line.number))
+    }))
 }
 
 const KEYS_AT_ONCE: usize = 64;
 const MAX_ERRORS: u64 = 1_000;
 /// Enough for the largest key, if every byte is escaped.
-const MAX_LINE: u64 = 32 << 20;
+const MAX_LINE: usize = 32 << 20;

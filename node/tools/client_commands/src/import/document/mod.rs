@@ -16,7 +16,7 @@ use clap::Args;
 use serde_bytes::ByteBuf;
 use serde_json::value::RawValue;
 
-use super::names;
+use super::names::{self, quote};
 use super::number::{whole_number, whole_number_of_table};
 use super::record::{JsonObject, Record, compact, members, to_text};
 use crate::exit::UsageError;
@@ -107,6 +107,15 @@ impl DocumentSpec {
         self.named.iter().map(|field| field.name.as_str())
     }
 
+    /// Whether an option names this column as a counter.
+    pub(super) fn is_counter(&self, heading: &str) -> bool {
+        let mut counters = self
+            .named
+            .iter()
+            .filter(|it| it.storage == Storage::Counter);
+        counters.any(|field| names::is_same_trimmed(&field.name, heading))
+    }
+
     /// Returns the edits that create the document in an empty key.
     pub(super) fn edits(&self, record: &Record) -> Result<Vec<Edit>, String> {
         let mut edits = Vec::new();
@@ -120,7 +129,8 @@ impl DocumentSpec {
         for (heading, cell) in record.filled_cells() {
             if heading.is_empty() {
                 return Err(format!(
-                    "the column with {cell:?} has no name: give it a heading"
+                    "the column with {} has no name: give it a heading",
+                    quote(cell)
                 ));
             }
             let path = path_of(heading);
@@ -248,30 +258,6 @@ impl DocumentSpec {
             !former.map_or(path.len() == 1, is_same) || (is_quoted && self.named.iter().any(is_set))
         })
     }
-
-    /// Returns a warning if a cell has a number or a boolean in a spreadsheet's notation. Such a
-    /// cell is neither converted nor refused, because the field may be a string.
-    pub(super) fn notation_warning(&self, record: &Record) -> Option<String> {
-        let is_digits = |text: &str| {
-            !text.is_empty()
-                && text
-                    .bytes()
-                    .all(|byte| byte.is_ascii_digit() || byte == b'.')
-        };
-        let (heading, cell) = record.filled_cells().find(|(heading, cell)| {
-            let parts = cell.trim_start_matches('-').split_once(',');
-            let is_number = parts.is_some_and(|(left, right)| is_digits(left) && is_digits(right));
-            (is_number || matches!(*cell, "TRUE" | "FALSE" | "True" | "False"))
-                && self
-                    .names()
-                    .all(|name| !names::is_same_trimmed(name, heading))
-        })?;
-        Some(format!(
-            "{cell:?} in the column {heading} is stored as written, so only a string can read it: \
-             if such cells are numbers or booleans, write them like 1234.5 or true, and import the \
-             file again"
-        ))
-    }
 }
 
 /// Returns the path that a heading or an option stands for.
@@ -317,6 +303,10 @@ fn of_json(storage: Storage, json: &str) -> Result<Content, String> {
 }
 
 fn elements_of(json: &str) -> Result<Vec<&str>, String> {
+    // The parser's error would repeat a whole string.
+    if !json.trim_start().starts_with('[') {
+        return Err(format!("a set needs a JSON array, not {}", quote(json)));
+    }
     let elements: Vec<&RawValue> = serde_json::from_str(json)
         .map_err(|error| format!("a set needs a JSON array ({error})"))?;
     Ok(elements.into_iter().map(RawValue::get).collect())
@@ -328,7 +318,10 @@ fn of_cell(storage: Storage, cell: &str) -> Result<Content, String> {
         Storage::Counter => whole_number_of_table(cell).map(Content::Counter),
         Storage::Whole => {
             let json: &RawValue = serde_json::from_str(cell).map_err(|error| {
-                format!("--whole-field needs JSON, but the cell has {cell:?} ({error})")
+                format!(
+                    "--whole-field needs JSON, but the cell has {} ({error})",
+                    quote(cell)
+                )
             })?;
             of_json(storage, json.get())
         }
@@ -343,7 +336,7 @@ fn push_field(
     content: Result<Content, String>,
     edits: &mut Vec<Edit>,
 ) -> Result<(), String> {
-    let invalid = |why: String| format!("the field {:?}: {why}", names.join("."));
+    let invalid = |why: String| format!("the field {}: {why}", quote(&names.join(".")));
     let path: Vec<ByteBuf> = names.iter().cloned().map(ByteBuf::from).collect();
     check_path(&path).map_err(|error| {
         invalid(format!(

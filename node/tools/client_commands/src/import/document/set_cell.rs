@@ -8,21 +8,25 @@
 
 use std::collections::BTreeSet;
 
+use crate::import::names::quote;
+
 /// Returns the elements of a cell that is no JSON array.
 pub(super) fn elements(cell: &str) -> Result<BTreeSet<String>, String> {
     let text = cell.trim();
     if let Some(opened) = text.strip_prefix('{') {
         return opened.strip_suffix('}').and_then(split).ok_or_else(|| {
             format!(
-                "{cell:?} is not a flat list of elements without NULL, such as {{a,b}} or \
-                 {{'a', 'b'}}: write a JSON array"
+                "{} is not a flat list of elements without NULL, such as {{a,b}} or \
+                 {{'a', 'b'}}: write a JSON array",
+                quote(cell)
             )
         });
     }
     if ["set()", "NULL", "\\N"].contains(&text) || text.starts_with("('") {
         return Err(format!(
-            "{cell:?} looks like a notation of another program: leave the cell blank for no \
-             elements, or write a JSON array"
+            "{} looks like a notation of another program: leave the cell blank for no \
+             elements, or write a JSON array",
+            quote(cell)
         ));
     }
     // Without braces, a lone apostrophe is a part of an element.
@@ -32,8 +36,9 @@ pub(super) fn elements(cell: &str) -> Result<BTreeSet<String>, String> {
     }
     if text.contains([';', '|', '\n', '\r']) {
         return Err(format!(
-            "{cell:?} could be one element or several: separate elements by commas, or write a \
-             JSON array"
+            "{} could be one element or several: separate elements by commas, or write a \
+             JSON array",
+            quote(cell)
         ));
     }
     let elements = text.split(',').map(str::trim);
@@ -70,13 +75,13 @@ fn split(list: &str) -> Option<BTreeSet<String>> {
 /// Returns the quoted element with which a text begins, and the text after it.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let mut rest = text.chars();
-    let quote = rest.next()?;
+    let mark = rest.next()?;
     let mut element = String::new();
     loop {
-        match (quote, rest.next()?) {
+        match (mark, rest.next()?) {
             ('"', '\\') => element.push(rest.next().filter(|next| matches!(next, '"' | '\\'))?),
             ('\'', '\'') if rest.as_str().starts_with('\'') => element.extend(rest.next()),
-            (_, letter) if letter == quote => return Some((element, rest.as_str())),
+            (_, letter) if letter == mark => return Some((element, rest.as_str())),
             (_, letter) => element.push(letter),
         }
     }

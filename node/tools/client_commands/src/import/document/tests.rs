@@ -123,10 +123,3 @@ fn a_null_field_is_not_a_misspelt_one() {
     assert!(spec().has_field(&json(r#"{"stats":{"N":null}}"#), "stats.n"));
     assert!(!spec().has_field(&json(r#"{"stats":1}"#), "stats.n"));
 }
-
-#[test]
-fn the_notation_of_a_spreadsheet_gets_a_warning() {
-    let warns = |heading, text| spec().notation_warning(&cell(heading, text)).is_some();
-    assert!(warns("a", "-1.234,5") && warns("a", "TRUE"));
-    assert!(!warns("a", "01067") && !warns("a", "x,y") && !warns("tags", "1,2"));
-}

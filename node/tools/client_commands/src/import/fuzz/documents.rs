@@ -6,10 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use clap::ValueEnum;
 use serde_bytes::ByteBuf;
 
 use super::{plan, source_with};
+use crate::import::dialect::Dialect;
 use crate::import::document::{DocumentOptions, FieldTypes, fit_to};
+use crate::import::doubt::Doubt;
 use crate::import::record::Record;
 use crate::import::{DocumentSpec, ImportPlan, KeySpec, ValueSpec, precheck};
 use starling::wire::{Edit, Field, Mutation};
@@ -39,7 +42,9 @@ pub fn check(input: &[u8]) {
         ..plan(0, 0)
     };
     let (_file, mut source) = source_with(format, content);
-    source.records_in = has(4).then(|| "data".to_owned());
+    source.options.records_in = has(4).then(|| "data".to_owned());
+    source.options.dialect = has(6).then_some(Dialect::Postgres);
+    source.options.accepted = Doubt::value_variants().to_vec();
     if precheck::check(&source, &plan, has(5)).is_err() {
         return;
     }

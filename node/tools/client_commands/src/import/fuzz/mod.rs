@@ -17,9 +17,11 @@ use serde_json::value::RawValue;
 use tempfile::NamedTempFile;
 
 use super::csv::CsvReader;
+use super::dialect::Dialect;
 use super::json::JsonReader;
 use super::{Format, ImportPlan, KeySpec, SourceFile, ValueSpec};
 use crate::export::ExportRecord;
+use crate::text_file::TextFile;
 use starling::Kind;
 
 /// Reads a file as an import does, and compares the result with that of another parser.
@@ -99,6 +101,7 @@ fn plan(kind: u8, value: u8) -> ImportPlan {
         w: None,
         durability: None,
         ttl: None,
+        is_permanent: false,
         bucket_ttl: starling::BucketTtl::default(),
         is_strong: false,
     }
@@ -131,7 +134,8 @@ fn convert_all(source: &SourceFile, plan: &ImportPlan) {
 
 /// The rows up to the first refused one are those that the crate `csv` finds.
 fn compare_rows(path: &Path, text: &str, separator: u8) {
-    let mut ours = CsvReader::open(path, char::from(separator)).expect("the file is UTF-8");
+    let file = TextFile::open(path, None).expect("the file is UTF-8");
+    let mut ours = CsvReader::new(file, char::from(separator), Dialect::Quoted);
     ours.set_padding(Vec::new());
     let mut builder = csv::ReaderBuilder::new();
     builder
@@ -157,7 +161,7 @@ fn compare_objects(path: &Path, text: &str) {
     let Ok(theirs) = serde_json::from_str::<Vec<&RawValue>>(text) else {
         return;
     };
-    let mut ours = JsonReader::open(path).expect("the file is UTF-8");
+    let mut ours = JsonReader::open(path, None).expect("the file is UTF-8");
     for expected in theirs.iter().map(|value| value.get()) {
         let object = ours.next_object().ok().flatten();
         let object = object.and_then(|object| object.text.ok());

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use anyhow::{anyhow, bail};
 use unicode_normalization::UnicodeNormalization;
 
-use super::csv::{CsvRow, Padding};
+use super::csv::{BrokenRow, CsvRow, Padding};
+use super::doubt::{Doubt, Objection};
 use super::names::{self, is_same, is_same_trimmed, is_similar, missing_field};
 use super::source::SourceFile;
 use crate::format::Format;
@@ -36,6 +37,8 @@ pub(super) struct TableLayout {
     pub(super) line: u64,
     /// Remarks about the file, for the user.
     pub(super) notes: Vec<String>,
+    /// Why the lines above the header may be more than a title.
+    pub(super) objection: Option<Objection>,
 }
 
 /// A row that may be the header, if the file has this separator.
@@ -44,6 +47,30 @@ struct Candidate {
     row: CsvRow,
     /// Whether there is a title above it.
     has_title: bool,
+    /// Whether the rows above it look like records, as in a file that was sorted with its header.
+    follows_records: bool,
+}
+
+/// What the first rows of a file have shown, with all separators that were tried.
+#[derive(Default)]
+struct Search {
+    candidates: Vec<Candidate>,
+    /// If no row is the header, the error is about this one, and not about a title.
+    closest: Option<(Closeness, CsvRow)>,
+    /// The first row that the separator of `closest` could not split.
+    broken: Option<anyhow::Error>,
+    /// Whether the file has more rows than were read.
+    is_cut_short: bool,
+}
+
+/// How many of the names a row has, whether it could be in a table, its line, and its width.
+type Closeness = (usize, bool, Reverse<u64>, usize);
+
+/// What remains of a row that is not the header.
+struct Shape {
+    last_line: u64,
+    /// The number of its fields, if most of them are filled and the row is no comment.
+    full_width: Option<usize>,
 }
 
 impl RequiredFields<'_> {
@@ -63,12 +90,92 @@ impl RequiredFields<'_> {
 impl Candidate {
     /// Counts the cells with text. A title has fewer than a header.
     fn width(&self) -> usize {
-        self.row
-            .fields
-            .iter()
-            .filter(|field| !field.is_empty())
-            .count()
+        filled(&self.row)
     }
+}
+
+impl Search {
+    /// Reads up to `limit` rows with one separator.
+    fn read(
+        &mut self,
+        source: &SourceFile,
+        required: &RequiredFields<'_>,
+        separator: char,
+        limit: usize,
+    ) -> anyhow::Result<()> {
+        let mut rows = source.rows(separator, 1)?;
+        let mut above: Vec<Shape> = Vec::new();
+        let (mut broken, mut starts_with_hint) = (None, false);
+        let (mut is_closest, mut has_ended) = (false, false);
+        let known = self.candidates.len();
+        for index in 0..limit {
+            let row = match rows.next_row() {
+                Ok(Some(row)) => row,
+                Ok(None) => {
+                    has_ended = true;
+                    break;
+                }
+                // A title need not follow the rules for quotes.
+                Err(error) if error.is::<BrokenRow>() => {
+                    broken.get_or_insert(error);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            let first = row.fields.first().map_or("", String::as_str);
+            // Excel can save the separator in a first line such as `sep=;`.
+            starts_with_hint |= index == 0 && first.starts_with("sep=");
+            let width = row.fields.len();
+            let is_full = !first.starts_with('#') && 2 * filled(&row) > width;
+            let closeness = (
+                required.count_in(&row),
+                is_full && width > 1,
+                Reverse(row.line),
+                width,
+            );
+            if self
+                .closest
+                .as_ref()
+                .is_none_or(|(best, _)| *best < closeness)
+            {
+                self.closest = Some((closeness, row.clone()));
+                is_closest = true;
+            }
+            let shape = Shape {
+                last_line: row.last_line,
+                full_width: is_full.then_some(width),
+            };
+            if required.missing_in(&row, is_similar).is_none() {
+                self.candidates.push(Candidate {
+                    separator,
+                    has_title: index > 0 && !starts_with_hint,
+                    follows_records: follows_records(&row, &above),
+                    row,
+                });
+            }
+            above.push(shape);
+            if index >= NEAR_ROWS && self.candidates.len() > known {
+                break;
+            }
+        }
+        if is_closest || (self.closest.is_none() && self.broken.is_none()) {
+            self.broken = broken;
+            self.is_cut_short = !has_ended;
+        }
+        Ok(())
+    }
+}
+
+fn filled(row: &CsvRow) -> usize {
+    row.fields.iter().filter(|field| !field.is_empty()).count()
+}
+
+/// Whether a row that is as wide as the header touches it, or many such rows stand above it.
+fn follows_records(header: &CsvRow, above: &[Shape]) -> bool {
+    let fits = |shape: &&Shape| shape.full_width == Some(header.fields.len());
+    let last = above.last().filter(fits);
+    last.is_some_and(|shape| shape.last_line + 1 == header.line)
+        || above.iter().filter(fits).count() > MAX_WIDE_TITLES
 }
 
 /// Finds the header of a table.
@@ -76,55 +183,47 @@ pub(super) fn find(
     source: &SourceFile,
     required: &RequiredFields<'_>,
 ) -> anyhow::Result<TableLayout> {
-    let separators = match source.separator {
+    let separators = match source.options.separator {
         Some(separator) => vec![separator],
         None => separators(source.format),
     };
-    let mut candidates = Vec::new();
-    // If no row is the header, the error is about the row with most of the names, not a title.
-    let mut closest: Option<CsvRow> = None;
-    let closeness = |row: &CsvRow| (required.count_in(row), row.fields.len());
-    for separator in separators {
-        let rows = first_rows(source, separator)?;
-        if let Some(best) = rows
-            .iter()
-            .min_by_key(|row| Reverse(required.count_in(row)))
-            && closest.as_ref().map(closeness) < Some(closeness(best))
-        {
-            closest = Some(best.clone());
+    let mut search = Search::default();
+    // The more records are read, the more likely one of them happens to have the names.
+    for limit in [NEAR_ROWS, MAX_HEADER_ROW] {
+        search = Search::default();
+        for &separator in &separators {
+            search.read(source, required, separator, limit)?;
         }
-        // Excel can save the separator in a first line such as `sep=;`.
-        let is_hint = |row: &CsvRow| row.fields.first().is_some_and(|f| f.starts_with("sep="));
-        let starts_with_hint = rows.first().is_some_and(is_hint);
-        for (index, row) in rows.into_iter().enumerate() {
-            if required.missing_in(&row, is_similar).is_none() {
-                let has_title = index > 0 && !starts_with_hint;
-                candidates.push(Candidate {
-                    separator,
-                    row,
-                    has_title,
-                });
-            }
+        search.candidates.sort_by_key(|one| one.row.line);
+        if let Some(header) = choose(source, &search.candidates, required)? {
+            return layout(source, header, required);
         }
     }
-    if let Some(header) = choose(source, &candidates, required)? {
-        return layout(source, header, required);
-    }
-    let Some(closest) = closest else {
+    let Some((_, closest)) = search.closest else {
         // An empty file has no records. That is not an error.
-        return Ok(TableLayout {
+        let empty = TableLayout {
             separator: default_separator(source.format),
             header: Vec::new(),
             padding: Vec::new(),
             line: 1,
             notes: Vec::new(),
-        });
+            objection: None,
+        };
+        return search.broken.map_or(Ok(empty), Err);
     };
     let columns: Vec<&str> = closest.fields.iter().map(String::as_str).collect();
     let name = required
         .missing_in(&closest, is_similar)
         .unwrap_or_default();
-    Err(refusal(source, &closest, &missing_field(name, &columns)))
+    let mut why = missing_field(name, &columns);
+    if search.is_cut_short {
+        why += &format!(". Only the first {MAX_HEADER_ROW} rows can be the header");
+    }
+    let missing = refusal(source, &closest, &why);
+    Err(match search.broken {
+        Some(broken) => anyhow!("{missing}\n{broken}"),
+        None => missing,
+    })
 }
 
 /// Chooses the first row that has the names in the same letter case, or else the widest row.
@@ -168,6 +267,7 @@ fn layout(
         separator,
         row,
         has_title,
+        follows_records,
     } = found;
     let mut notes = Vec::new();
     let line = row.line;
@@ -176,7 +276,7 @@ fn layout(
             "the header is on line {line}; the lines above it are ignored"
         ));
     }
-    if source.separator.is_none() && *separator != default_separator(source.format) {
+    if source.options.separator.is_none() && *separator != default_separator(source.format) {
         notes.push(format!("the fields are separated by {separator:?}"));
     }
     if row
@@ -202,6 +302,10 @@ fn layout(
         padding: row.padding.clone(),
         line,
         notes,
+        objection: follows_records.then(|| {
+            let cause = "this is the header, but the rows above it look like records".to_owned();
+            Doubt::Title.at(line, cause, "move the header above them")
+        }),
     })
 }
 
@@ -271,20 +375,11 @@ fn check(header: &[String], required: &RequiredFields<'_>) -> Result<(), String>
     Ok(())
 }
 
-/// Reads the rows that may contain the header. Errors after them are reported later.
-fn first_rows(source: &SourceFile, separator: char) -> anyhow::Result<Vec<CsvRow>> {
-    let mut rows = source.rows(separator)?;
-    let mut first = Vec::new();
-    while first.len() < MAX_HEADER_ROW
-        && let Ok(Some(row)) = rows.next_row()
-    {
-        first.push(row);
-    }
-    Ok(first)
-}
-
-/// The header must be among this many rows.
-const MAX_HEADER_ROW: usize = 20;
+/// The header is looked for among the first rows, and then among many more.
+const NEAR_ROWS: usize = 20;
+const MAX_HEADER_ROW: usize = 1_000;
+/// How many rows of a title may have the width of the table, such as `Account;1234`.
+const MAX_WIDE_TITLES: usize = 10;
 
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,112 @@
+//! Imports that would lose or double data. They are refused before the first write, or do nothing.
+
+use std::fs::{self, File};
+use std::time::UNIX_EPOCH;
+
+use anyhow::ensure;
+
+use super::{cluster, expect, file};
+
+const PEOPLE: &str = "name,city,vip,n\nada,Paris,yes,1\neve,Oslo,no,1\nada,Rome,no,1\n";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_keys_are_refused_unless_their_records_add_up() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    file(&cluster, "a.csv", PEOPLE)?;
+    for (kind, options, adds_up, holds) in [
+        ("map", "", false, "Rome"),
+        ("register", "--value-field city", false, "Rome"),
+        ("value", "--value-field city --replace", false, "Rome"),
+        ("strong", "--value-field city --replace", false, "Rome"),
+        ("flag", "--value-field vip", false, "off"),
+        ("counter", "--value-field n", true, "2"),
+        ("set", "--value-field city", true, "Paris\nRome"),
+    ] {
+        let mut line =
+            format!("import a.csv --bucket {kind} --kind {kind} --key-field name {options}");
+        if !adds_up {
+            let cause = "a.csv:4: the key \"ada\" is also that of line 2";
+            let refused = cluster.run_line(&line).await?;
+            refused.expect(1, &[cause, "--accept repeated-keys"])?;
+            ensure!(!expect(&cluster, "bucket list").await?.out.contains(kind));
+            line += " --accept repeated-keys";
+        }
+        expect(&cluster, &line).await?;
+        let ada = expect(&cluster, &format!("get {kind} ada")).await?;
+        ada.expect(0, &[holds])?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_finished_import_counts_again_only_on_request() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let path = file(&cluster, "a.csv", "item,n\ntea,3\n")?;
+    let line = "import a.csv --kind counter --key-field item --value-field n --bucket";
+    let import = async |rest: &str, code, says: &str, count: &str| {
+        let imported = cluster.run_line(&format!("{line} {rest}")).await?;
+        imported.expect(code, &[says])?;
+        let held = expect(&cluster, "get a tea").await?.out;
+        ensure!(held.trim() == count, "{rest}: {held}");
+        Ok(())
+    };
+    import("a", 0, "1 record written", "3").await?;
+    import("a", 0, "already done", "3").await?;
+    import("other", 0, "1 record written", "3").await?;
+    import("a --json", 0, "\"skipped\":1", "3").await?;
+    import("a --restart", 0, "1 record written", "6").await?;
+    import("a", 0, "already done", "6").await?;
+    import("a --decimal-field n", 1, "--restart", "6").await?;
+
+    // The same content could be a second download, or the sales of another day.
+    File::open(&path)?.set_modified(UNIX_EPOCH)?;
+    import("a", 1, "was saved again", "6").await?;
+    file(&cluster, "a.csv", "item,n\ntea,4\n")?;
+    import("a", 0, "1 record written", "10").await?;
+    expect(&cluster, "bucket empty a --accept-data-loss").await?;
+    import("a", 0, "1 record written", "4").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_import_that_would_count_again_leaves_a_file() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    expect(&cluster, "bucket create latest --siblings latest").await?;
+    let rows = "id,n\na,1\n";
+    let list = "key,sort,kind,value,expires\na,,list,x,\n";
+    let map = |kind| {
+        let field = format!(r#"{{"name":["n"],"kind":"{kind}","value":1}}"#);
+        format!(r#"{{"key":"a","kind":"map","fields":[{field}]}}"#)
+    };
+    for (bucket, content, options, is_remembered) in [
+        ("values", rows, "--kind value --key-field id", true),
+        ("list", list, "", true),
+        ("counters", &map("counter"), "--format jsonl", true),
+        ("maxima", &map("max"), "--format jsonl", false),
+        ("latest", rows, "--key-field id", false),
+        ("new", rows, "--kind value --key-field id --replace", false),
+        (
+            "set",
+            rows,
+            "--kind set --key-field id --value-field n",
+            false,
+        ),
+        (
+            "map",
+            rows,
+            "--kind map --key-field id --counter-field n",
+            false,
+        ),
+    ] {
+        fs::create_dir(cluster.directory().join(bucket))?;
+        file(&cluster, &format!("{bucket}/a.csv"), content)?;
+        let line = format!("import {bucket}/a.csv --bucket {bucket} {options}");
+        expect(&cluster, &line).await?;
+        let again = expect(&cluster, &line).await?;
+        let is_done = again.err.contains("already done");
+        let files = fs::read_dir(cluster.directory().join(bucket))?.count();
+        ensure!(is_done == is_remembered, "{bucket}: {again:?}");
+        ensure!(files == 1 + usize::from(is_remembered), "{bucket}");
+    }
+    cluster.finish()
+}
