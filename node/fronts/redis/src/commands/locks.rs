@@ -37,10 +37,11 @@ impl Call {
         let Work::Script(script) = &self.work else {
             return false;
         };
+        let calls = |command| script.contains(command);
         self.words.iter().any(is_thread_of_redisson)
-            && ["'hexists'", "'pexpire'", "'pttl'"]
-                .iter()
-                .all(|command| script.contains(command))
+            && (calls("'hexists'") || calls("'hget'"))
+            && calls("'pexpire'")
+            && calls("'pttl'")
     }
 }
 
