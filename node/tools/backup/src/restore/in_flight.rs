@@ -20,6 +20,7 @@ use super::claims::WRITE_TIMEOUT;
 use super::targets::Target;
 use crate::clock;
 use crate::error::{Error, persist};
+use common::shell::shell_word;
 use ring::{BucketId, NodeId, mutant};
 use starling::wire::ReplicaState;
 use starling::{Client, Key};
@@ -208,7 +209,7 @@ fn covers(clock: &Clock, other: &Clock) -> bool {
 }
 
 fn names_of(owners: &[&ReplicaState]) -> String {
-    Vec::from_iter(owners.iter().map(|owner| owner.name.as_str())).join(" ")
+    Vec::from_iter(owners.iter().map(|owner| shell_word(&owner.name))).join(" ")
 }
 
 const INSPECTIONS_AT_ONCE: usize = 32;
