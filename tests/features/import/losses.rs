@@ -1,11 +1,12 @@
 //! Imports that would lose or double data. They are refused before the first write, or do nothing.
 
 use std::fs::{self, File};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::ensure;
 
 use super::{cluster, expect, file};
+use starling::Kind;
 
 const PEOPLE: &str = "name,city,vip,n\nada,Paris,yes,1\neve,Oslo,no,1\nada,Rome,no,1\n";
 
@@ -107,6 +108,38 @@ async fn only_an_import_that_would_count_again_leaves_a_file() -> anyhow::Result
         let files = fs::read_dir(cluster.directory().join(bucket))?.count();
         ensure!(is_done == is_remembered, "{bucket}: {again:?}");
         ensure!(files == 1 + usize::from(is_remembered), "{bucket}");
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_get_the_ttl_of_the_bucket_and_exports_keep_theirs() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let client = cluster.client().await?;
+    let export = "key,sort,kind,value,expires\nexported,,register,x,\n";
+    for (bucket, expiry) in [("values", ""), ("keys", "--key-expiry fixed")] {
+        let create = format!("bucket create {bucket} --kind register --ttl 90min {expiry}");
+        expect(&cluster, &create).await?;
+        client.refresh().await?;
+        for (key, content, options, hours) in [
+            ("default", "id\ndefault\n", "--key-field id", Some(1)),
+            ("own", "id\nown\n", "--key-field id --ttl 270min", Some(4)),
+            ("never", "id\nnever\n", "--key-field id --no-ttl", None),
+            ("exported", export, "", None),
+        ] {
+            file(&cluster, "a.csv", content)?;
+            let line = format!("import a.csv --bucket {bucket} {options}");
+            expect(&cluster, &line).await?;
+            let mut contents = client.bucket(bucket).contents(key, Kind::Register);
+            let page = contents.next_page().await?.unwrap_or_default();
+            let end = page.iter().find_map(|content| content.expires_ms);
+            let now = UNIX_EPOCH.elapsed()?;
+            let of_value = end.map(|end| Duration::from_millis(end).saturating_sub(now));
+            let state = client.bucket(bucket).state(key, Kind::Register).await?;
+            let ttl = state.ttl().or(of_value);
+            let left = ttl.map(|ttl| ttl.as_secs() / 3_600);
+            ensure!(left == hours, "{bucket} {key}: {ttl:?}");
+        }
     }
     cluster.finish()
 }

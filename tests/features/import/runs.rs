@@ -172,9 +172,13 @@ async fn refusals_and_advice_fit_the_file() -> anyhow::Result<()> {
         (
             "a,1\nb,2\nTotal,3\n",
             1,
-            Some(":4: the last record, \"Total\""),
+            Some(":4: the last record, with the key \"Total\""),
         ),
         ("a,1\nb,2\nc,4\nSumme,7\n", 1, Some("looks like the total")),
+        ("a,1\nb,2\nc,4\n,7\n", 1, Some("--skip-footer 1")),
+        ("a,1\na ,2\n", 1, Some("--accept similar-keys")),
+        ("e\u{301},1\n\u{e9},2\n", 1, Some("--accept similar-keys")),
+        ("e\u{301},1\ne\u{301},2\n x,1\n", 0, None),
         ("a,1\nb,many\n", 1, Some("correct them in a new file")),
     ]
     .into_iter()

@@ -13,6 +13,8 @@ use clap::ValueEnum;
 pub(super) enum Doubt {
     /// Several records have one key. They are written in the order of the file.
     RepeatedKeys,
+    /// Two keys differ only in the spaces around them, or in their form of Unicode. Both are kept.
+    SimilarKeys,
     /// The rows above the header look like records. They are left out.
     Title,
     /// The last record looks like the total of the others. It is imported.
@@ -52,6 +54,7 @@ impl Doubt {
     fn advice(self) -> String {
         let purpose = match self {
             Self::RepeatedKeys => "write the records over each other, in the order of the file",
+            Self::SimilarKeys => "keep them as two keys",
             Self::Title => "leave them out",
             Self::Total => "import it as a record",
             Self::ObjectKeys => "use the JSON as the key",

@@ -13,7 +13,7 @@
 //! | `record`, `names`, `number`, `conversion` | a record, and finding and parsing its fields |
 //! | `plan`, `document` | from a record to a write |
 //! | `precheck`, `remarks`, `doubt` | the check before the first write |
-//! | `dialect`, `duplicates`, `notation`, `total` | what that check looks for |
+//! | `dialect`, `duplicates`, `notation`, `spellings`, `total` | what that check looks for |
 //! | `run`, `write` | the loop, and one write |
 //! | `progress`, `finished`, `generation` | what is imported, and whether the bucket still has it |
 
@@ -41,6 +41,7 @@ mod record;
 mod remarks;
 mod run;
 mod source;
+mod spellings;
 mod table;
 mod total;
 mod write;

@@ -14,6 +14,7 @@ use super::names::quote;
 use super::plan::ImportPlan;
 use super::remarks::{RemarkFinder, Remarks};
 use super::source::{NumberedRecord, SourceFile};
+use super::spellings::SpellingFinder;
 use crate::export::{COLUMNS, ExportRecord};
 use crate::format::Format;
 use starling::Kind;
@@ -66,6 +67,7 @@ fn read_all(
     let mut count = 0;
     let mut has_valid = false;
     let mut first_error = None;
+    let mut spellings = SpellingFinder::default();
     let mut remarks = RemarkFinder::new();
     let mut unseen: Vec<&str> = plan
         .document()
@@ -93,6 +95,9 @@ fn read_all(
             ),
             Ok(write) => {
                 has_valid = true;
+                if !is_export {
+                    spellings.handle_key(line, &write.key);
+                }
                 remarks.handle_write(number, &record, &write, plan)?;
             }
             Err(why) => {
@@ -118,6 +123,7 @@ fn read_all(
     let (remarks, of_records) = remarks.finish(plan)?;
     let mut objections = records.objections();
     objections.extend(of_records);
+    objections.extend(spellings.objection(source, plan)?);
     if let Some((line, why)) = first_error.filter(|_| !has_valid) {
         // An objection names the option with which the records may be valid.
         doubt::refuse(&source.file, objections, &source.options.accepted)?;

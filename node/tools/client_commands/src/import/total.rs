@@ -29,8 +29,10 @@ impl TotalFinder {
     /// Objects to a last record that looks like a total.
     pub(super) fn objection(self, plan: &ImportPlan) -> Option<Objection> {
         let (line, record) = self.last.filter(|_| self.has_several)?;
-        let key = plan.key.key(&record).ok()?;
-        let key = String::from_utf8_lossy(&key.partition);
+        // The label of a total may be in another column, so that its key is empty.
+        let key = plan.key.key(&record).ok();
+        let key = key.as_ref().map(|key| &key.partition[..]);
+        let key = String::from_utf8_lossy(key.unwrap_or_default());
         let name = key.trim().trim_end_matches(':').to_lowercase();
         // With fewer numbers, such as 1, 2 and 3, this is too often a coincidence.
         let is_sum = number(&record, plan).is_some_and(|number| {
@@ -39,7 +41,8 @@ impl TotalFinder {
         // Programs that write JSON add no totals without naming them.
         ((is_sum && record.json().is_none()) || NAMES.contains(&name.as_str())).then(|| {
             let key = quote(&key);
-            let cause = format!("the last record, {key}, looks like the total of the others");
+            let cause =
+                format!("the last record, with the key {key}, looks like the total of the others");
             Doubt::Total.at(line, cause, "add --skip-footer 1 to leave it out")
         })
     }
