@@ -23,8 +23,8 @@ pub enum Notice {
         /// The seed.
         seed: String,
     },
-    /// No region was named, and the seeds leave it open. The client stays in that of the seed that
-    /// answered first, which may be far away.
+    /// No region was named, and an earlier seed in an unknown region has not answered. The client
+    /// stays in the region of the seed that has answered, which may be far away.
     RegionOfSeed {
         /// The seed.
         seed: String,

@@ -12,6 +12,7 @@ mod key_expiry;
 mod merges;
 mod pages;
 mod regions;
+mod seed_regions;
 mod services;
 mod strong_keys;
 mod updates;

@@ -2,14 +2,14 @@
 
 #![cfg(feature = "rocksdb")]
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
 use tokio::task::JoinSet;
 
-use starling::{Client, Kind, Notice, Scope};
-use starling_tests::cluster::{Cluster, Options, PATIENCE, fetch, until};
+use starling::{Client, Kind, Scope};
+use starling_tests::cluster::{Cluster, CommandOutput, Options, PATIENCE, fetch, until};
 use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -123,7 +123,6 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     let local = west.bucket("values").get("local");
     ensure!(local.timeout(Duration::from_secs(2)).await.is_err());
     check_finds(&east, &west).await?;
-    check_far_seed(&cluster).await?;
     let incomplete = back_up_without_west(&cluster).await?;
     remove_west(&cluster, &east).await?;
     let restore = format!("restore copies --bucket jobs --into kept --backup {incomplete}");
@@ -167,20 +166,6 @@ async fn check_named_region(cluster: &Cluster) -> anyhow::Result<()> {
     .await?;
     let mistyped = connect("wset").await;
     ensure!(mistyped.is_err_and(|error| error.to_string().contains("are default, west")));
-    Ok(())
-}
-
-/// A client whose first seeds are down says in which region it has ended up.
-async fn check_far_seed(cluster: &Cluster) -> anyhow::Result<()> {
-    let (sender, notices) = mpsc::channel();
-    let builder = cluster.client_builder_in(Some("west"));
-    let builder = builder.on_notice(move |notice| drop(sender.send(notice.clone())));
-    builder
-        .seeds([cluster.nodes()[0].quic().to_string()])
-        .connect()
-        .await?;
-    let notice = notices.try_recv()?;
-    ensure!(matches!(notice, Notice::RegionOfSeed { region, .. } if region.is_default()));
     Ok(())
 }
 
@@ -237,8 +222,7 @@ async fn wait_for_move(client: &Client) -> anyhow::Result<()> {
 /// Runs a command until it succeeds, and checks that it prints a text.
 async fn succeed(cluster: &Cluster, line: &str, text: &str) -> anyhow::Result<()> {
     let output = until(line, || async {
-        let output = cluster.run_line(line).await.ok()?;
-        println!("{line}: {}{}", output.out, output.err);
+        let output = run_in_east(cluster, line).await?;
         (output.code == 0).then_some(output)
     });
     output.await?.expect(0, &[text])
@@ -247,14 +231,21 @@ async fn succeed(cluster: &Cluster, line: &str, text: &str) -> anyhow::Result<()
 /// Runs a command until it fails with a text.
 async fn until_says(cluster: &Cluster, line: &str, text: &str) -> anyhow::Result<()> {
     until(text, || async {
-        let output = cluster.run_line(line).await.ok()?;
-        println!("{line}: {}{}", output.out, output.err);
+        let output = run_in_east(cluster, line).await?;
         output
             .expect(output.code, &[text])
             .ok()
             .filter(|()| output.code != 0)
     })
     .await
+}
+
+/// Runs a command in the first region, and prints its output.
+async fn run_in_east(cluster: &Cluster, line: &str) -> Option<CommandOutput> {
+    let url = cluster.url() + "&region=default";
+    let output = cluster.run_line_at(url, line).await.ok()?;
+    println!("{line}: {}{}", output.out, output.err);
+    Some(output)
 }
 
 async fn index_a_document(client: &Client) -> anyhow::Result<()> {

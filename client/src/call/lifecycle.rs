@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use super::map_refresh::refresh_regularly;
-use super::seeds::first_map;
+use super::seeds::{FirstMap, first_map};
 use super::{ClientCore, other_region};
 use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
@@ -27,8 +27,14 @@ impl ClientCore {
     /// Fetches the first map from the first seed that answers.
     pub(crate) async fn find_cluster(self: &Arc<Self>) -> Result<(), Error> {
         let region = self.place.region.as_ref();
-        let (map, mut unreachable) =
-            first_map(&self.connections, &self.seeds, region, &self.listener).await?;
+        let FirstMap {
+            map,
+            mut unreachable,
+            region_refusal,
+        } = first_map(&self.connections, &self.seeds, region, &self.listener).await?;
+        if let Some(refusal) = region_refusal {
+            self.region_refusal.get_or_init(|| refusal);
+        }
         if let Some(notice) = other_region(&map) {
             self.listener.report(&notice);
         }

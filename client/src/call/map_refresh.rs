@@ -211,7 +211,7 @@ impl ClientCore {
             admission.close(node);
         }
         self.runtime
-            .spawn(probe(Arc::downgrade(self.live()), node, pause));
+            .spawn(probe(Arc::downgrade(self.original()), node, pause));
         true
     }
 

@@ -23,6 +23,7 @@ mod progress;
 mod request;
 mod round;
 mod run;
+mod seed_regions;
 mod seeds;
 mod turns;
 
@@ -30,7 +31,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -66,8 +67,11 @@ type ReportedProblems = BTreeMap<&'static str, Vec<DocumentProblem>>;
 /// background work.
 pub(crate) struct ClientCore {
     shared: Arc<SharedCore>,
-    /// Only in a core for background work: the core that the client's tasks belong to.
-    live: Option<Arc<Self>>,
+    /// Only in a core that was derived from another: the core that the client's tasks belong to.
+    original: Option<Arc<Self>>,
+    is_background: bool,
+    /// Whether keys may be read and written although the seeds lie in several regions.
+    accepts_any_region: bool,
 }
 
 /// The state that live traffic and background work share.
@@ -94,6 +98,8 @@ pub(crate) struct SharedCore {
     app_name: String,
     place: Place,
     seeds: Vec<String>,
+    /// Set if the client names no region, and its seeds lie in several.
+    region_refusal: OnceLock<Error>,
     /// When the map was last refreshed. Locked during a refresh.
     refreshed: tokio::sync::Mutex<Option<Duration>>,
     /// The digest that a node gave for the present map, and when the map was fetched.
@@ -165,6 +171,7 @@ impl ClientCore {
             app_name,
             place,
             seeds,
+            region_refusal: OnceLock::new(),
             refreshed: tokio::sync::Mutex::new(None),
             map_digest: Mutex::default(),
             spread: fastrand::u64(..),
@@ -177,23 +184,44 @@ impl ClientCore {
             cleanups: Arc::default(),
             turns: Mutex::default(),
         });
-        Ok(Arc::new(Self { shared, live: None }))
+        Ok(Arc::new(Self {
+            shared,
+            original: None,
+            is_background: false,
+            accepts_any_region: false,
+        }))
     }
 
     /// Returns a core of the same client whose calls are background work.
     pub(crate) fn background(self: &Arc<Self>) -> Arc<Self> {
         Arc::new(Self {
-            shared: Arc::clone(&self.shared),
-            live: Some(Arc::clone(self.live())),
+            is_background: true,
+            ..self.derived()
         })
     }
 
-    fn live(self: &Arc<Self>) -> &Arc<Self> {
-        self.live.as_ref().unwrap_or(self)
+    /// Returns a core of the same client that uses the region of whichever seed has answered.
+    pub(crate) fn in_any_region(self: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self {
+            accepts_any_region: true,
+            ..self.derived()
+        })
+    }
+
+    fn derived(self: &Arc<Self>) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            original: Some(Arc::clone(self.original())),
+            ..**self
+        }
+    }
+
+    fn original(self: &Arc<Self>) -> &Arc<Self> {
+        self.original.as_ref().unwrap_or(self)
     }
 
     fn is_background(&self) -> bool {
-        self.live.is_some()
+        self.is_background
     }
 
     fn admission(&self) -> &Admission {

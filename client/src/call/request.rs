@@ -103,6 +103,16 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
     Some((bucket, Location::PartitionKey(partition_key)))
 }
 
+/// Returns whether a request reads or writes keys with the quorum of one region. An inspection, a
+/// sample and the notes of a restore serve operators, in whichever region.
+pub(super) fn uses_keys(request: &Request) -> bool {
+    match request {
+        Request::Find(_) => true,
+        Request::Inspect(_) | Request::Sample(_) | Request::Restore(_) => false,
+        _ => location(request).is_some(),
+    }
+}
+
 /// Returns the bucket that must exist for a request.
 pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
     match request {

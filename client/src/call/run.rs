@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
 use super::request::{
-    Location, is_large, location, may_follow_zone, needed_bucket, queued_access, weight,
+    Location, is_large, location, may_follow_zone, needed_bucket, queued_access, uses_keys, weight,
 };
 use crate::admission::CallPermit;
 use crate::clock;
@@ -86,6 +86,9 @@ impl ClientCore {
         attempts: &AtomicU32,
     ) -> Result<CallReply, Error> {
         call.options.timeout = self.wait_until_connected(call.options.timeout).await?;
+        if uses_keys(&call.request) {
+            self.check_region()?;
+        }
         let admitted = self.wait_for_permit(&call.options, &call.request).await?;
         if let Request::Find(_) = call.request {
             return Box::pin(self.collect_candidates(*call, admitted.permit, attempts)).await;

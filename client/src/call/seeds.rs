@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use super::ClientCore;
 use super::connections::{Connections, NodeConnection, NodeError, fetch};
 use super::map_refresh::fetch_map;
+use super::seed_regions::{refusal, regions_of_seeds};
 use crate::error::{Error, ErrorKind};
 use crate::notice::{Notice, NoticeListener};
 use crate::routing::ClusterMap;
@@ -16,6 +17,15 @@ use ring::{FormingId, NodeId, Region};
 use transport::race::{first_success, first_success_after};
 use wire::call::Cause;
 use wire::{ForeignNode, Request, Response};
+
+/// What a client learns from its seeds.
+pub(super) struct FirstMap {
+    pub(super) map: ClusterMap,
+    /// The members that the seed cannot reach.
+    pub(super) unreachable: Vec<NodeId>,
+    /// The error for reads and writes of keys, if the seeds lie in several regions.
+    pub(super) region_refusal: Option<Error>,
+}
 
 /// What a seed has answered.
 struct SeedAnswer<'a> {
@@ -31,7 +41,8 @@ impl ClientCore {
     /// Returns the nodes behind the seeds that belong to another forming than the client's map.
     pub(crate) async fn foreign_seeds(&self) -> Vec<ForeignNode> {
         let map = self.map();
-        let foreign = ask_foreign(&self.connections, &self.seeds, &map, PATIENCE).await;
+        let mut foreign = ask_strangers(&self.connections, &self.seeds, &map, PATIENCE).await;
+        foreign.retain(|answer| map.is_foreign(answer.map.forming()));
         let describe = |answer: SeedAnswer<'_>| {
             Some(ForeignNode {
                 node: answer.node.0,
@@ -43,14 +54,14 @@ impl ClientCore {
     }
 }
 
-/// Fetches the map for a client in `region`, and the nodes that its seed cannot reach. Asks the
-/// seeds one shortly after the other, until one has a map.
+/// Fetches the map for a client in `region`. Asks the seeds one shortly after the other, until one
+/// has a map.
 pub(super) async fn first_map(
     connections: &Connections,
     seeds: &[String],
     region: Option<&Region>,
     listener: &NoticeListener,
-) -> Result<(ClusterMap, Vec<NodeId>), Error> {
+) -> Result<FirstMap, Error> {
     let ask_all = || Vec::from_iter(seeds.iter().map(|seed| ask(connections, seed)));
     let answer = first_success_after(SHORT_HEAD_START, ask_all()).await;
     let mut answer = answer.map_err(no_seed_accepts)?;
@@ -65,29 +76,30 @@ pub(super) async fn first_map(
     connections.keep_only(answer.node);
     let mut others = seeds.to_vec();
     others.retain(|seed| seed != answer.seed);
-    let foreign = ask_foreign(connections, &others, &answer.map, PATIENCE_AT_START).await;
-    if answer.has_met_another_forming || !foreign.is_empty() {
+    let strangers = ask_strangers(connections, &others, &answer.map, PATIENCE_AT_START).await;
+    let is_foreign = |other: &SeedAnswer<'_>| answer.map.is_foreign(other.map.forming());
+    if answer.has_met_another_forming || strangers.iter().any(is_foreign) {
         let all = join_all(ask_all()).await;
         let answers = all.into_iter().flatten().chain([answer]).collect();
         answer = of_majority(answers, listener)?;
     }
+    let mut region_refusal = None;
+    if region.is_none() && has_regions(&answer.map) {
+        region_refusal = judge_seeds(connections, seeds, &answer, &strangers, listener).await;
+    }
     let map = match region {
         Some(region) => in_region(answer.map, region)?,
-        None => {
-            if leaves_region_open(connections, seeds, &answer).await {
-                listener.report(&Notice::RegionOfSeed {
-                    seed: answer.seed.to_owned(),
-                    region: answer.map.home().clone(),
-                });
-            }
-            answer.map
-        }
+        None => answer.map,
     };
-    Ok((map, answer.unreachable))
+    Ok(FirstMap {
+        map,
+        unreachable: answer.unreachable,
+        region_refusal,
+    })
 }
 
-/// Returns the answers of the seeds that belong to another forming than the map.
-async fn ask_foreign<'a>(
+/// Returns the answers of the seeds that the map does not list as members.
+async fn ask_strangers<'a>(
     connections: &Connections,
     seeds: &'a [String],
     map: &ClusterMap,
@@ -104,10 +116,8 @@ async fn ask_foreign<'a>(
     for seed in seeds {
         asked.push(tokio::time::timeout(patience, ask_stranger(seed)));
     }
-    let answers = join_all(asked).await.into_iter().flatten().flatten();
-    answers
-        .filter(|answer| map.is_foreign(answer.map.forming()))
-        .collect()
+    let answers = join_all(asked).await.into_iter();
+    answers.flatten().flatten().collect()
 }
 
 /// Returns whether a seed is the address of a member, or a name that stands only for such.
@@ -201,35 +211,32 @@ fn in_region(map: ClusterMap, region: &Region) -> Result<ClusterMap, Error> {
     Err(Error::local(ErrorKind::Setup, message))
 }
 
-/// Returns whether the client might have found another region: the first seed has not answered
-/// first, or its name also stands for a node elsewhere.
-async fn leaves_region_open(
+/// Returns the refusal for a client that takes its region from `answer`, if other seeds are known
+/// to lie elsewhere. An earlier seed of which nothing is known only causes a notice.
+async fn judge_seeds(
     connections: &Connections,
     seeds: &[String],
     answer: &SeedAnswer<'_>,
-) -> bool {
-    let ring = answer.map.all_regions();
-    if !has_regions(&answer.map) {
-        return false;
+    strangers: &[SeedAnswer<'_>],
+    listener: &NoticeListener,
+) -> Option<Error> {
+    let map = &answer.map;
+    let mut regions = regions_of_seeds(connections, seeds, map).await;
+    // A seed behind a translated address is known only by its answer.
+    for (seed, regions) in seeds.iter().zip(&mut regions) {
+        let own = strangers.iter().chain([answer]);
+        let own = own.filter(|other| other.seed == seed && !map.is_foreign(other.map.forming()));
+        regions.extend(own.map(|other| other.map.home()));
     }
-    if seeds.first().is_some_and(|first| first != answer.seed) {
-        return true;
+    let refusal = refusal(map, &regions.iter().flatten().copied().collect());
+    let earlier = seeds.iter().take_while(|seed| *seed != answer.seed).count();
+    if refusal.is_none() && regions.iter().take(earlier).any(BTreeSet::is_empty) {
+        listener.report(&Notice::RegionOfSeed {
+            seed: answer.seed.to_owned(),
+            region: map.home().clone(),
+        });
     }
-    let behind_seed = connections.resolve(answer.seed).await;
-    if behind_seed.len() < 2 {
-        return false;
-    }
-    let nodes = answer.map.nodes();
-    let far = nodes.filter(|info| ring.region_of(info.node) != Some(answer.map.home()));
-    let addresses = far.flat_map(|info| &info.addresses);
-    let resolving: Vec<_> = addresses
-        .map(|address| connections.resolve(address))
-        .collect();
-    let resolved = join_all(resolving).await;
-    resolved
-        .iter()
-        .flatten()
-        .any(|address| behind_seed.contains(address))
+    refusal
 }
 
 fn no_seed_accepts(errors: Vec<NodeError>) -> Error {

@@ -77,7 +77,8 @@ impl ClientBuilder {
     }
 
     /// Sets the region in which this program runs. Requests go there, whichever seed answers.
-    /// Without it, the client stays in the region of the seed that answers first.
+    /// Without it, the client uses the region of its seeds. If they lie in several regions, reads
+    /// and writes of keys fail with [`Setup`](ErrorKind::Setup).
     pub fn region(mut self, region: impl Into<String>) -> Self {
         self.region = Some(region.into());
         self

@@ -84,6 +84,18 @@ impl Client {
         }
     }
 
+    /// Returns a clone that reads and writes keys even if the client names no
+    /// [region](ClientBuilder::region) and its seeds lie in several. The clone uses the region of
+    /// the seed that has answered. That suits a job that relies on no earlier write of its own,
+    /// such as a backup.
+    #[must_use]
+    pub fn in_any_region(&self) -> Self {
+        Self {
+            core: self.core.in_any_region(),
+            tls: Arc::clone(&self.tls),
+        }
+    }
+
     /// Returns a handle to a bucket. Nothing is sent until it is used.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
         Bucket::new(Arc::clone(&self.core), name.into())

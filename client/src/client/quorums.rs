@@ -21,6 +21,9 @@ impl Client {
     /// The client asks each node which peers are reachable, and waits until the answers suffice, at
     /// most two seconds. The check reads no key, and needs no right on a bucket.
     pub async fn has_quorums(&self, is_used: impl Fn(&str) -> bool) -> bool {
+        if self.core.check_region().is_err() {
+            return false;
+        }
         let map = self.topology();
         let ring = match self.core.fails_over() {
             true => map.all_regions(),

@@ -50,7 +50,15 @@ impl Cluster {
         user: &CertificateFiles,
         line: &str,
     ) -> anyhow::Result<CommandOutput> {
-        let mut words = vec!["--seed".to_owned(), self.url_as(user)];
+        self.run_line_at(self.url_as(user), line).await
+    }
+
+    /// Does the same with another URL.
+    ///
+    /// # Errors
+    /// As for [`Cluster::run_line`].
+    pub async fn run_line_at(&self, url: String, line: &str) -> anyhow::Result<CommandOutput> {
+        let mut words = vec!["--seed".to_owned(), url];
         for (at, piece) in line.split('\'').enumerate() {
             if at % 2 == 1 {
                 words.push(piece.to_owned());

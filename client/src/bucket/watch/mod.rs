@@ -263,6 +263,7 @@ impl<T> Watch<T> {
 impl Running {
     async fn start(options: &Options, outages: &Arc<Outages>) -> Result<Self, Error> {
         let (plan, starts) = options.plan(outages).await?;
+        options.target.client.check_region()?;
         let moved = options.moved_partitions();
         // Each follower has one batch in it at most.
         let (sender, batches) = mpsc::unbounded_channel();

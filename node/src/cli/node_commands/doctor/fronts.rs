@@ -15,7 +15,7 @@ pub(super) async fn check(client: &Client, report: &mut Report) {
              pipeline, and then restart one front with --strict",
         )
     };
-    match lenient_fronts(client).await {
+    match lenient_fronts(&client.in_any_region()).await {
         Ok(names) => report.add("Redis fronts", names.into_iter().map(finding)),
         Err(_) => report.skipped.push(UNREADABLE),
     }
