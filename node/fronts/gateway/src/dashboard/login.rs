@@ -53,7 +53,7 @@ pub(super) async fn submit_token(
         Some((false, _)) => "This password does not open the dashboard.",
         None => "This is not the token of the gateway.",
     };
-    // Whoever fails to sign in must not go on as the previous user.
+    // A user who fails to sign in must not go on as the previous user.
     let ended = set_session(&gateway, None, &headers);
     (ended, login_page(Some(error))).into_response()
 }
