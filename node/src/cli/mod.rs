@@ -15,6 +15,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 use client_commands::connect::GlobalOptions;
 use client_commands::data::{DataCommand, KeyArgs, watch};
@@ -81,7 +83,8 @@ enum Command {
     /// Form a cluster from running nodes.
     ///
     /// Run it on one of these nodes; the node's certificate authorises the command. With
-    /// `cluster.expect` in their configuration, nodes do this by themselves.
+    /// `cluster.expect` in their configuration, nodes do this by themselves. The cluster enforces
+    /// access rules unless you pass --open.
     Init(init::InitOptions),
     /// Check a node's configuration, or print an example.
     #[command(subcommand)]
@@ -215,6 +218,22 @@ enum Command {
     Version,
 }
 
+impl Command {
+    /// Returns whether the command may write keys or values to files, which only their owner may
+    /// read. Other commands keep the caller's umask, for certificates, manuals and child processes.
+    fn writes_data_to_files(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(_)
+                | Self::Import(_)
+                | Self::Export(_)
+                | Self::Backup(_)
+                | Self::Restore(_)
+                | Self::RedisMove(_)
+        )
+    }
+}
+
 impl Cli {
     /// Parses a command line.
     fn parse<T: Into<OsString> + Clone>(
@@ -271,6 +290,10 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
     if matches!(command, Command::Watch(_)) {
         global.refuse_scope_of_watch()?;
     }
+    if command.writes_data_to_files() {
+        // RocksDB and the repositories of backups create their files without a mode.
+        umask(Mode::RWXG | Mode::RWXO);
+    }
     let exit = match command {
         Command::Lock(options) => {
             return with_client(&global, async |client| {
@@ -308,6 +331,8 @@ async fn run_as_client(
     global: &GlobalOptions,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    // A copy of a bucket relies on no earlier write of this client, so any region will do.
+    let copier = || client.background().in_any_region();
     match command {
         Command::Watch(options) => watch::run(client, options, output).await,
         Command::Shell => demo::shell::run(client, None, output).await,
@@ -324,16 +349,14 @@ async fn run_as_client(
         Command::Inspect { target } => inspect::run(client, &target, output).await,
         Command::Ring(command) => command.run(client, output).await,
         Command::Import(options) => import::run(&client.background(), options, output).await,
-        Command::Export(options) => export::run(&client.background(), options, output).await,
+        Command::Export(options) => export::run(&copier(), options, output).await,
         Command::Backup(backup::BackupCommand::Create(options)) => {
-            backup::create::run(&client.background(), &options, output).await
+            backup::create::run(&copier(), &options, output).await
         }
         Command::Backup(backup::BackupCommand::AbandonRestore { bucket }) => {
             backup::unfinished::abandon(client, &bucket, output).await
         }
-        Command::Restore(options) => {
-            backup::restore::run(&client.background(), &options, output).await
-        }
+        Command::Restore(options) => backup::restore::run(&copier(), &options, output).await,
         Command::Bench(options) => bench::run(client, options, configured_port, output).await,
         _ => bail!("this command needs no cluster, so connecting to one is a bug"),
     }

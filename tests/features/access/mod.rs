@@ -3,6 +3,7 @@
 //! `processes/chaos/access.rs`.
 
 mod commands;
+mod files;
 mod quotas;
 mod revocation;
 mod top;

@@ -1,6 +1,7 @@
 //! `doctor` finds what was planted, and its bundle has no secrets.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use anyhow::ensure;
 use tokio::process::Command;
@@ -22,6 +23,9 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     cluster.node(2).configure("[limits]\nsiblings = 5\n")?;
     cluster.node(2).start()?;
     cluster.wait_ready().await?;
+    let data = cluster.nodes()[0].data_directory();
+    fs::set_permissions(data, fs::Permissions::from_mode(0o755))?;
+    fs::set_permissions(data.join("VERSION"), fs::Permissions::from_mode(0o644))?;
     let directory = cluster.directory();
     fs::create_dir(directory.join("backups"))?;
     let doctor = async |more: &str| {
@@ -55,6 +59,7 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
         "STARLING_NODE_ZOEN names no key",
         "limits.siblings is 5 at n3; 64 at n1, n2",
         "Next: starling access audit",
+        "is open to all users of this machine",
         "problem  backups",
         "ok       UDP ports",
         "ok       versions",

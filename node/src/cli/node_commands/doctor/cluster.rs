@@ -62,7 +62,8 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
         is_open.then(|| {
             Finding::new(
                 "the cluster is open: every client may do everything",
-                "starling access audit, then starling access enforce",
+                "starling access audit, grant the rights that it lists, then starling access \
+                 enforce; all as an admin, from `starling cert client NAME --admin`",
             )
         }),
     );

@@ -1,7 +1,10 @@
 //! Checks the machine of a node, which need not run.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
+use rustix::fs::Mode;
 use rustix::process::{Resource, getrlimit};
 
 use super::{DAY, Finding, Report};
@@ -44,6 +47,7 @@ pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
         near.map(|expiry| Finding::new(expiry.describe(now), expiry.remedy())),
     );
     report.add("space here", space(&config));
+    report.add("data directory", readable_data(&config.node.data_dir));
     Some(config)
 }
 
@@ -98,6 +102,26 @@ fn space(config: &Config) -> Option<Finding> {
             shell_word(&directory.to_string_lossy())
         ),
     ))
+}
+
+/// Finds a store that every user may read. Nodes up to 0.6.0 left theirs so in a directory that
+/// they had not created.
+fn readable_data(directory: &Path) -> Option<Finding> {
+    let allows = |path: &Path, mode| {
+        fs::metadata(path).is_ok_and(|found| Mode::from_raw_mode(found.mode()).contains(mode))
+    };
+    let mut entries = fs::read_dir(directory).ok()?.flatten();
+    let is_readable =
+        allows(directory, Mode::XOTH) && entries.any(|entry| allows(&entry.path(), Mode::ROTH));
+    is_readable.then(|| {
+        Finding::new(
+            format!(
+                "{} is open to all users of this machine",
+                directory.display()
+            ),
+            "close that directory with `chmod o-rwx`",
+        )
+    })
 }
 
 const UDP_BUFFER: u64 = 4 << 20;
