@@ -169,6 +169,9 @@ enum Command {
     /// write. Field names may differ in case or in surrounding spaces. If a column name has spaces
     /// around it, the column's cells are trimmed in the same way, unless they are quoted.
     ///
+    /// A file that would lose data or could be misread is refused, such as one with repeated keys.
+    /// The message names the option that settles it.
+    ///
     /// A record that cannot be imported is reported with its line, and the others are written. The
     /// same command resumes an interrupted import and retries the failed records; its progress is
     /// in FILE.starling-progress. Each record counts once, as long as the cluster remembers its
@@ -176,9 +179,8 @@ enum Command {
     /// counting twice. Put corrected records into a new file, because a changed file is imported
     /// from the beginning.
     ///
-    /// Once an import is complete, the same command is a new import: counters count the records
-    /// again, and values get siblings, unless --replace is given. Registers, flags, and values in a
-    /// bucket with `--siblings latest` take the imported content, as with any other write.
+    /// A finished import of counters, lists or values is noted in FILE.starling-done. The same
+    /// command then writes nothing, unless --restart is given. Other imports can be repeated.
     ///
     /// Only an export can be imported into lists. A map stores other records as documents, whose
     /// counters take the file's numbers. A strong key with another value keeps it, and its record
