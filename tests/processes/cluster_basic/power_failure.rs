@@ -80,6 +80,9 @@ async fn a_bucket_keeps_the_durability_that_its_creator_chose() -> anyhow::Resul
     cluster.run_line(&restore).await?.expect(0, &[])?;
     let restored = client.bucket_details("logs").await?.properties;
     ensure!(restored.durability == Durability::Wal);
+    let advice = "starling bucket set logs --durability synced";
+    let doctor = cluster.run_line("doctor").await?;
+    ensure!(doctor.out.contains(advice), "{}", doctor.out);
     cluster.finish()
 }
 

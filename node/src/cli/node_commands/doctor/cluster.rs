@@ -6,7 +6,7 @@ use super::{DAY, Finding, Report, fronts};
 use client_commands::text::shell_word;
 use protocol::health::{PartitionState, Verdict};
 use ring::{NodeId, ReplicaCount};
-use starling::{Client, ClientBuilder, ErrorKind};
+use starling::{BucketProperties, Client, ClientBuilder, Durability, ErrorKind};
 use views::clock;
 use views::status::{ClusterStatus, MemberSummary, Summary};
 
@@ -56,6 +56,7 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
     report.add("versions", versions(&client, members).await);
     report.add("settings", settings(members));
     report.add("zones", zones(&summary));
+    report.add("durability", durability(&client));
     let is_open = !summary.status.access_enforced;
     report.add(
         "access",
@@ -70,6 +71,22 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
     fronts::check(&client, report).await;
     client.close().await;
     Some(summary.status)
+}
+
+/// Finds the buckets whose writes do not survive a power failure of their owners.
+fn durability(client: &Client) -> Vec<Finding> {
+    let topology = client.topology();
+    let buckets = topology.buckets();
+    let unsynced = buckets.filter(|bucket| bucket.durability < Durability::Synced);
+    let finding = |bucket: &BucketProperties| {
+        let name = shell_word(&bucket.name);
+        let level = bucket.durability.name();
+        Finding::new(
+            format!("a power failure can lose writes of bucket {name}, which has `{level}`"),
+            format!("starling bucket set {name} --durability synced"),
+        )
+    };
+    unsynced.map(finding).collect()
 }
 
 /// Finds the nodes that their peers hear, and this machine does not.
