@@ -20,6 +20,8 @@ use starling::Client;
 use views::text::{escape, group_digits, quantity};
 
 type Line = (Vec<u8>, Record);
+/// The output under its temporary name, and the writer for it.
+type StagedFile = (NamedTempFile, BufWriter<Box<dyn Write>>);
 
 impl Database {
     /// A file appears only when it is complete.
@@ -143,10 +145,7 @@ impl Database {
     }
 }
 
-fn prepare(
-    path: &Path,
-    existing: Existing,
-) -> anyhow::Result<(NamedTempFile, BufWriter<Box<dyn Write>>)> {
+fn prepare(path: &Path, existing: Existing) -> anyhow::Result<StagedFile> {
     let shown = path.display();
     let is_replaced = existing == Existing::Replace && path.is_file();
     ensure!(
