@@ -195,8 +195,8 @@ enum Command {
     /// content. It does not contain the removals that a `remove-set` remembers, and an import
     /// leaves out what has expired.
     ///
-    /// CSV and TSV cells hold the exact contents. A note warns if a spreadsheet would run some of
-    /// them as formulas; --escape-formulas prevents that.
+    /// In CSV and TSV, text that a spreadsheet would run as a formula gets an apostrophe, which
+    /// `import` removes. --raw-cells leaves it out.
     Export(export::ExportOptions),
     /// Take, list, verify and prune backups.
     #[command(subcommand)]
@@ -206,6 +206,8 @@ enum Command {
     /// Buckets that do not exist are created. A bucket that has keys is refused, unless --missing,
     /// --replace, --undo or --since says which to write. The restore makes ordinary writes, so it
     /// is not atomic, and concurrent writes survive it. Exit code 1 if a key could not be restored.
+    ///
+    /// A restore of all buckets also revokes the private keys that the backups list as revoked.
     Restore(backup::restore::Options),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///
