@@ -50,8 +50,8 @@ QUICK_PURE := models simulator starling_common starling_protocol starling_wire r
 LONG_TESTS := --test processes --test ring_models --test simulation
 LONG_PURE := ring_models simulation
 
-# The commits of earlier releases. A cluster of each must be able to upgrade.
-RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b e56e0deb 44a3ca22 a98782e9 b33fe2e5
+# The commit of the previous release, 0.6.0. A cluster of it must be able to upgrade and roll back.
+RELEASES ?= b33fe2e5
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 
@@ -262,7 +262,7 @@ vm: setup $(BINARY) ## The package in a virtual Debian: an upgrade, a kill and p
 newest: setup ## Lints with the newest versions of all dependencies.
 	$(call step,newest dependencies,deploy/newest.sh)
 
-upgrade: $(RELEASES:%=upgrade-from-%) ## Rolling upgrades from earlier releases and back; RELEASES=...
+upgrade: $(RELEASES:%=upgrade-from-%) ## A rolling upgrade from the previous release and back.
 
 upgrade-from-%: setup
 	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \

@@ -32,7 +32,3 @@ pub use common::{health, quorum, shell, time};
 pub use node::{batch, lifecycle, repair, shards, strong, vnode_manager, watches};
 pub use service::{access, api, cluster, control, sizes, traffic};
 pub use vnode::{journal, retries};
-
-/// The paths in earlier releases.
-#[doc(hidden)]
-pub use self::{lifetimes as windows, vnode_manager as replica};

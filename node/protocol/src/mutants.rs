@@ -153,8 +153,6 @@ pub enum Mutant {
     DroppedBucketReturns,
     /// A bucket that is emptied or created again keeps the id in its row keys.
     GenerationsShareRows,
-    /// A node drops a bucket without reaching a majority first.
-    DroppedByMinority,
     /// A bucket counts as emptied or dropped when a majority of the nodes knows that.
     DeletionCountsNodes,
     /// A node votes for a ballot below one that it has promised.
@@ -287,10 +285,6 @@ pub enum Mutant {
     GapsAwaitedForEver,
     /// A write returns the state after the last write of its batch.
     StateAfterBatch,
-    /// A bucket is created as before the gate, without a ballot.
-    CreatedWithoutBallot,
-    /// A bucket is changed as before the gate, without a ballot.
-    ChangedWithoutBallot,
     /// Creating a bucket that exists needs a majority of the nodes.
     ExistingBucketNeedsMajority,
     /// The vnodes for a new n wait for all owners, although nobody has written to them.

@@ -65,7 +65,7 @@ impl TestNode {
             members,
             q_bits: QBits::new(4)?,
             n: ReplicaCount::new(nodes.len().min(3).try_into()?)?,
-            gate: Some(InitGate::newest(false)),
+            gate: InitGate::newest(false),
         };
         send_init(&nodes[0].config, plan).await?;
         Ok(())

@@ -59,15 +59,18 @@ async fn garbage_after_a_hello_gets_an_error_and_the_peer_may_continue() -> anyh
 
     let sync = NodeRequest::Replica {
         left: Duration::from_secs(10),
-        request: PeerRequest::Sync(Sync {
-            vnode: VnodeId {
-                n: ReplicaCount::DEFAULT,
-                partition: PartitionId(77),
+        request: PeerRequest::SyncRun(
+            Sync {
+                vnode: VnodeId {
+                    n: ReplicaCount::DEFAULT,
+                    partition: PartitionId(77),
+                },
+                incarnation: 1,
+                from: Cursor::Rows,
+                have: Default::default(),
             },
-            incarnation: 1,
-            from: Cursor::Rows,
-            have: Default::default(),
-        }),
+            0,
+        ),
     };
     let not_owner = PeerReply::Refused(Refusal::NotOwner);
     ensure!(matches!(ask(sync.encode()?).await?, NodeReply::Replica(reply) if reply == not_owner));

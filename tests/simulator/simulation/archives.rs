@@ -32,15 +32,6 @@ fn a_thousand_restarts_lengthen_neither_contexts_nor_messages() {
 }
 
 #[test]
-fn no_archive_is_written_before_the_gate_is_open() {
-    let mut cluster = StepCluster::new(3, 3, VnodeManagerConfig::default());
-    cluster.set_format(1);
-    let [a, _, _] = cluster.nodes();
-    restart(&mut cluster, a, 20);
-    assert_eq!(cluster.rows(a).len(), 1);
-}
-
-#[test]
 fn an_archive_is_not_named_while_an_owner_lacks_it() {
     let (mut cluster, [a, b, c]) = three();
     cluster.cut(c);

@@ -87,8 +87,6 @@ searches! {
     Node(DoubtfulVersionShown) one_copy 1225 [Cuts],
     Client(EmptyPageEndsList) one_copy 167 [Cuts],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
-    Node(CreatedWithoutBallot) buckets 1234 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
-    Node(ChangedWithoutBallot) buckets 875 [Commands],
     Node(DeletionCountsNodes) drops 1015048 [Drops Isolation HotKeys SloppyWrites -Wipes],
     Node(RevokedGrantReturns) access 0 [AccessRules],
     Node(ForeignNodeAdmitted) formings 66 [ForeignNodes],

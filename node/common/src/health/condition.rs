@@ -36,6 +36,12 @@ pub enum Impairment {
     RecoversVotes,
 }
 
+impl Default for Condition {
+    fn default() -> Self {
+        Self::SOUND
+    }
+}
+
 impl Condition {
     /// The condition of a node without a problem.
     pub const SOUND: Self = Self {

@@ -42,9 +42,9 @@ pub fn reports(of: &[u64], nodes: u64) -> MemberReports {
             enforces_access: false,
             vitals: None,
             status: status(node, nodes),
-            ready: Some(true),
+            ready: true,
             reasons: Vec::new(),
-            overdue: Some([].into()),
+            overdue: [].into(),
             impaired: Some([].into()),
         };
         (node, report)

@@ -51,19 +51,18 @@ pub type MemberReports = BTreeMap<u64, MemberReport>;
 pub struct MemberReport {
     /// The node's view of the cluster.
     pub status: Status,
-    /// Whether clients should be sent to the node. Older nodes do not report this.
-    pub ready: Option<bool>,
-    /// Its formats. Older nodes do not report them.
+    /// Whether clients should be sent to the node.
+    pub ready: bool,
+    /// Its formats. `None` while it has no cluster.
     pub formats: Option<Formats>,
     /// Whether it enforces the access rules.
     pub enforces_access: bool,
-    /// Its version, certificates and traffic. Older nodes do not report them.
+    /// Its version, certificates and traffic.
     pub vitals: Option<Vitals>,
     /// The node's own problems, the worst first.
     pub reasons: Vec<Reason>,
-    /// For each member, how many writes it lacks that this node has had for long. Older nodes do
-    /// not report this.
-    pub overdue: Option<BTreeMap<u64, u64>>,
+    /// For each member, how many writes it lacks that this node has had for long.
+    pub overdue: BTreeMap<u64, u64>,
     /// As in [`Condition::impaired`].
     pub impaired: Option<BTreeMap<VnodeId, Impairment>>,
 }
@@ -73,8 +72,8 @@ impl From<NodeStatus> for MemberReport {
     fn from(answer: NodeStatus) -> Self {
         let overdue = answer.overdue.iter().map(|one| (one.node, one.events));
         Self {
-            overdue: Some(overdue.collect()),
-            ready: Some(answer.ready),
+            overdue: overdue.collect(),
+            ready: answer.ready,
             formats: answer.formats,
             enforces_access: answer.enforces_access,
             vitals: answer.vitals,
@@ -180,26 +179,13 @@ pub fn is_urgent(reason: &Reason) -> bool {
 }
 
 /// Returns how many writes a member lacks that another has had for long, according to the other
-/// that reports most. Nodes of older versions do not report how long. If all are older, every
-/// missing write counts.
+/// that reports most.
 #[must_use]
 pub fn overdue(reports: &MemberReports, node: u64) -> u64 {
     let reported = reports
         .values()
-        .filter_map(|report| report.overdue.as_ref())
-        .map(|overdue| overdue.get(&node).copied().unwrap_or_default());
-    reported.max().unwrap_or_else(|| {
-        let missing = reports.values().flat_map(|report| {
-            let is_own = report.status.node == node;
-            let members = report.status.members.iter();
-            members.map(move |member| match (is_own, member.node == node) {
-                (true, _) => member.missing_here,
-                (false, true) => member.missing_there,
-                (false, false) => 0,
-            })
-        });
-        missing.max().unwrap_or_default()
-    })
+        .filter_map(|report| report.overdue.get(&node));
+    reported.max().copied().unwrap_or_default()
 }
 
 /// Returns the members that have answered although another node does not reach them, each with one

@@ -122,7 +122,3 @@ pub(crate) fn is_hidden(
 pub(crate) fn last_end(ends: impl Iterator<Item = End>) -> Option<End> {
     ends.max_by_key(|end| end.hidden_from_ms())
 }
-
-/// The name in earlier releases.
-#[doc(hidden)]
-pub use self::apply_lifetimes as apply_windows;

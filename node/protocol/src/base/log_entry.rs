@@ -61,7 +61,6 @@ impl EntryFlags {
     }
 }
 
-// Earlier releases treat any flag as `UNSETTLED`, which only costs an extra read.
 const UNSETTLED: u8 = 1;
 const RETRY: u8 = 2;
 const RECORD_DEFERRED: u8 = 4;

@@ -1,7 +1,6 @@
 //! Updates the coordinator's view of the health of its peers and of this node.
 
 use super::{Coordinator, PeerHealth};
-use common::gate::{Feature, Gate};
 use ring::NodeId;
 
 impl Coordinator {
@@ -30,11 +29,6 @@ impl Coordinator {
     /// rights, the bucket, the owners, or whether this node still receives all changes.
     pub fn interrupt_polls(&mut self) {
         self.polls.interrupt(&mut self.outbox);
-    }
-
-    /// Sets the formats that all nodes understand.
-    pub(crate) fn set_gate(&mut self, gate: Gate) {
-        self.outbox.has_narrow_pulls = gate.has(Feature::NarrowPulls);
     }
 
     /// Sets the share of the writes that this node must refuse because its store lags, in

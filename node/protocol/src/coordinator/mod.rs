@@ -458,7 +458,6 @@ impl Coordinator {
             Some(
                 PeerReply::Differences(_)
                 | PeerReply::Pulled(_)
-                | PeerReply::Page(_)
                 | PeerReply::Run(_)
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)

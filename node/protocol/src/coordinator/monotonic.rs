@@ -237,7 +237,7 @@ impl Confirmation {
         }
         let vnode = self.operation.vnode;
         let dots = self.seen.clone();
-        let need = self.operation.need().filter(|_| out.has_narrow_pulls);
+        let need = self.operation.need();
         if is_here {
             let again = Again {
                 vnode,

@@ -56,9 +56,6 @@ pub(crate) struct Outbox {
     pub(crate) pace: LatencyTracker,
     /// The nodes in other regions.
     pub(crate) distant: BTreeSet<NodeId>,
-    /// All nodes accept a [`Need`](crate::base::messages::Need). Set before any request is
-    /// accepted.
-    pub(super) has_narrow_pulls: bool,
     /// How fast the peers in other regions answer.
     distant_pace: LatencyTracker,
     /// The number of hedged reads.
@@ -88,7 +85,6 @@ impl Outbox {
             archives: FxHashMap::default(),
             pace,
             distant: BTreeSet::new(),
-            has_narrow_pulls: true,
             distant_pace: LatencyTracker::new(LONGEST_CROSSING),
             hedged: 0,
             values_fetched: 0,

@@ -90,7 +90,7 @@ impl VersionCheck {
         let (here, vnode) = (out.node(), operation.vnode);
         let mut pulls = 0;
         for (holder, dots) in unconfirmed {
-            let need = operation.need().filter(|_| out.has_narrow_pulls);
+            let need = operation.need();
             if holder == here {
                 let others = replies.keys().copied().filter(|&node| node != here);
                 let others: Vec<NodeId> = others.collect();

@@ -130,7 +130,7 @@ impl Write {
             failed = failed.or(Some(OperationError::SessionBehind));
         }
         let is_other = |node: &NodeId| *node != here && !stands_in && !owners.is_removed(*node);
-        let need = operation.command.need().filter(|_| out.has_narrow_pulls);
+        let need = operation.command.need();
         Self {
             ticket,
             here,

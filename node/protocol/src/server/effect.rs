@@ -106,10 +106,9 @@ impl Queued {
             // Passing an index entry is much cheaper than writing a row.
             Input::Find { search, .. } => search.limit.div_ceil(16),
             Input::Request { request, .. } => match request {
-                PeerRequest::Sync(_)
-                | PeerRequest::SyncRun(..)
-                | PeerRequest::Examine(_)
-                | PeerRequest::Journal(_) => Cost::PAGE.rows,
+                PeerRequest::SyncRun(..) | PeerRequest::Examine(_) | PeerRequest::Journal(_) => {
+                    Cost::PAGE.rows
+                }
                 // Reading an event is cheaper than writing one, and a reply has a bounded size.
                 PeerRequest::Pull(pull) => {
                     usize::from(u8::try_from(pull.want.len() / 4).unwrap_or(u8::MAX))

@@ -243,7 +243,7 @@ mod tests {
             },
             clock_ahead_ms: -9,
             hints_damaged: 10,
-            condition: Some(common::health::Condition::SOUND),
+            condition: common::health::Condition::SOUND,
             supports: 11,
             key: Some(wire::KeyId([12; 32])),
         };

@@ -178,7 +178,7 @@ impl<C, P> Description<'_, C, P> {
             },
             clock_ahead_ms: statistics.clock_ahead_ms,
             hints_damaged: u32::try_from(statistics.hints_damaged.len()).unwrap_or(u32::MAX),
-            condition: Some(statistics.condition(&self.control.condition())),
+            condition: statistics.condition(&self.control.condition()),
             supports: Gate::SUPPORTED,
             key: self.measured.key,
         }

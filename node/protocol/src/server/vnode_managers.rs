@@ -101,7 +101,7 @@ impl<C: Client, P> Server<C, P> {
         }
         // Pages give way to clients, and the vnode manager does not see most reads.
         if let Input::Request {
-            request: PeerRequest::Sync(_) | PeerRequest::SyncRun(..),
+            request: PeerRequest::SyncRun(..),
             ..
         } = input
             && let Some(served) = self.served.take()

@@ -17,7 +17,3 @@ pub mod retries;
 pub(crate) mod transfer;
 
 pub use self::core::*;
-
-/// The name in earlier releases.
-#[doc(hidden)]
-pub use self::core::QuorumClocks as Heard;

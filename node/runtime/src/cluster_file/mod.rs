@@ -6,7 +6,7 @@ mod writer;
 use std::path::{Path, PathBuf};
 
 use protocol::control::StoredState;
-use ring::ClusterId;
+use ring::{ClusterId, NodeId};
 use store::{DataDirectory, DirectoryError, FileAccess, replace_file};
 
 pub(crate) use writer::{StateWriter, WrittenState};
@@ -31,6 +31,19 @@ fn write(directory: &Path, content: &[u8]) -> Result<(), DirectoryError> {
 /// Returns the reason if the file cannot be written.
 pub(crate) fn forget_votes(directory: &Path, stored: &mut StoredState) -> Result<(), String> {
     let content = stored.forget_votes().map_err(|error| error.to_string())?;
+    write(directory, &content).map_err(|error| error.to_string())
+}
+
+/// Raises the format of a state that an earlier release has stored, and of its file.
+///
+/// # Errors
+/// Returns the reason if the file cannot be written.
+pub(crate) fn raise(
+    directory: &Path,
+    stored: &mut StoredState,
+    node: NodeId,
+) -> Result<(), String> {
+    let content = stored.raise(node).map_err(|error| error.to_string())?;
     write(directory, &content).map_err(|error| error.to_string())
 }
 

@@ -429,7 +429,7 @@ fn replica_config(config: &Config, shard: Shard, limits: Limits) -> VnodeManager
             events: config.limits.hints.into(),
             ..HintConfig::default()
         },
-        initial_conditions: Conditions::at_start(),
+        initial_conditions: Conditions::default(),
         ..VnodeManagerConfig::default()
     }
 }

@@ -93,7 +93,7 @@ fn plan(dialler: &Dialler, config: &Config, members: Vec<InitMember>) -> Result<
         members,
         q_bits: QBits::new(config.cluster.partition_bits)?,
         n: ReplicaCount::new(config.cluster.n)?,
-        gate: Some(InitGate::newest(config.cluster.enforce_access)),
+        gate: InitGate::newest(config.cluster.enforce_access),
     })
 }
 
@@ -169,10 +169,7 @@ async fn ask(
             }
             Ok((answer.member.node, answer))
         }
-        _ => Err(format!(
-            "{address} has not said whether it is empty; it may run an earlier release"
-        )
-        .into()),
+        _ => Err(format!("{address} has not said whether it is empty").into()),
     }
 }
 

@@ -40,6 +40,18 @@ pub enum StartError {
         /// The reason.
         reason: String,
     },
+    /// The data has a retired format, and another member still runs with one. Stop all nodes.
+    OlderMember {
+        /// The member.
+        name: String,
+        /// Its format.
+        format: u8,
+    },
+    /// The data has a retired format, and the raised state could not be stored. Check the disk.
+    NotRaised {
+        /// The reason.
+        reason: String,
+    },
     /// The QUIC port cannot be opened, or TLS cannot be set up. Free the port, or choose another in
     /// `listen.quic`.
     Transport(TransportError),
@@ -110,6 +122,18 @@ impl fmt::Display for StartError {
                 "{} cannot be used ({reason}); nothing was started and no data is lost: restore it \
                  from a backup, or remove it, and this node learns it from its peers",
                 file.display()
+            ),
+            Self::OlderMember { name, format } => write!(
+                f,
+                "node {name} is running with format {format}, which this version cannot work with; \
+                 nothing was started, and the data directory is unchanged: stop all nodes, then \
+                 start them with this version. For a rolling upgrade, first run 0.6.0 on all \
+                 nodes, and its `starling upgrade finish`"
+            ),
+            Self::NotRaised { reason } => write!(
+                f,
+                "the format of the data could not be raised ({reason}); nothing was started and no \
+                 data is lost: check the disk, then start the node again"
             ),
             Self::Transport(error) => write!(f, "{error}; no data is lost"),
             Self::Http { address, reason } => write!(

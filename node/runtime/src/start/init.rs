@@ -13,8 +13,8 @@ use super::error::StartError;
 use crate::config::Config;
 use crate::net::{NodeReply, NodeRequest};
 use protocol::cluster::{
-    ClusterRefusal, ClusterReply, ClusterRequest, ClusterState, Gate, InitGate, InitMember,
-    InitPlan, PlanError,
+    ClusterRefusal, ClusterReply, ClusterRequest, ClusterState, Gate, InitMember, InitPlan,
+    PlanError,
 };
 use protocol::messages::codec::MessageError;
 use ring::{ClusterId, NodeId};
@@ -67,8 +67,8 @@ pub enum InitError {
         /// The cluster of the plan.
         plan: ClusterId,
     },
-    /// The plan enforces access rules, and a node does not support them. Upgrade it.
-    CannotEnforce {
+    /// A node runs a release that this version does not work with. Upgrade it.
+    TooOld {
         /// The node.
         node: NodeId,
     },
@@ -91,10 +91,10 @@ impl fmt::Display for InitError {
                 "the plan is for cluster {plan} and this node's certificate for {ours}; nothing \
                  was changed: use certificates of one authority"
             ),
-            Self::CannotEnforce { node } => write!(
+            Self::TooOld { node } => write!(
                 f,
-                "node {node} runs a release without access rules; nothing was changed: upgrade it, \
-                 and run `starling init` again, or pass --open"
+                "node {node} runs a version before 0.6.0; nothing was changed: upgrade it, and run \
+                 `starling init` again"
             ),
             Self::NobodyAccepted { nodes } => {
                 f.write_str("no node accepted the plan; nothing was changed:")?;
@@ -196,7 +196,6 @@ async fn send_to_all(
     // No node accepts a plan without members, but each answers whether it has a cluster.
     let question = encode(InitPlan {
         members: Vec::new(),
-        gate: None,
         ..plan
     })?;
     let mut asked = Vec::new();
@@ -209,12 +208,11 @@ async fn send_to_all(
     let formats = asked
         .iter()
         .filter_map(|(node, answer)| Some((answer.as_ref().ok()?.1, *node)));
-    if let (Some(gate), Some((format, node))) = (plan.gate, formats.min().filter(|_| !exists)) {
-        let format = format.min(gate.format);
-        plan.gate = (format > Gate::CLOSED.format).then_some(InitGate { format, ..gate });
-        if plan.gate.is_none() && gate.enforces_access {
-            return Err(InitError::CannotEnforce { node });
+    if let Some((format, node)) = formats.min().filter(|_| !exists) {
+        if format < Gate::OLDEST {
+            return Err(InitError::TooOld { node });
         }
+        plan.gate.format = plan.gate.format.min(format);
     }
     let frame = encode(plan)?;
     let mut nodes = Vec::new();
@@ -271,7 +269,7 @@ fn answer(reply: Result<ClusterReply, String>) -> InitAnswer {
     }
 }
 
-async fn ask(connection: &Connection, frame: &Bytes) -> Result<ClusterReply, String> {
+pub(super) async fn ask(connection: &Connection, frame: &Bytes) -> Result<ClusterReply, String> {
     let reply = connection.call(frame.clone(), ANSWER_WITHIN).await;
     let reply = reply.map_err(|error| error.to_string())?;
     match NodeReply::decode(&reply) {

@@ -7,6 +7,7 @@ mod check;
 mod error;
 mod init;
 mod node;
+mod older_members;
 mod open;
 
 pub use check::{Checked, check};

@@ -10,6 +10,7 @@ use tokio::net::TcpListener;
 
 use super::certificates::Certified;
 use super::error::StartError;
+use super::older_members;
 use crate::commit::SharedStore;
 use crate::config::{Config, EngineKind, StorageSection};
 use crate::{cluster_file, commit};
@@ -54,8 +55,10 @@ impl Opened {
             node: owner.node,
             instance: random()?,
         };
+        older_members::check(&config, owner, here, &endpoint)?;
         let opened = DataDirectory::open(&config.node.data_dir, owner);
         let (directory, last) = opened.map_err(StartError::Directory)?;
+        let mut stored = read_state(&directory, here)?;
         let storage = config.storage.for_machine(directory.path());
         let (store, last) = match config.storage.engine {
             EngineKind::Memory => (SharedStore::fixed(memory), last),
@@ -68,8 +71,6 @@ impl Opened {
             .barrier(Durability::Synced)
             .map_err(|error| failed(&directory, error))?;
         let past = commit::past(&*engine).map_err(StartError::Read)?;
-        let mut stored = cluster_file::read(directory.path(), here.cluster)
-            .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
         let is_empty = stored.is_none() && !has_rows(&*engine)?;
         let seed = random()?;
         if last == LastShutdown::Restored {
@@ -106,6 +107,22 @@ impl Opened {
     pub(super) fn node(&self) -> NodeId {
         self.here.node
     }
+}
+
+/// Reads the stored state, and raises a retired format. Only this file records the format, so it is
+/// written before the store is opened: an earlier version must refuse what this one has touched.
+fn read_state(directory: &DataDirectory, here: Hello) -> Result<Option<StoredState>, StartError> {
+    let path = directory.path();
+    let mut stored = cluster_file::read(path, here.cluster)
+        .map_err(|reason| StartError::cluster_state(path, &reason))?;
+    if let Some(stored) = stored.as_mut().filter(|stored| stored.has_retired_format()) {
+        let from = stored.state.gate.format;
+        cluster_file::raise(path, stored, here.node)
+            .map_err(|reason| StartError::NotRaised { reason })?;
+        let to = stored.state.gate.format;
+        tracing::info!(from, to, "the format of the data was raised");
+    }
+    Ok(stored)
 }
 
 /// Checks that this build contains the engine.

@@ -85,7 +85,7 @@ pub(crate) async fn initialise(
         members,
         q_bits,
         n,
-        gate: Some(InitGate::newest(enforces_access)),
+        gate: InitGate::newest(enforces_access),
     };
     Ok(send_init(config, plan).await?)
 }

@@ -3,12 +3,12 @@
 use clap::Subcommand;
 use serde_json::json;
 
-use super::confirmation::{confirmed_by_all, explain_older_node, report_change};
+use super::confirmation::{confirmed_by_all, report_change};
 use super::exit::Exit;
 use super::output::{Output, TableCell};
 use ring::NodeId;
 use starling::Client;
-use starling::wire::{Formats, MemberStatus};
+use starling::wire::MemberStatus;
 use views::report::ClusterReport;
 
 /// Show the nodes' formats, and turn the new ones on after an upgrade.
@@ -28,7 +28,7 @@ impl UpgradeCommand {
     pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
         match self {
             Self::Status => status(&ClusterReport::collect(client).await?, output)?,
-            Self::Finish => finish(client, output).await.map_err(explain_older_node)?,
+            Self::Finish => finish(client, output).await?,
         }
         Ok(Exit::Done)
     }
@@ -70,9 +70,7 @@ async fn finish(client: &Client, output: Output) -> anyhow::Result<()> {
         let supported = |&node| Some((cluster.formats_of(node)?.supported, node));
         cluster.reports.keys().filter_map(supported)
     });
-    let newest = newest
-        .max()
-        .filter(|(format, _)| *format > Formats::UNREPORTED.supported);
+    let newest = newest.max();
     let request = || match newest {
         Some((_, node)) => client.finish_upgrade().on_node(NodeId(node)),
         None => client.finish_upgrade(),

@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 
 use crate::text::milliseconds;
 use starling::{
-    BucketDetails, BucketProperties, BucketTtl, Client, Error, ErrorKind, FailureCode, KeyExpiry,
-    Kind, NewBucket,
+    BucketDetails, BucketProperties, BucketTtl, Client, Error, ErrorKind, KeyExpiry, Kind,
+    NewBucket,
 };
 
 /// The properties of a bucket.
@@ -57,10 +57,6 @@ impl BucketView {
                 match future::try_join(ttl, details).await {
                     Ok((ttl, details)) => Ok(Some(Self::of(&bucket, ttl).with_limit(&details))),
                     Err(error) if error.kind() == ErrorKind::UnknownBucket => Ok(None),
-                    // An older node has no such defaults.
-                    Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
-                        Ok(Some(Self::of(&bucket, BucketTtl::default())))
-                    }
                     Err(error) => Err(error),
                 }
             }

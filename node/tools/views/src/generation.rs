@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use starling::{Client, Error, ErrorKind, FailureCode, OuterRetries};
+use starling::{Client, Error, ErrorKind, OuterRetries};
 
 /// The contents of a bucket from its creation or emptying to the next emptying or its drop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -51,8 +51,6 @@ impl Generation {
                 None => break,
                 Some(Ok(details)) => Some(details.since_ms),
                 Some(Err(error)) if error.kind() == ErrorKind::UnknownBucket => None,
-                // Version 0.1.0 can neither show a bucket nor empty one.
-                Some(Err(error)) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Some(0),
                 Some(Err(error)) => {
                     failure = Some(error);
                     continue;

@@ -11,8 +11,8 @@ use protocol::access::Requester;
 use protocol::api::{Accepted, ClientApi, NodeReport, NodeTask};
 use protocol::cluster::{
     Ballot, BucketProperties, BucketStamp, ClusterRefusal, ClusterReply, ClusterRequest,
-    ClusterState, DiskId, Hello, InitGate, InitMember, InitPlan, Motion, Offer, Proposal, Secret,
-    Vote,
+    ClusterState, DiskId, Gate, Hello, InitGate, InitMember, InitPlan, Motion, Offer, Proposal,
+    Secret, Vote,
 };
 use protocol::control::{Control, ControlSetup, Effect, StoredState};
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
@@ -27,7 +27,9 @@ use wire::{
 
 /// A state survives its encoding, joins obey their laws, and a node can start with it.
 pub fn check(input: &[u8]) {
-    if let Ok(stored) = StoredState::decode(input) {
+    if let Ok(mut stored) = StoredState::decode(input)
+        && stored.raise(HERE).is_ok()
+    {
         let bytes = encoded(&stored.state);
         assert_eq!(ClusterState::decode(&bytes).as_ref(), Ok(&stored.state));
         check_joins(&stored.state);
@@ -51,10 +53,14 @@ pub fn check(input: &[u8]) {
         .for_each(assert_round_trip);
 }
 
-/// Returns a state of each format, and a message of every sort.
+/// Returns some states, and a message of every sort.
 pub fn seeds() -> Vec<Vec<u8>> {
+    let gate = InitGate {
+        format: Gate::OLDEST,
+        enforces_access: false,
+    };
     let closed = InitPlan {
-        gate: None,
+        gate,
         ..plan(SOME_BITS)
     };
     let mut state = ClusterState::from_plan(&closed).expect("the plan is valid");
@@ -312,7 +318,7 @@ fn plan(q_bits: u8) -> InitPlan {
         members: (1..=3).map(member).collect(),
         q_bits: QBits::new(q_bits).expect("a valid number of partitions"),
         n: ReplicaCount::DEFAULT,
-        gate: Some(InitGate::newest(true)),
+        gate: InitGate::newest(true),
     }
 }
 

@@ -102,7 +102,6 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerRequest::Compare(_)
             | PeerRequest::Pull(_)
             | PeerRequest::PullKey(_)
-            | PeerRequest::Sync(_)
             | PeerRequest::SyncRun(..)
             | PeerRequest::Examine(_)
             | PeerRequest::Strong(..)
@@ -117,7 +116,6 @@ fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
             | PeerReply::Rows(_)
             | PeerReply::Differences(_)
             | PeerReply::Pulled(_)
-            | PeerReply::Page(_)
             | PeerReply::Run(_)
             | PeerReply::Examined(_)
             | PeerReply::Refused(_)
@@ -250,18 +248,10 @@ fn send_request(request: &PeerRequest) {
 fn send_reply(reply: PeerReply) {
     let (mut cluster, _) = written_cluster(3);
     let [.., c] = cluster.nodes::<3>();
-    if matches!(
-        reply,
-        PeerReply::Page(_) | PeerReply::Run(_) | PeerReply::Examined(_)
-    ) {
+    if matches!(reply, PeerReply::Run(_) | PeerReply::Examined(_)) {
         cluster.advance(TRIMMED_AFTER);
         match reply {
             PeerReply::Run(_) => cluster.replace_disk(c),
-            PeerReply::Page(_) => {
-                // Later formats send their pages in runs.
-                cluster.set_format(5);
-                cluster.replace_disk(c);
-            }
             _ => cluster.scrub(c),
         }
     }
@@ -291,8 +281,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
     };
     let bounds = vec![prefix.as_bytes().to_vec().into(), prefix.end().into()];
     vec![
-        PeerRequest::Sync(sync(Cursor::Rows)),
-        PeerRequest::Sync(sync(Cursor::Records)),
+        PeerRequest::SyncRun(sync(Cursor::Records), 0),
         PeerRequest::SyncRun(sync(Cursor::Rows), 0),
         PeerRequest::Again(Again {
             vnode,

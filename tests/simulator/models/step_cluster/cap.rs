@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 
-use common::gate::Gate;
 use crdt::OpId;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, counter};
@@ -154,17 +153,6 @@ fn owners_that_keep_up_are_not_left_behind_by_a_burst() {
                 .all(|&node| cluster.manager(node).log_usage().cut_vnodes == 0)
         );
     }
-}
-
-#[test]
-fn nothing_is_cut_before_the_gate_is_open() {
-    let mut config = config();
-    config.initial_conditions.gate = Gate::CLOSED;
-    let mut cluster = StepCluster::new(3, 3, config);
-    let [a, _, c] = cluster.nodes();
-    cluster.cut(c);
-    fill(&mut cluster, &[a], 10);
-    assert_eq!(cluster.engine(a).statistics().rows_of(Table::Dotlog), 500);
 }
 
 #[test]

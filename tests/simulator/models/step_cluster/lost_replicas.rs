@@ -49,13 +49,6 @@ fn a_lost_replica_counts_only_when_it_cannot_lack_an_acknowledged_write() {
     }
 }
 
-#[test]
-fn a_rebuilt_region_also_waits_for_its_link_in_format_6() {
-    let mut world = World::new("3 3");
-    world.cluster.set_format(6);
-    assert!(TRACES[0].split("; ").skip(1).all(|step| world.step(step)));
-}
-
 struct World {
     cluster: StepCluster,
     names: Vec<String>,

@@ -48,7 +48,6 @@ impl RetriedOperation {
         let command = Command {
             targets: vec![target],
             operation,
-            other_id: None,
             digest: u32::try_from(id).unwrap_or(u32::MAX),
             age_ms: 0,
             ttl_ms: None,

@@ -68,7 +68,6 @@ fn is_work(reply: &PeerReply) -> bool {
         PeerReply::Rows(_)
             | PeerReply::Differences(_)
             | PeerReply::Pulled(_)
-            | PeerReply::Page(_)
             | PeerReply::Examined(_)
     )
 }

@@ -137,15 +137,14 @@ fn init_plan(run: &Plan, members: Vec<InitMember>, secret: [u8; 16]) -> InitPlan
         members,
         q_bits: run.bits,
         n: run.n,
-        gate: Some(InitGate {
-            // Format 7 has changed how nodes work together, and format 8 only adds indexes.
+        gate: InitGate {
             format: if run.has(Feature::Upgrade) {
-                6
+                Gate::OLDEST
             } else {
                 Gate::SUPPORTED
             },
             enforces_access: run.has(Feature::AccessRules),
-        }),
+        },
     }
 }
 

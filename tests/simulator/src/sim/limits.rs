@@ -31,7 +31,7 @@ impl Simulation {
             call_timeout: 2 * Duration::from_micros(self.plan.call_timeout),
             scrub_pause: Duration::ZERO,
             far_behind: 4,
-            initial_conditions: Conditions::at_start(),
+            initial_conditions: Conditions::default(),
             ..VnodeManagerConfig::default()
         };
         let limits = &mut config.limits;

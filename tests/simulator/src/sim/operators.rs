@@ -143,7 +143,7 @@ impl Simulation {
         self.command(node, &Request::FinishUpgrade, |_| Command::Unchecked);
     }
 
-    pub(crate) fn has_newest_format(&self, node: usize) -> bool {
+    fn has_newest_format(&self, node: usize) -> bool {
         self.state_of(node)
             .is_some_and(|state| state.gate.format == Gate::SUPPORTED)
     }

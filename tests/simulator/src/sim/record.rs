@@ -463,7 +463,6 @@ impl Simulation {
                     self.full_syncs.observe(&page, &mut self.coverage);
                 }
             }
-            PeerReply::Page(page) => self.full_syncs.observe(page, &mut self.coverage),
             _ => {}
         }
     }

@@ -8,7 +8,6 @@
 
 use super::buckets::vnode_of;
 use super::calls::CallEnd;
-use super::features::Feature;
 use super::probes;
 use super::queue::{Instant, MS, SECOND};
 use super::regions::region_of;
@@ -242,8 +241,7 @@ impl Simulation {
                 if !has_unknown_attempt {
                     call.own_view.none_after = now;
                 }
-                // Before format 7, the context of a write may forget an increment.
-                if !current.reuses_id && !self.plan.has(Feature::Upgrade) {
+                if !current.reuses_id {
                     let view = View {
                         all_before: call.context.map_or(0, |given| given.all_before),
                         none_after: now,

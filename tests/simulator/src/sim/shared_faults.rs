@@ -61,13 +61,11 @@ impl Simulation {
         // In such a run, every call to a slow disk would time out.
         let is_impatient = self.plan.call_timeout < 2 * SECOND;
         match self.probed_owners() {
-            Some((vnode, owners)) if self.has_newest_format(owners[0]) => {
-                match self.random.bool() || is_impatient {
-                    true => self.serve_at_full_owners(vnode, &owners),
-                    false => self.serve_at_slow_owners(vnode, &owners),
-                }
-            }
-            _ => Ok(()),
+            Some((vnode, owners)) => match self.random.bool() || is_impatient {
+                true => self.serve_at_full_owners(vnode, &owners),
+                false => self.serve_at_slow_owners(vnode, &owners),
+            },
+            None => Ok(()),
         }
     }
 

@@ -215,7 +215,7 @@ impl Simulation {
             return None;
         };
         Some(MemberReport {
-            impaired: server.report(now, &measured)?.condition?.impaired,
+            impaired: server.report(now, &measured)?.condition.impaired,
             ..status.into()
         })
     }

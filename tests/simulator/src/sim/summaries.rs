@@ -54,7 +54,7 @@ impl fmt::Display for RequestSummary<'_> {
                 ranges(&pull.want, f)
             }
             PeerRequest::PullKey(pull) => write!(f, "pull of a key of {:?}", pull.vnode.partition),
-            PeerRequest::Sync(sync) | PeerRequest::SyncRun(sync, _) => {
+            PeerRequest::SyncRun(sync, _) => {
                 write!(
                     f,
                     "sync of {:?} after {:?}",
@@ -105,10 +105,6 @@ impl fmt::Display for ReplySummary<'_> {
                 let trimmed = pulled.trimmed.len();
                 write!(f, "pulled, {trimmed} trimmed, more: {}", pulled.more)?;
                 bundle(&pulled.bundle, f)
-            }
-            PeerReply::Page(page) => {
-                let rows = page.bundle.rows.len();
-                write!(f, "a page of {rows} rows, last: {}", page.next.is_none())
             }
             PeerReply::Run(run) => {
                 let (pages, rows) = (run.pages.len(), run.rows);

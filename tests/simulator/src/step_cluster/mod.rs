@@ -154,7 +154,7 @@ impl StepCluster {
             members: (1..=3).map(member).collect(),
             q_bits: QBits::new(0).expect("a valid number of partitions"),
             n: ReplicaCount::DEFAULT,
-            gate: Some(InitGate::newest(false)),
+            gate: InitGate::newest(false),
         };
         let mut state = ClusterState::from_plan(&plan).expect("a valid plan");
         prepare(&mut state);

@@ -6,7 +6,6 @@ use bytes::{Bytes, BytesMut};
 
 use super::{StepCluster, TOKEN};
 use crate::client::{NoCache, TestClient, operator};
-use common::gate::Gate;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
 use protocol::coordinator::{
@@ -191,15 +190,6 @@ impl StepCluster {
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
             let policies = self.config.initial_conditions.policies.clone();
             self.handle(node, Input::Policies(policies));
-        }
-    }
-
-    /// Makes all nodes use this format, also after a restart.
-    pub fn set_format(&mut self, format: u8) {
-        let gate = Gate::of_format(format);
-        self.config.initial_conditions.gate = gate;
-        for node in self.nodes.keys().copied().collect::<Vec<_>>() {
-            self.handle(node, Input::GateOpened(gate));
         }
     }
 

@@ -37,12 +37,11 @@ impl StepCluster {
                 partitions: self.bits.partition_count(),
                 members: self.nodes.keys().map(member).collect(),
             },
-            ready: Some(readiness.is_ready),
+            ready: readiness.is_ready,
             reasons: readiness.problems.iter().map(Into::into).collect(),
-            overdue: Some(
-                lags.map(|(peer, lag)| (peer.0, lag.overdue_there))
-                    .collect(),
-            ),
+            overdue: lags
+                .map(|(peer, lag)| (peer.0, lag.overdue_there))
+                .collect(),
             impaired: statistics.condition(&Condition::SOUND).impaired,
         }
     }

@@ -28,8 +28,6 @@ pub struct Command {
     pub targets: Vec<Target>,
     /// The id of the operation, the same in every retry.
     pub operation: OpId,
-    /// Another id that an earlier attempt may be recorded under, around the end of an upgrade.
-    pub other_id: Option<OpId>,
     /// A hash of the whole request, which detects a reused id.
     pub digest: u32,
     /// Milliseconds since the first try.
@@ -213,7 +211,6 @@ impl Command {
         Self {
             targets: vec![target],
             operation,
-            other_id: None,
             digest: 0,
             age_ms: 0,
             queued_ms: 0,

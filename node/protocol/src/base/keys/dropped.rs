@@ -33,7 +33,7 @@ impl DroppedBuckets {
         !self.is_empty() && super::bucket_of(key).is_some_and(|id| self.contains(id))
     }
 
-    /// Returns a hash of the set. The empty set hashes to 0, which matches earlier releases.
+    /// Returns a hash of the set. The empty set hashes to 0.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let hash = |(id, count): &(BucketId, u64)| xxh3_64_with_seed(&count.to_be_bytes(), id.0);

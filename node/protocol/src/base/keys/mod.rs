@@ -28,7 +28,6 @@
 
 mod dropped;
 mod journals;
-mod old_names;
 mod tables;
 #[cfg(test)]
 mod tests;

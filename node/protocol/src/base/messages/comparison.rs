@@ -1,8 +1,6 @@
 //! The messages by which owners compare their clocks.
 
-use serde::ser::SerializeTuple;
-use serde::{Deserialize, Serialize, Serializer};
-use serde_bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::encoded;
 use crdt::Clock;
@@ -26,7 +24,7 @@ pub struct Fingerprint {
 
 /// How the receiver's vnodes differ from the fingerprints. A vnode in neither list is equal and
 /// fully synced.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Differences {
     /// Vnodes that differ, or whose durable clock has advanced, or that are not fully synced.
     pub differing: Vec<Difference>,
@@ -37,31 +35,9 @@ pub struct Differences {
     /// Whether the receiver has pulled data from other regions in the last few seconds.
     #[serde(default)]
     pub pulls_from_afar: bool,
-    /// The receiver's view of the other nodes. Only sent behind the gate.
+    /// The receiver's view of the other nodes.
     #[serde(default)]
     pub outlook: Option<Outlook>,
-}
-
-/// Omits empty trailing fields, which the first release does not accept.
-impl Serialize for Differences {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.outlook {
-            Some(_) => 5,
-            None if self.pulls_from_afar => 4,
-            None => 3,
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.differing)?;
-        fields.serialize_element(&self.unknown)?;
-        fields.serialize_element(&self.wall_ms)?;
-        if length > 3 {
-            fields.serialize_element(&self.pulls_from_afar)?;
-        }
-        if length > 4 {
-            fields.serialize_element(&self.outlook)?;
-        }
-        fields.end()
-    }
 }
 
 /// A node's view of the other nodes.
@@ -73,8 +49,7 @@ pub struct Outlook {
     pub keeps_hints: bool,
     /// The time agreed with other nodes, in milliseconds since the Unix epoch.
     pub agreed_ms: Option<u64>,
-    /// Only sent from format 6 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub fitness: Option<Fitness>,
 }
 
@@ -85,10 +60,9 @@ pub struct Fitness {
     pub caller_lags: Option<bool>,
     /// For how many milliseconds a full disk has kept the answering node from storing new values.
     pub full_for_ms: Option<u64>,
-    /// Some vnodes of the answering node are catching up after the loss of their data.
-    pub has_lost_data: bool,
-    /// Only sent from format 7 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// No node reads this, but those of 0.6.0 expect a field here.
+    pub reserved: bool,
+    #[serde(default)]
     pub own: Option<OwnFitness>,
 }
 
@@ -111,21 +85,11 @@ impl Differences {
         if let Some((own, other)) = own.zip(other.fitness()) {
             own.caller_lags = own.caller_lags.max(other.caller_lags);
             own.full_for_ms = own.full_for_ms.min(other.full_for_ms);
-            own.has_lost_data |= other.has_lost_data;
             own.own = own.own.max(other.own);
         }
         self.differing.extend(other.differing);
         self.unknown.extend(other.unknown);
         self.pulls_from_afar |= other.pulls_from_afar;
-    }
-
-    /// Before format 7, a node only says that some of its vnodes have lost data. That may be any
-    /// vnode which is not fully synced.
-    pub(crate) fn infer_catch_ups(&mut self) {
-        let has_lost_data = self.fitness().is_some_and(|fitness| fitness.has_lost_data);
-        for difference in &mut self.differing {
-            difference.is_catching_up |= has_lost_data && !difference.whole;
-        }
     }
 
     pub(crate) fn fitness(&self) -> Option<Fitness> {
@@ -134,7 +98,7 @@ impl Differences {
 }
 
 /// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
     pub vnode: VnodeId,
     /// The nonce of the answering actor. A new nonce invalidates everything known about the
@@ -152,32 +116,9 @@ pub struct Difference {
     /// The name of the archive that was left out of both clocks.
     #[serde(default)]
     pub archive: Option<u64>,
-    /// The vnode did not count for reads when it had this clock. Only sent from format 7 on.
+    /// The vnode did not count for reads when it had this clock.
     #[serde(default)]
     pub is_catching_up: bool,
-}
-
-/// Omits empty trailing fields, which earlier releases do not accept.
-impl Serialize for Difference {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.is_catching_up {
-            true => 7,
-            false => 5 + usize::from(self.archive.is_some()),
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.vnode)?;
-        fields.serialize_element(&self.incarnation)?;
-        fields.serialize_element(Bytes::new(&self.clock.encode()))?;
-        fields.serialize_element(Bytes::new(&self.durable.encode()))?;
-        fields.serialize_element(&self.whole)?;
-        if length > 5 {
-            fields.serialize_element(&self.archive)?;
-        }
-        if length > 6 {
-            fields.serialize_element(&self.is_catching_up)?;
-        }
-        fields.end()
-    }
 }
 
 /// The state of an owner's vnode, as reported in a survey.

@@ -13,7 +13,7 @@
 //! | [`PeerRequest::Compare`] | [`PeerReply::Differences`] | dot pull, step 1: compares clocks |
 //! | [`Pull`] | [`PeerReply::Pulled`] | dot pull, step 2: the rows of missing dots |
 //! | [`PullKey`] | [`PeerReply::Pulled`] | the rows of all missing dots of one key |
-//! | [`Sync`] | [`PeerReply::Page`] | full sync, when events are trimmed: a page of the vnode |
+//! | [`Sync`] | [`PeerReply::Run`] | full sync, when events are trimmed: pages of the vnode |
 //! | [`PeerRequest::SyncRun`] | [`PeerReply::Run`] | full sync: several pages at once |
 //! | [`Examine`] | [`PeerReply::Examined`] | scrub: digests of ranges of rows |
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
@@ -31,8 +31,7 @@ mod shortened;
 mod strong;
 mod watch;
 
-use serde::ser::SerializeTuple;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use self::codec::MessageError;
@@ -87,20 +86,17 @@ pub enum PeerRequest {
     Pull(Pull),
     /// Asks for all events of a key that the sender lacks.
     PullKey(PullKey),
-    /// Asks for a page of the whole vnode.
-    Sync(Sync),
     /// Asks for digests of ranges of rows.
     Examine(Examine),
     /// Concerns the strong keys of a vnode.
     Strong(VnodeId, Box<StrongCall>),
     /// Asks for entries of a journal.
     Journal(CopyJournal),
-    /// Stores new deltas, and forwards them. Only sent behind the gate.
+    /// Stores new deltas, and forwards them.
     Relay(Box<Relay>),
-    /// Asks for the receiver's [`Holdings`]. Sent by the vnode's first owner, only behind the gate.
+    /// Asks for the receiver's [`Holdings`]. Sent by the vnode's first owner.
     Survey(VnodeId),
-    /// Asks for consecutive pages of about this many bytes, and at least one. Only sent behind the
-    /// gate.
+    /// Asks for consecutive pages of about this many bytes, and at least one.
     SyncRun(Sync, u32),
 }
 
@@ -137,8 +133,6 @@ pub enum PeerReply {
     Differences(Differences),
     /// Answers [`PeerRequest::Pull`] and [`PeerRequest::PullKey`].
     Pulled(Box<Pulled>),
-    /// Answers [`PeerRequest::Sync`].
-    Page(Box<Page>),
     /// Answers [`PeerRequest::Examine`].
     Examined(Examined),
     /// The request was refused.
@@ -190,7 +184,7 @@ pub enum Refusal {
     /// The peer accepts no more hints: the limit is reached, some are too old, or hints are
     /// disabled.
     HintsFull,
-    /// The rows belong to a bucket that was dropped or emptied. Only sent behind the gate.
+    /// The rows belong to a bucket that was dropped or emptied.
     Dropped,
     /// The peer lacks an archive that the request names. The sender retries without archive names.
     UnknownArchive,
@@ -213,7 +207,7 @@ impl Change {
 }
 
 /// New deltas for a vnode. The events of one atomic batch are sent together.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicate {
     pub vnode: VnodeId,
     /// The durability required before acknowledging.
@@ -233,28 +227,6 @@ impl Replicate {
     pub(crate) fn report(&self) -> Option<(crdt::OpId, Finished)> {
         let report = self.finished?;
         Some((self.changes.first()?.event.operation?.id, report))
-    }
-}
-
-/// Omits empty trailing fields, which older nodes do not accept.
-impl Serialize for Replicate {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.finished {
-            Some(_) => 5,
-            None if self.archives.is_empty() => 3,
-            None => 4,
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.vnode)?;
-        fields.serialize_element(&self.durability)?;
-        fields.serialize_element(&self.changes)?;
-        if length > 3 {
-            fields.serialize_element(&self.archives)?;
-        }
-        if length > 4 {
-            fields.serialize_element(&self.finished)?;
-        }
-        fields.end()
     }
 }
 

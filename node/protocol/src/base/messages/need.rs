@@ -9,7 +9,7 @@ use serde_bytes::ByteBuf;
 use super::Selection;
 use crate::base::keys::{KeyPrefix, RowKey};
 
-/// The range of rows that a read or a removal needs. Only sent from format 7 on.
+/// The range of rows that a read or a removal needs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Need {
     from: ByteBuf,

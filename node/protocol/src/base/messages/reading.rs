@@ -1,7 +1,6 @@
 //! Read requests between replicas, and their answers.
 
-use serde::ser::SerializeTuple;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::base::keys::{KeyPrefix, RowKey, bucket_of, token_of};
@@ -38,7 +37,7 @@ pub enum Selection {
         /// The length of the path to the map.
         depth: u8,
     },
-    /// Some rows of a map. Only sent behind the gate.
+    /// Some rows of a map.
     Excerpt(Box<Excerpt>),
 }
 
@@ -117,7 +116,7 @@ pub struct Range {
 }
 
 /// Reads rows of a vnode.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRows {
     pub vnode: VnodeId,
     pub selection: Selection,
@@ -133,40 +132,12 @@ pub struct ReadRows {
     /// The name of an archive that the sender has, and that the answer may leave out.
     #[serde(default)]
     pub archive: Option<u64>,
-    /// Also return the key's lifetime rows ([`crate::lifetimes`]). Only sent behind the gate.
+    /// Also return the key's lifetime rows ([`crate::lifetimes`]).
     #[serde(default)]
     pub with_windows: bool,
-    /// Leave out the rows that show nothing at this time. Only sent from format 6 on.
+    /// Leave out the rows that show nothing at this time.
     #[serde(default)]
     pub shown_at_ms: Option<u64>,
-}
-
-/// Omits empty trailing fields, which earlier releases do not accept.
-impl Serialize for ReadRows {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_lifetimes = self.with_windows || self.shown_at_ms.is_some();
-        let has_archive = has_lifetimes || self.archive.is_some();
-        let length = 5
-            + usize::from(has_archive)
-            + usize::from(has_lifetimes)
-            + usize::from(self.shown_at_ms.is_some());
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.vnode)?;
-        fields.serialize_element(&self.selection)?;
-        fields.serialize_element(&self.whole_clock)?;
-        fields.serialize_element(&self.durable)?;
-        fields.serialize_element(&self.bodies_up_to)?;
-        if has_archive {
-            fields.serialize_element(&self.archive)?;
-        }
-        if has_lifetimes {
-            fields.serialize_element(&self.with_windows)?;
-        }
-        if self.shown_at_ms.is_some() {
-            fields.serialize_element(&self.shown_at_ms)?;
-        }
-        fields.end()
-    }
 }
 
 impl ReadRows {

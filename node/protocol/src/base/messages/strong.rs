@@ -1,4 +1,4 @@
-//! Messages about strong keys ([`crate::strong`]). Only sent behind the gate.
+//! Messages about strong keys ([`crate::strong`]).
 
 use serde::{Deserialize, Serialize};
 

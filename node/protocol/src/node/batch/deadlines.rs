@@ -41,7 +41,6 @@ impl Input {
             | Self::Phase(_)
             | Self::TransferLimit(_)
             | Self::Dropped(_)
-            | Self::GateOpened(_)
             | Self::DiskWasLost
             | Self::MemberAbsence(_)
             | Self::Policies(_)
@@ -98,7 +97,6 @@ impl Input {
             | Self::Phase(_)
             | Self::TransferLimit(_)
             | Self::Dropped(_)
-            | Self::GateOpened(_)
             | Self::DiskWasLost
             | Self::MemberAbsence(_)
             | Self::Policies(_)
@@ -123,7 +121,6 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::Compare(_)
         | PeerRequest::Pull(_)
         | PeerRequest::PullKey(_)
-        | PeerRequest::Sync(_)
         | PeerRequest::SyncRun(..)
         | PeerRequest::Survey(_)
         | PeerRequest::Journal(_)

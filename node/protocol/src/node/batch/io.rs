@@ -13,7 +13,6 @@ use crate::base::messages::{
 use crate::base::proposals::AcceptedLoss;
 use crate::base::storage::{ReadAhead, WriteBatch};
 use crate::vnode::core::{Command, Policies, Rejected, Written};
-use common::gate::Gate;
 use common::time::Time;
 use crdt::dots::DotSet;
 use ring::change::Phase;
@@ -114,8 +113,6 @@ pub enum Input {
     TransferLimit(u64),
     /// All buckets whose rows must be deleted, according to the persisted agreed state.
     Dropped(DroppedBuckets),
-    /// The cluster has turned on a newer format.
-    GateOpened(Gate),
     /// The node started as a new founder, but has learnt that it previously had another disk.
     DiskWasLost,
     /// Whether any node that owns data is away. It may be a stand-in for this node's vnodes.
@@ -178,7 +175,6 @@ impl Input {
             Self::Phase(_)
                 | Self::TransferLimit(_)
                 | Self::Dropped(_)
-                | Self::GateOpened(_)
                 | Self::DiskWasLost
                 | Self::MemberAbsence(_)
                 | Self::Policies(_)

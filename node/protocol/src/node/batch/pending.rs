@@ -47,7 +47,6 @@ impl Pending {
             | Input::Phase(_)
             | Input::TransferLimit(_)
             | Input::Dropped(_)
-            | Input::GateOpened(_)
             | Input::DiskWasLost
             | Input::MemberAbsence(_)
             | Input::Policies(_)

@@ -74,7 +74,7 @@ impl Input {
         let Self::Request { request, .. } = self else {
             return None;
         };
-        if let PeerRequest::Sync(sync) | PeerRequest::SyncRun(sync, _) = request {
+        if let PeerRequest::SyncRun(sync, _) = request {
             rows_of_page(sync, bits)
         } else if let PeerRequest::Examine(examine) = request {
             Some(ReadAhead {
@@ -171,14 +171,13 @@ mod tests {
     fn a_page_is_read_from_its_first_row_on_and_a_comparison_as_a_whole() {
         let bits = QBits::new(4).expect("a number of partitions");
         let (start, end) = data_range(VNODE, bits);
-        let page = |from| {
-            range_of(PeerRequest::Sync(Sync {
-                vnode: VNODE,
-                incarnation: 1,
-                from,
-                have: Clock::default(),
-            }))
+        let sync = |from| Sync {
+            vnode: VNODE,
+            incarnation: 1,
+            from,
+            have: Clock::default(),
         };
+        let page = |from| range_of(PeerRequest::SyncRun(sync(from), 0));
         let keys = page(Cursor::Rows).map(|read| read.keys);
         assert_eq!(keys, Some(start.clone()..end.clone()));
         let after = row(u64::MAX / 16 + 7);

@@ -13,7 +13,6 @@ use crate::node::batch::Batch;
 use crate::node::repair::hints::Hints;
 use crate::node::replication::{Purpose, Replication};
 use crate::vnode::core::{Barrier, Limits, Vnode};
-use common::gate::Feature;
 use common::time::Time;
 use crdt::Actor;
 use crdt::dots::DotSet;
@@ -124,17 +123,9 @@ impl Surveyor<'_> {
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
-        if self
-            .replication
-            .vnodes
-            .conditions
-            .gate
-            .has(Feature::LastingExpiry)
-        {
-            self.end_surveys(batch.now.time);
-            self.fold(limits, batch)?;
-            self.begin_surveys(batch);
-        }
+        self.end_surveys(batch.now.time);
+        self.fold(limits, batch)?;
+        self.begin_surveys(batch);
         Ok(())
     }
 

@@ -22,8 +22,7 @@ use crate::mutants::mutant;
 use crate::node::batch::{Batch, Held, Output};
 use crate::node::replication::Replication;
 use crate::node::replication::peers::Purpose;
-use crate::vnode::core::{Conditions, Vnode};
-use common::gate::Feature;
+use crate::vnode::core::Vnode;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
@@ -163,12 +162,12 @@ impl Replication<'_> {
             batch.log(waiting.durability);
             return Some(self.confirm_held(answer_to, id, &waiting.dots, batch));
         }
-        let Conditions { room, gate, .. } = self.vnodes.conditions;
+        let room = self.vnodes.conditions.room;
         // A narrow pull fetches only the events in `need`. Use that only if the disk is short of
         // space and the healthy owners are too few to form a majority.
-        waiting.need.take_if(|_| {
-            room.takes_growth() || !gate.has(Feature::NarrowPulls) || self.has_healthy_majority(id)
-        });
+        waiting
+            .need
+            .take_if(|_| room.takes_growth() || self.has_healthy_majority(id));
         let has_room = match room {
             Room::Ample => true,
             // Only the answer tells whether anything has to be stored.

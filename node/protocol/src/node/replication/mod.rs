@@ -27,7 +27,6 @@ use crate::node::batch::{Batch, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::vnode::core::Vnode;
 use crate::vnode::owners::PeerView;
-use common::gate::Feature;
 use common::time::Time;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
@@ -369,11 +368,6 @@ impl Replication<'_> {
                     differences.differing.extend(vnode.difference(print));
                 }
                 None => differences.unknown.push(print.vnode),
-            }
-        }
-        if !self.vnodes.conditions.gate.has(Feature::OwnFitness) {
-            for difference in &mut differences.differing {
-                difference.is_catching_up = false;
             }
         }
         differences

@@ -86,7 +86,6 @@ impl Dispatcher {
             | Input::Served(_)
             | Input::Tick
             | Input::Dropped(_)
-            | Input::GateOpened(_)
             | Input::DiskWasLost
             | Input::MemberAbsence(_)
             | Input::Policies(_)
@@ -242,7 +241,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         | PeerRequest::Strong(vnode, _) => *vnode,
         PeerRequest::Pull(pull) => pull.vnode,
         PeerRequest::PullKey(pull) => pull.vnode,
-        PeerRequest::Sync(sync) | PeerRequest::SyncRun(sync, _) => sync.vnode,
+        PeerRequest::SyncRun(sync, _) => sync.vnode,
         PeerRequest::Examine(examine) => examine.vnode,
         PeerRequest::Journal(copy) => copy.vnode,
         PeerRequest::Compare(_) => return None,

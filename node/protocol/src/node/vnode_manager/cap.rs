@@ -10,7 +10,6 @@ use crate::mutants::{Mutant, is_active, mutant};
 use crate::node::batch::Batch;
 use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
-use common::gate::Feature;
 use common::time::Time;
 
 /// How much of their cap the event logs take.
@@ -110,7 +109,7 @@ impl VnodeManager {
     /// was started.
     pub(super) fn cap_logs(&mut self, now: Time) -> bool {
         let LogUsage { bytes, limit, .. } = self.log_usage();
-        if bytes <= limit || !self.vnodes.conditions.gate.has(Feature::BoundedGrowth) {
+        if bytes <= limit {
             return false;
         }
         // Cuts already in progress will remove part of the excess.

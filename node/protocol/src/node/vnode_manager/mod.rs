@@ -332,7 +332,6 @@ impl VnodeManager {
             Input::Phase(_)
             | Input::TransferLimit(_)
             | Input::Dropped(_)
-            | Input::GateOpened(_)
             | Input::DiskWasLost
             | Input::MemberAbsence(_)
             | Input::Policies(_)
@@ -357,10 +356,6 @@ impl VnodeManager {
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::DiskWasLost => self.vnodes.catch_up_after_loss(batch),
             Input::MemberAbsence(is_absent) => self.is_member_absent = is_absent,
-            Input::GateOpened(gate) => {
-                self.vnodes.conditions.gate = gate;
-                self.vnodes.wake_all();
-            }
             Input::Policies(policies) => {
                 self.vnodes.conditions.policies = policies;
                 self.vnodes.field_indexes.review();
@@ -472,7 +467,3 @@ impl VnodeManager {
         }
     }
 }
-
-/// The names in earlier releases.
-#[doc(hidden)]
-pub use self::{VnodeManager as Replica, VnodeManagerConfig as ReplicaConfig};

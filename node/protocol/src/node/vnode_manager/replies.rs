@@ -1,6 +1,6 @@
 //! Routes each peer's reply, or the failure of a call, to the handler that made the call.
 
-use crate::base::messages::{KeyedRow, PeerReply, Run};
+use crate::base::messages::{KeyedRow, PeerReply};
 use crate::base::storage::SourceError;
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
@@ -90,10 +90,6 @@ impl VnodeManager {
             (Purpose::Page(id), Some(PeerReply::Run(run))) => {
                 self.anti_entropy().handle_run(*id, call, *run, batch)?;
             }
-            (Purpose::Page(id), Some(PeerReply::Page(page))) => match Run::of(&page) {
-                Ok(run) => self.anti_entropy().handle_run(*id, call, run, batch)?,
-                Err(_) => self.anti_entropy().fail_sync(from, *id),
-            },
             (Purpose::Spread, Some(_)) => {}
             (Purpose::Grant(id, prefix), reply) => {
                 self.rights()

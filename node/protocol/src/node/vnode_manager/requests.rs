@@ -9,7 +9,6 @@ use crate::mutants::mutant;
 use crate::node::batch::{Ack, Batch, Output};
 use crate::node::vnode_manager::VnodeManager;
 use crate::vnode::core::Vnode;
-use common::gate::Feature;
 use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
@@ -72,7 +71,6 @@ impl VnodeManager {
             | PeerRequest::Compare(_)
             | PeerRequest::Pull(_)
             | PeerRequest::PullKey(_)
-            | PeerRequest::Sync(_)
             | PeerRequest::SyncRun(..)
             | PeerRequest::Journal(_)
             | PeerRequest::Survey(_)
@@ -136,7 +134,7 @@ impl VnodeManager {
                     self.peers.handle_contact(from, now);
                 }
                 let mut differences = self.replication().differences(now, from, &prints);
-                differences.outlook = self.outlook_for(from, now);
+                differences.outlook = Some(self.outlook_for(from, now));
                 // Times to live are refused until the clock of this peer is known.
                 if let Some(peer) = self.peers.get_mut(&from).filter(|_| self.hlc.awaits(from)) {
                     peer.next_compare = now;
@@ -146,7 +144,6 @@ impl VnodeManager {
             }
             PeerRequest::Pull(pull) => self.answer_pull(from, &pull, batch)?,
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
-            PeerRequest::Sync(sync) => self.anti_entropy().answer_sync(&sync, batch)?,
             PeerRequest::SyncRun(sync, bytes) => {
                 return self
                     .anti_entropy()
@@ -159,28 +156,24 @@ impl VnodeManager {
         Ok(Some(reply))
     }
 
-    fn outlook_for(&self, caller: NodeId, now: Time) -> Option<Outlook> {
-        let gate = self.vnodes.conditions.gate;
-        let fitness = gate.has(Feature::LagReports).then(|| Fitness {
+    fn outlook_for(&self, caller: NodeId, now: Time) -> Outlook {
+        let fitness = Fitness {
             caller_lags: self.peers.lags(caller),
             full_for_ms: u64::try_from(now.since(self.vnodes.grew_at).as_millis())
                 .ok()
                 .filter(|_| !self.vnodes.takes_growth()),
-            has_lost_data: self
-                .vnodes
-                .awake()
-                .any(|vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode)),
-            own: gate.has(Feature::OwnFitness).then(|| OwnFitness {
+            reserved: false,
+            own: Some(OwnFitness {
                 lags: self.peers.lags_here(),
                 compaction_lag: 0,
             }),
-        });
-        gate.has(Feature::LastingExpiry).then(|| Outlook {
+        };
+        Outlook {
             silent: self.peers.silences(now),
             keeps_hints: !self.hints.is_empty(),
             agreed_ms: self.hlc.agreed_ms(),
-            fitness,
-        })
+            fitness: Some(fitness),
+        }
     }
 
     /// Reads the selected rows together with the matching clock.

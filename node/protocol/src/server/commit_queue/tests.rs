@@ -4,7 +4,6 @@ use std::iter;
 use std::time::Duration;
 
 use super::{CHEAP_WORK, CommitQueue, Input, Queued};
-use crate::cluster::Gate;
 use crate::keys::KeyPrefix;
 use crate::vnode::{Action, Command};
 use common::time::Time;
@@ -94,7 +93,7 @@ fn writes_to_one_key_keep_their_order() {
 
 #[test]
 fn a_setting_keeps_its_place_among_all_inputs() {
-    let setting = Queued::small(Input::GateOpened(Gate::NEWEST));
+    let setting = Queued::small(Input::DiskWasLost);
     let inputs = [
         write(0, 0, 600),
         write(1, 1, 600),

@@ -182,8 +182,6 @@ pub(super) struct Watched {
     pub(super) bucket: BucketId,
     /// A hash of the keys that the poll names.
     pub(super) scope: u64,
-    /// Its cursors may say whether the watcher was shown siblings.
-    pub(super) tells_siblings: bool,
     pub(super) is_strong: bool,
     pub(super) query: StateQuery,
 }

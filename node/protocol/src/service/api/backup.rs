@@ -24,7 +24,7 @@ use crate::base::messages::{
     ChangePage, KeyUpdate, Poll, PollAnswer, PollScope, Position, Shape, Start,
 };
 use crate::coordinator::OperationError;
-use crate::service::cluster::{BucketRecord, Feature};
+use crate::service::cluster::BucketRecord;
 use common::time::Moment;
 use crdt::Row;
 use crdt::dots::DotSet;
@@ -43,9 +43,6 @@ impl ClientApi {
         request: BackupRequest,
     ) -> Result<Accepted, Failure> {
         let cluster = self.cluster()?;
-        if !cluster.gate.has(Feature::Watches) {
-            return Err(failure::watch_before_upgrade());
-        }
         match request {
             BackupRequest::Read(read) => self.accept_backup_read(now, role, &read),
             BackupRequest::RevokedKeys => {

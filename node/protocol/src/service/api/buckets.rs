@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::accepted::{Accepted, NodeTask};
 use super::client_api::{ClientApi, describe_bucket};
 use super::failure;
-use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Defaults, Feature};
+use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Defaults};
 use crate::service::sizes::BucketSizes;
 use ring::ReplicaCount;
 use wire::{
@@ -25,7 +25,6 @@ impl ClientApi {
             },
             ..BucketProperties::new(create.kind, n)
         };
-        self.check_size_limit(&create.settings)?;
         let properties = properties.with(&create.settings);
         let properties = properties.map_err(|error| failure::of_bucket(&error))?;
         self.accept_creation(create.name, properties)
@@ -87,20 +86,7 @@ impl ClientApi {
     ) -> Result<Accepted, Failure> {
         let known = self.serving()?.buckets.of_name(&name);
         wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
-        if matches!(change, BucketChange::CreateIndex(_))
-            && !self.cluster()?.gate.has(Feature::FieldIndexes)
-        {
-            return Err(failure::gate_closed("cannot have indexes"));
-        }
-        if matches!(change, BucketChange::DefineIndex(_))
-            && !self.cluster()?.gate.has(Feature::IndexDefinitions)
-        {
-            return Err(failure::gate_closed(
-                "cannot have named or compound indexes, nor indexes of decimals or times",
-            ));
-        }
         if let BucketChange::Set(settings) = &change {
-            self.check_size_limit(settings)?;
             for setting in settings {
                 if let BucketSetting::Siblings(siblings) = setting {
                     self.check_siblings(
@@ -128,16 +114,6 @@ impl ClientApi {
             Some(key_expiry) => Response::ExpiringBucket(details, key_expiry),
             None => Response::BucketDetails(details),
         })
-    }
-
-    fn check_size_limit(&self, settings: &[BucketSetting]) -> Result<(), Failure> {
-        let sets_limit = settings
-            .iter()
-            .any(|setting| matches!(setting, BucketSetting::MaxSize(_)));
-        if sets_limit && !self.cluster()?.gate.has(Feature::SizeLimits) {
-            return Err(failure::gate_closed("cannot limit the size of a bucket"));
-        }
-        Ok(())
     }
 
     /// Refuses a write that adds data to a bucket which has reached its limit.

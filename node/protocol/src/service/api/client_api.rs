@@ -6,14 +6,13 @@ use rustc_hash::FxHashMap;
 use serde_bytes::ByteBuf;
 
 use super::failure;
-use super::kinds::{VisibleRow, fingerprint_of};
 use super::token::{SealedDots, TokenKey};
 use crate::base::archives::Archives;
 use crate::base::certainty::Certainty;
 use crate::base::messages::ExpandsArchives;
 use crate::coordinator;
 use crate::service::access::{AccessRules, Policy};
-use crate::service::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Feature, Gate};
+use crate::service::cluster::{Alarm, BucketRecord, Buckets, ClusterState};
 use crate::service::sizes::BucketSizes;
 use crate::vnode::core::Limits;
 use crdt::dots::DotSet;
@@ -21,7 +20,7 @@ use ring::{
     Layout, LayoutId, MemberMap, MemberState, NodeId, Region, ReplicaCount, Ring, RingState, Roles,
     VnodeId,
 };
-use wire::{AllRegions, Bucket, Durability, Failure, Kind, MemberAddress, Topology};
+use wire::{AllRegions, Bucket, Durability, Failure, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
 #[derive(Debug)]
@@ -67,7 +66,6 @@ pub(super) struct ClusterView {
     roles: Roles,
     /// The region of this node.
     home: Region,
-    pub(super) gate: Gate,
     pub(super) access: AccessRules,
 }
 
@@ -99,12 +97,11 @@ impl ClientApi {
         let reads = |ring: &RingState| self.reads.unwrap_or_else(|| ring.oldest().id());
         self.cluster = state.ring.as_ref().map(|ring| ClusterView {
             ring: ring.ring(state.cluster, reads(ring)),
-            tokens: TokenKey::new(state.cluster, &state.secret).with_gate(state.gate),
+            tokens: TokenKey::new(state.cluster, &state.secret),
             buckets: state.buckets.clone(),
             members: state.members.clone(),
             roles: ring.roles().clone(),
             home: region_of(ring.roles(), &state.members, self.node).clone(),
-            gate: state.gate,
             access: state.access.clone(),
         });
     }
@@ -289,13 +286,6 @@ impl ClusterView {
             || node.to_string(),
             |member| member.name.as_str().to_owned(),
         )
-    }
-
-    /// Returns the fingerprint for the context of a whole key, once all nodes accept such tokens.
-    pub(super) fn fingerprint(&self, kind: Kind, rows: &[VisibleRow<'_>]) -> Option<u64> {
-        self.gate
-            .has(Feature::KeyExpiry)
-            .then(|| fingerprint_of(kind, rows))
     }
 }
 

@@ -46,11 +46,6 @@ impl TokenKey {
     }
 }
 
-/// Returns whether a cursor is a row key, as earlier releases make them.
-pub(super) fn is_plain(cursor: &[u8]) -> bool {
-    cursor.first() != Some(&ENCRYPTED)
-}
-
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }

@@ -21,30 +21,15 @@ pub(super) fn edits(
     item: WriteItem,
     operation: OpId,
 ) -> Result<Vec<FieldEdit>, Failure> {
-    let has_format_7 = location.has_format_7(&item);
-    if !has_format_7
-        && item
-            .edits
-            .iter()
-            .any(|edit| matches!(edit.mutation, Mutation::PutDefault(_)))
-    {
-        return Err(failure::gate_closed("has no default writes"));
-    }
     let mut edits: Vec<FieldEdit> = Vec::with_capacity(item.edits.len());
     for (index, mut edit) in item.edits.into_iter().enumerate() {
         location.check_kind(&edit.path, edit.kind)?;
         let path = path(&edit.path)?;
-        // Older coordinators would give a retry other positions, and the items would appear twice.
-        if has_format_7 {
-            shorten_neighbour(&mut edit.mutation);
-        }
+        shorten_neighbour(&mut edit.mutation);
         let action = action(edit, operation, index, &location.bucket.name)?;
         edits.push(FieldEdit { path, action });
     }
-    if edits.len() > 1
-        && changes_deleted_field(&edits, |_| true)
-        && !(has_format_7 && only_rewrites_fields(&edits))
-    {
+    if edits.len() > 1 && changes_deleted_field(&edits, |_| true) && !only_rewrites_fields(&edits) {
         return Err(failure::bad_request(
             &"a write deletes a field and changes it too; nothing was written: do one after the \
               other",

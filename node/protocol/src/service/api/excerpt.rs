@@ -10,7 +10,6 @@ use crate::base::excerpts::Shown;
 use crate::base::keys::{KeyPrefix, successor};
 use crate::base::messages::Excerpt;
 use crate::coordinator::{OperationError, ReadDone};
-use crate::service::cluster::Feature;
 use crate::vnode::core::Requirement;
 use crdt::kinds::Leaf;
 use wire::{FINGERPRINTED, Failure, Kind, Pick, ReadResponse, Response, State, WriteItem};
@@ -21,7 +20,7 @@ pub(super) fn excerpt_of(
     key: &KeyPrefix,
     picks: &[Pick],
 ) -> Result<Box<Excerpt>, Failure> {
-    check_bucket(location)?;
+    location.check_kind(&[], Kind::Map)?;
     wire::check_picks(picks).map_err(|error| failure::of_limit(&error))?;
     let (mut named, mut sampled) = (Vec::new(), Vec::new());
     for pick in picks {
@@ -55,19 +54,12 @@ pub(super) fn requirements(
     let checked = open.map(|requirement| {
         match is_of_value(requirement) {
             true => location.check_kind(&[], Kind::Value)?,
-            false => check_bucket(location)?,
+            false => location.check_kind(&[], Kind::Map)?,
         }
         Ok(match requirement {
             wire::Requirement::Missing(field) => Requirement::Missing(path(field)?),
             wire::Requirement::NotAlone(field) => Requirement::NotAlone(path(field)?),
             wire::Requirement::SmallNumber(field) => Requirement::SmallNumber(path(field)?),
-            wire::Requirement::Exists | wire::Requirement::Register(..)
-                if !location.has_format_7(item) =>
-            {
-                return Err(failure::gate_closed(
-                    "cannot require that a key exists, or the value of a register",
-                ));
-            }
             wire::Requirement::Exists => Requirement::Exists,
             wire::Requirement::Register(field, hash) => Requirement::Register(path(field)?, *hash),
             wire::Requirement::Counter(field, allowed) => {
@@ -81,15 +73,6 @@ pub(super) fn requirements(
         })
     });
     checked.collect()
-}
-
-fn check_bucket(location: &KeyLocation<'_>) -> Result<(), Failure> {
-    if !location.cluster.gate.has(Feature::Excerpts) {
-        return Err(failure::gate_closed(
-            "has no excerpts of maps, and no requirements of writes",
-        ));
-    }
-    location.check_kind(&[], Kind::Map)
 }
 
 pub(super) fn excerpt_response(

@@ -6,13 +6,11 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer, Listing};
 use super::client_api::{ClientApi, ClusterView};
-use super::cursor::is_plain;
 use super::failure::{self, Work};
 use super::location::{deadline, quorum};
 use crate::base::keys::{KeyPrefix, StrongRow, data_range, successor};
 use crate::base::messages::{Range, Selection};
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
-use crate::service::cluster::Feature;
 use common::quorum::LiveOwners;
 use common::time::Moment;
 use crdt::Row;
@@ -89,13 +87,13 @@ impl ClientApi {
 fn position(cluster: &ClusterView, bucket: BucketId, cursor: &[u8]) -> Result<Vec<u8>, Failure> {
     // With cursors of its own choice, a client could find the keys of other buckets by bisection.
     // An n and a token alone reveal at most hashes.
-    if is_plain(cursor) && (cursor.len() == 1 + size_of::<u64>() || !cluster.access.is_enforced()) {
+    if cursor.len() == 1 + size_of::<u64>() {
         return Ok(cursor.to_vec());
     }
     cluster.tokens.open_cursor(bucket, cursor).ok_or_else(|| {
         failure::bad_request(
-            &"the cursor is damaged, belongs to another listing, or is from before the upgrade; \
-              nothing was read: start the listing again",
+            &"the cursor is damaged or belongs to another listing; nothing was read: start the \
+              listing again",
         )
     })
 }
@@ -131,16 +129,12 @@ pub(super) fn keys(
         Some(listed) if until.starts_with(listed.as_bytes()) => listed.end(),
         _ => successor(&until),
     });
-    let next = match next {
-        // An older node would take an encrypted cursor for a position, and skip keys.
-        Some(position) if cluster.gate.has(Feature::Access) => {
-            let sealed = cluster.tokens.seal_cursor(bucket, &position);
-            Some(sealed.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?)
-        }
-        plain => plain,
-    };
+    let next = next.map(|position| {
+        let sealed = cluster.tokens.seal_cursor(bucket, &position);
+        sealed.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))
+    });
     Ok(Response::Keys(KeysResponse {
         keys: keys.collect(),
-        next: next.map(ByteBuf::from),
+        next: next.transpose()?.map(ByteBuf::from),
     }))
 }

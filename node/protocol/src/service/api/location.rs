@@ -11,11 +11,10 @@ use super::failure;
 use super::token::Subject;
 use crate::base::keys::KeyPrefix;
 use crate::service::cluster::BucketRecord;
-use common::gate::Feature;
 use common::time::{Moment, Time};
 use crdt::kinds::map::Path;
 use ring::{Token, VnodeId};
-use wire::{Failure, Key, Kind, WriteItem};
+use wire::{Failure, Key, Kind};
 
 /// Where a key lies.
 pub(super) struct KeyLocation<'a> {
@@ -70,12 +69,6 @@ impl ClientApi {
 }
 
 impl KeyLocation<'_> {
-    /// Returns whether a write may use format 7. The node that has sealed its context may have
-    /// heard of the upgrade before this node. The caller must have authenticated the context.
-    pub(super) fn has_format_7(&self, item: &WriteItem) -> bool {
-        self.cluster.gate.has(Feature::Documents) || wire::has_format_7(&item.context)
-    }
-
     /// Returns the prefix of another key with the same partition key.
     pub(super) fn prefix_of(&self, partition: &[u8], sort: &[u8]) -> KeyPrefix {
         let n = u8::from(self.bucket.n);

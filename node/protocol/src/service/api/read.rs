@@ -10,7 +10,7 @@ use super::excerpt::excerpt_of;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::fields::FieldPage;
-use super::kinds::{Detail, StateQuery, state, visible_rows};
+use super::kinds::{Detail, StateQuery, fingerprint_of, state, visible_rows};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
 use super::token::Subject;
@@ -19,7 +19,6 @@ use crate::base::marks::samples;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::mutants::mutant;
-use common::gate::Feature;
 use common::time::Moment;
 use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
 
@@ -102,9 +101,7 @@ impl ClientApi {
         let operation = ReadOperation {
             local: read.local,
             session,
-            may_abridge: read.part == Part::Whole
-                && self.knows_what_has_expired(r)
-                && location.cluster.gate.has(Feature::AbridgedReads),
+            may_abridge: read.part == Part::Whole && self.knows_what_has_expired(r),
             with_windows: location.bucket.has_key_expiry(),
             scope: Some(read.scope),
             is_costly: matches!(read.part, Part::Count(_)),
@@ -130,9 +127,7 @@ impl ClientApi {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
         let cluster = self.cluster()?;
         let visible = visible_rows(query.now_ms, done.rows.iter());
-        let fingerprint = cluster
-            .fingerprint(query.kind, &visible)
-            .filter(|_| is_whole);
+        let fingerprint = is_whole.then(|| fingerprint_of(query.kind, &visible));
         let tokens = &cluster.tokens;
         let seal = |subject| tokens.seal_read(subject, &done.context, &done.rows, fingerprint);
         let token = subject.map(|subject| seal(subject).ok_or_else(failure::context_too_large));

@@ -202,7 +202,6 @@ fn write_notes(
         command: Command {
             targets: vec![target],
             operation: tokens.operation_in(generation, op_id(change.operation)),
-            other_id: None,
             digest,
             age_ms: 0,
             ttl_ms: Some(change.ttl_ms),

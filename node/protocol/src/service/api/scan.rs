@@ -8,7 +8,7 @@ use super::accepted::{Accepted, Answer, ScanPage};
 use super::client_api::{ClientApi, ClusterView};
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
-use super::kinds::{StateQuery, is_one_row, state, visible_rows};
+use super::kinds::{StateQuery, fingerprint_of, is_one_row, state, visible_rows};
 use super::location::deadline;
 use super::selection::keys_of_scan;
 use crate::base::keys::{KeyPrefix, RowKey};
@@ -139,7 +139,7 @@ fn scanned_key(
     }
     let key = Key::new(&page.partition, prefix.keys().1);
     let subject = cluster.tokens.scope(page.bucket, &key, None);
-    let fingerprint = cluster.fingerprint(page.query.kind, &visible);
+    let fingerprint = Some(fingerprint_of(page.query.kind, &visible));
     let token =
         cluster
             .tokens

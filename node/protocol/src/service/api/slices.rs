@@ -9,7 +9,7 @@ use super::client_api::ClientApi;
 use super::contents::cut;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
-use super::kinds::{StateQuery, state, visible_rows};
+use super::kinds::{StateQuery, fingerprint_of, state, visible_rows};
 use super::location::KeyLocation;
 use super::token::{SealedDots, Subject};
 use crate::coordinator::{OperationError, ReadDone, context_of_reader};
@@ -68,15 +68,13 @@ impl ClientApi {
         let cluster = self.cluster()?;
         let visible = visible_rows(query.now_ms, done.rows.iter());
         // A fingerprint is the sum of the hashes of its versions.
-        let fingerprint = cluster
-            .fingerprint(query.kind, &visible)
-            .map(|hash| hash.wrapping_add(earlier.fingerprint));
+        let fingerprint = fingerprint_of(query.kind, &visible).wrapping_add(earlier.fingerprint);
         let context =
             context_of_reader(earlier.context.as_ref().unwrap_or(&done.bases), &done.rows);
         let token = cluster.tokens.seal_with(
             earlier.subject,
             &SealedDots::of(context.dots()),
-            fingerprint,
+            Some(fingerprint),
         );
         Ok(Response::Read(ReadResponse {
             state: state(query, &done.rows)?,

@@ -36,42 +36,21 @@ pub struct NodeReport {
     /// The client writes that it has coordinated since its start.
     pub writes: u64,
     /// The hints that it keeps, by owner.
-    #[serde(default)]
     pub hints: Vec<HintStatus>,
     /// The vnodes that are damaged and not used.
-    #[serde(default)]
     pub vnodes_quarantined: u32,
     /// The results of comparing contents with the other owners.
-    #[serde(default)]
     pub scrub: ScrubStatus,
     /// How far its wall clock is ahead of those of most nodes, in milliseconds. 0 if it agrees.
-    #[serde(default)]
     pub clock_ahead_ms: i64,
     /// The partitions whose hints are damaged or cannot be read.
-    #[serde(default)]
     pub hints_damaged: u32,
-    /// What it can do for clients. Older nodes do not report this.
-    #[serde(default)]
-    pub condition: Option<Condition>,
-    /// The newest format that it supports. 0 from older nodes.
-    #[serde(default)]
+    /// What it can do for clients.
+    pub condition: Condition,
+    /// The newest format that it supports.
     pub supports: u8,
-    /// The key of its certificate. Older nodes do not report this.
-    #[serde(default)]
+    /// The key of its certificate.
     pub key: Option<KeyId>,
-}
-
-impl NodeReport {
-    /// Returns what the node can do. For an older node, that follows from its numbers.
-    #[must_use]
-    pub fn into_condition(self) -> Condition {
-        let is_intact = self.catching_up == 0 && self.vnodes_quarantined == 0;
-        self.condition.unwrap_or_else(|| Condition {
-            keeps_hints: !self.hints.is_empty(),
-            impaired: is_intact.then(BTreeMap::new),
-            ..Condition::SOUND
-        })
-    }
 }
 
 /// What a node knows of a peer.

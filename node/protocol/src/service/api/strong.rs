@@ -10,7 +10,6 @@ use super::write::op_id;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::StrongCommand;
 use crate::coordinator::{ClientOperation, OperationError, StrongOperation};
-use crate::service::cluster::{Feature, Gate};
 use common::time::Moment;
 use wire::{
     Content, ContentsRequest, ContentsResponse, Edit, Failure, Kind, LeaseAction, MAX_LEASE_MS,
@@ -76,7 +75,7 @@ impl ClientApi {
                 "a lease of {ttl_ms} ms is out of range; nothing was done: allow 1 second to 1 hour"
             )));
         }
-        check_ttl(&request.action, location.cluster.gate)?;
+        check_ttl(&request.action)?;
         if let StrongAction::Write { value: Some(_), .. } = request.action {
             self.check_room(location.bucket)?;
         }
@@ -99,21 +98,10 @@ impl ClientApi {
     }
 }
 
-fn check_ttl(action: &StrongAction, gate: Gate) -> Result<(), Failure> {
-    let (
-        StrongAction::Write {
-            value,
-            extended_ttl,
-            ..
-        },
-        Some(ttl),
-    ) = (action, action.ttl())
-    else {
+fn check_ttl(action: &StrongAction) -> Result<(), Failure> {
+    let (StrongAction::Write { value, .. }, Some(ttl)) = (action, action.ttl()) else {
         return Ok(());
     };
-    if !gate.has(Feature::KeyExpiry) {
-        return Err(failure::gate_closed("cannot let strong keys expire"));
-    }
     let is_in_range = match ttl {
         StrongTtl::After(ttl_ms) => (1..=MAX_LONG_STRONG_TTL_MS).contains(&ttl_ms),
         StrongTtl::Keep => true,
@@ -122,11 +110,6 @@ fn check_ttl(action: &StrongAction, gate: Gate) -> Result<(), Failure> {
         return Err(failure::bad_request(
             &"a strong key takes a time to live of 1 ms to 366 days, and only with a value; \
               nothing was written: choose another time to live, or none",
-        ));
-    }
-    if extended_ttl.is_some() && !gate.has(Feature::LastingExpiry) {
-        return Err(failure::gate_closed(
-            "cannot keep the time to live of a strong key, or give it more than a day",
         ));
     }
     Ok(())

@@ -11,8 +11,7 @@
 //!
 //! Version 2 has the name of an archive before the dots, which leave that archive out
 //! ([`crate::archives`]). The token of a whole key may have a [fingerprint](wire::fingerprint_in)
-//! before its subject. From format 7 on, the token of a write may list omitted increments after
-//! its dots.
+//! before its subject. The token of a write may list omitted increments after its dots.
 //!
 //! A token is bound to one cluster and one key. For another key it would claim events that the
 //! client has not seen, and a write would remove values that the client has not read. A token from
@@ -31,7 +30,6 @@ use crate::base::messages::name_in;
 use crate::coordinator::context_of_reader;
 use crate::mutants::mutant;
 use crate::service::cluster::Secret;
-use common::gate::{Feature, Gate};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Context, OpId, Row};
@@ -43,9 +41,6 @@ use wire::{FINGERPRINTED, HAS_FORMAT_7, Key, MAX_CONTEXT};
 pub struct TokenKey {
     cluster: ClusterId,
     pub(super) secret: Secret,
-    /// The bits in the first byte of a token with a fingerprint.
-    read_flags: u8,
-    lists_omitted: bool,
 }
 
 /// What a token is bound to: a key, or one element of a set.
@@ -96,18 +91,7 @@ impl TokenKey {
         Self {
             cluster,
             secret: *secret,
-            read_flags: FINGERPRINTED,
-            lists_omitted: false,
         }
-    }
-
-    /// Returns the same key, whose tokens tell clients what this gate allows.
-    pub(super) fn with_gate(mut self, gate: Gate) -> Self {
-        if gate.has(Feature::Documents) {
-            self.read_flags |= HAS_FORMAT_7;
-        }
-        self.lists_omitted = gate.has(Feature::OmittedIncrements);
-        self
     }
 
     /// Returns the subject of a key, or of one element of it.
@@ -148,14 +132,15 @@ impl TokenKey {
         fingerprint: Option<u64>,
     ) -> Option<Vec<u8>> {
         let mut encoder = Encoder::with_capacity(96);
-        let lists_omitted = self.lists_omitted && !dots.omitted.is_empty();
+        let lists_omitted = !dots.omitted.is_empty();
         let version = dots.archive.map_or(VERSION, |_| WITH_ARCHIVE);
         let version = if lists_omitted {
             version | LISTS_OMITTED
         } else {
             version
         };
-        encoder.u8(fingerprint.map_or(version, |_| version | self.read_flags));
+        // Without `HAS_FORMAT_7`, a client of 0.6.0 would refuse to update a document.
+        encoder.u8(fingerprint.map_or(version, |_| version | FINGERPRINTED | HAS_FORMAT_7));
         fingerprint.inspect(|&hash| encoder.u64(hash));
         encoder.u64(subject.0);
         dots.encode(&mut encoder);

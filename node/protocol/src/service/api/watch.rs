@@ -15,7 +15,7 @@ use super::watch_events::events_of;
 use crate::base::keys::{Bounds, data_range};
 use crate::base::messages::{Poll, PollAnswer, PollScope, Position, Shape, Start};
 use crate::coordinator::{ClientOperation, OperationError, PollOperation};
-use crate::service::cluster::{BucketRecord, Feature};
+use crate::service::cluster::BucketRecord;
 use common::time::{Moment, Time};
 use crdt::dots::DotSet;
 use crdt::kinds::rules::RowLayout;
@@ -34,9 +34,7 @@ impl ClientApi {
     ) -> Result<Accepted, Failure> {
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&watch.bucket)?;
-        if !cluster.gate.has(Feature::Watches) {
-            return Err(failure::watch_before_upgrade());
-        } else if bucket.is_strong() && watch.r.is_some() {
+        if bucket.is_strong() && watch.r.is_some() {
             return Err(failure::strong_without_r());
         }
         check_times(watch.keep_ms, watch.wait_ms)?;
@@ -45,7 +43,6 @@ impl ClientApi {
             name: bucket.id,
             bucket: bucket.storage_id(),
             scope: xxh3_64(&wire::encode_own(&watch.scope)),
-            tells_siblings: cluster.gate.has(Feature::SiblingsInCursors),
             is_strong: bucket.is_strong(),
             query: StateQuery::new(bucket.kind, bucket.siblings, now),
         };

@@ -29,14 +29,9 @@ pub(super) struct Cursor {
 
 impl Cursor {
     pub(super) fn of_watch(watched: Watched, position: &Position) -> Self {
-        let siblings = if watched.tells_siblings {
-            siblings_of(watched)
-        } else {
-            0
-        };
         Self::of(
             watched.bucket,
-            watched.scope.wrapping_add(siblings),
+            watched.scope.wrapping_add(siblings_of(watched)),
             position,
         )
     }

@@ -7,7 +7,9 @@ use serde_bytes::ByteBuf;
 use super::accepted::Watched;
 use super::client_api::ClusterView;
 use super::failure::{self, Work};
-use super::kinds::{StateQuery, exists, kind_entry, kind_of, shows_default, state, visible_rows};
+use super::kinds::{
+    StateQuery, exists, fingerprint_of, kind_entry, kind_of, shows_default, state, visible_rows,
+};
 use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{ChangePage, KeyUpdate, Refusal};
@@ -34,7 +36,8 @@ pub(super) fn events_of(
             return Ok(Some(WatchEvent::Removed(key)));
         };
         let scope = tokens.scope(watched.bucket, &key, None);
-        let fingerprint = cluster.fingerprint(query.kind, &visible_rows(query.now_ms, rows.iter()));
+        let visible = visible_rows(query.now_ms, rows.iter());
+        let fingerprint = Some(fingerprint_of(query.kind, &visible));
         let context = tokens.seal_read(scope, &context_of_reader(&bases, rows), rows, fingerprint);
         Ok(Some(WatchEvent::Changed {
             key,

@@ -9,7 +9,7 @@ use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::accepted::{Accepted, Answer, TtlReport};
-use super::client_api::{ClientApi, ClusterView};
+use super::client_api::ClientApi;
 use super::edits::edits;
 use super::excerpt::{excerpt_of, requirements};
 use super::expiry::{Ttls, reported_ttl};
@@ -21,7 +21,6 @@ use super::token::{SealedDots, Subject};
 use crate::base::cost::Cost;
 use crate::base::messages::{Excerpt, Selection};
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
-use crate::service::cluster::Feature;
 use crate::vnode::core::{Command, Fingerprint, Target};
 use common::time::Moment;
 use crdt::kinds::map::Path;
@@ -56,9 +55,10 @@ impl ClientApi {
         }
         let digest = digest(&write)?;
         let operation = op_id(write.operation);
-        let (recorded_as, other_id) = self.recorded_ids(now, &location, operation, write.age_ms);
+        let tokens = &location.cluster.tokens;
+        let recorded_as = tokens.operation_in(location.bucket.storage_id(), operation);
         // A retry keeps its record, because another attempt may still be on its way.
-        let may_defer = write.age_ms == 0 && location.cluster.gate.has(Feature::FinishedOperations);
+        let may_defer = write.age_ms == 0;
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
         let mut subjects = Vec::with_capacity(write.items.len());
@@ -118,13 +118,11 @@ impl ClientApi {
             command: Command {
                 targets,
                 operation: recorded_as,
-                other_id,
                 digest,
                 age_ms: write.age_ms,
                 ttl_ms: ttls_ms.pop_first().flatten(),
                 read_back,
-                keeps_results: returns_value
-                    && location.cluster.gate.has(Feature::IncrementResults),
+                keeps_results: returns_value,
                 can_hear: false,
                 lacks_space: false,
                 is_restore: false,
@@ -164,29 +162,6 @@ impl ClientApi {
             Err(not_owner) => Err(not_owner),
             Ok(()) => Err(failure::unknown_archive()),
         }
-    }
-
-    /// Returns the id under which an operation is recorded, and the one that an earlier attempt may
-    /// have been given on the other side of the gate.
-    fn recorded_ids(
-        &self,
-        now: Moment,
-        location: &KeyLocation<'_>,
-        given: OpId,
-        age_ms: u64,
-    ) -> (OpId, Option<OpId>) {
-        let ClusterView { gate, tokens, .. } = location.cluster;
-        let of_bucket = || tokens.operation_in(location.bucket.storage_id(), given);
-        if !gate.has(Feature::Access) {
-            // The first attempt may have gone to a node that heard of the gate before this one.
-            return (given, (age_ms > 0).then(of_bucket));
-        }
-        let life_ms = self.limits.retry_window.record_life_ms();
-        let is_recent = now.wall_ms.saturating_sub(gate.opened_ms) <= life_ms;
-        (
-            of_bucket(),
-            (is_recent && gate.opened_ms > 0).then_some(given),
-        )
     }
 
     pub(super) fn write_response(

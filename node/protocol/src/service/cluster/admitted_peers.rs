@@ -1,8 +1,7 @@
 //! Which peers belong to this node's forming, and which to another one.
 //!
 //! Certificates do not tell: all formings of one authority have the same cluster id. The
-//! [`Exchange`](super::Exchange) does, because a state and its digest contain the secret. That
-//! needs no message of its own, so it also works with the nodes of every earlier release.
+//! [`Exchange`](super::Exchange) does, because a state and its digest contain the secret.
 //!
 //! A process keeps its forming once it has one. A node does not, since its disk can be emptied.
 

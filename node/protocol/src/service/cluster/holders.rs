@@ -48,12 +48,6 @@ impl Holders {
         }
     }
 
-    /// The members of which a majority is required.
-    #[must_use]
-    pub fn members(&self) -> &BTreeSet<NodeId> {
-        &self.members
-    }
-
     /// Whether a member holds the record.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {

@@ -37,14 +37,14 @@ pub enum ClusterRequest {
     },
     /// Initialises a cluster.
     Init(InitPlan),
-    /// Asks for a promise to refuse lower ballots. It is behind the gate.
+    /// Asks for a promise to refuse lower ballots.
     Prepare {
         /// The ballot.
         ballot: Ballot,
         /// The sender's state, with all earlier decisions.
         state: ByteBuf,
     },
-    /// Asks to accept a proposal. It is behind the gate.
+    /// Asks to accept a proposal.
     Accept(Box<Motion>),
 }
 
@@ -121,17 +121,15 @@ pub enum ClusterRefusal {
     NotInPlan {
         /// The receiver.
         node: NodeId,
-        /// The newest format that it supports, so that `init` can choose one. 0 from older nodes.
-        #[serde(default)]
+        /// The newest format that it supports, so that `init` can choose one.
         supports: u8,
     },
     /// The sender was removed from the cluster.
     Removed {
         /// The ring that says so, as `MessagePack`. The sender gets nothing else of the state.
         ring: ByteBuf,
-        /// The forming that the ring belongs to. Older nodes do not report it.
-        #[serde(default)]
-        forming: Option<FormingId>,
+        /// The forming that the ring belongs to.
+        forming: FormingId,
     },
     /// The plan or the state cannot be used.
     Unusable {

@@ -46,7 +46,7 @@ pub use buckets::{
     BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, Defaults,
     MAX_BUCKETS,
 };
-pub use common::gate::{Feature, Gate};
+pub use common::gate::Gate;
 pub use common::harm::{Harm, Harms, Survey};
 pub use common::step_size::StepSize;
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};

@@ -31,13 +31,13 @@ pub struct InitPlan {
     pub q_bits: QBits,
     /// The default number of replicas.
     pub n: ReplicaCount,
-    /// What is turned on from the start. `None` in a plan for or from an earlier release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gate: Option<InitGate>,
+    /// What is turned on from the start. The question of 0.6.0, a plan without members, omits it.
+    #[serde(default)]
+    pub gate: InitGate,
 }
 
-/// How a cluster starts whose gate is open.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// The format and the rules that a cluster starts with.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitGate {
     /// The format, which all members support.
     pub format: u8,
@@ -97,31 +97,25 @@ impl ClusterState {
             return Err(PlanError::TooManyRegions);
         }
         let layout = Layout::first(roles, plan.q_bits, plan.n).map_err(PlanError::Layout)?;
-        let mut state = Self {
+        let format = match plan.gate.format {
+            format @ Gate::OLDEST..=Gate::SUPPORTED => Ok(format),
+            found @ ..Gate::OLDEST => Err(StateError::RetiredFormat { found }),
+            found => Err(StateError::UnknownFormat { found }),
+        };
+        let state = Self {
             cluster: plan.cluster,
             secret: plan.secret,
             members,
             ring: Some(RingState::new(layout)),
             buckets: Buckets::default(),
             plan: RingPlan::default(),
-            gate: Gate::CLOSED,
-            access: AccessRules::default(),
+            gate: Gate::of_format(format.map_err(PlanError::State)?),
+            access: match plan.gate.enforces_access {
+                true => AccessRules::enforced(),
+                false => AccessRules::default(),
+            },
             decisions: Decisions::default(),
         };
-        if let Some(InitGate {
-            format,
-            enforces_access,
-        }) = plan.gate
-        {
-            if format <= Gate::CLOSED.format || format > Gate::SUPPORTED {
-                let unknown = StateError::UnknownFormat { found: format };
-                return Err(PlanError::State(unknown));
-            }
-            state.gate.format = format;
-            if enforces_access {
-                state.access = AccessRules::enforced();
-            }
-        }
         state.encode().map_err(PlanError::State)?;
         Ok(state)
     }

@@ -7,7 +7,7 @@
 //!
 //! A node that is removed while it still answers **retires**: it leaves first, and is removed when
 //! it has handed over everything. Its wanted role is `Draining` meanwhile, with the stamp of the
-//! staged removal. So the plan needs no further field, and older nodes see an ordinary leave.
+//! staged removal. So the plan needs no further field.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub struct AppliedPlan {
     pub by: NodeId,
     /// The roles that it changed.
     pub roles: Vec<(NodeId, NodeRole)>,
-    /// Who has applied it. `None` while the gate is closed, because older nodes would refuse it.
+    /// Who has applied it. `None` in the history from before format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<Role>,
 }

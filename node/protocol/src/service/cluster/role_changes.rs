@@ -18,8 +18,8 @@ pub struct Asked<'a> {
     pub members: &'a MemberMap,
     /// The time, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
-    /// Who has asked, if the history can record that.
-    pub operator: Option<&'a Role>,
+    /// Who has asked.
+    pub operator: &'a Role,
 }
 
 /// Why a change of the ring was refused. Nothing was changed.
@@ -84,12 +84,6 @@ pub enum RingError {
          of the nodes that join"
     )]
     TooManyRegions,
-    /// Older nodes could not read a role with a region.
-    #[error(
-        "regions need a newer format than the cluster uses; nothing was changed: upgrade all \
-         nodes, and run `starling upgrade finish`"
-    )]
-    RegionsBeforeUpgrade,
     /// No node would own anything.
     #[error("no node would own any data; nothing was changed: let another node join first")]
     NoOwner,
@@ -174,7 +168,12 @@ pub fn apply(
     if loses_votes {
         plan.accept_loss(asked.wall_ms);
     }
-    plan.record_applied(asked.wall_ms, asked.here, asked.operator.cloned(), &staged);
+    plan.record_applied(
+        asked.wall_ms,
+        asked.here,
+        Some(asked.operator.clone()),
+        &staged,
+    );
     Ok(())
 }
 

@@ -1,20 +1,17 @@
 //! The state that the nodes of a cluster agree on, and its encoding.
 //!
 //! ```text
-//!   u8 format = 1 | MessagePack array: cluster, secret (16 B), members, layout or nil, buckets
-//!   u8 format = 2 | the same with the ring for the layout, and the operators' plan at the end
-//!   u8 format = 3 | the array of format 2 | array: when the gate was opened, the access rules
-//!   u8 format = 4 | the arrays of format 3 | array: the decisions about buckets
+//!   u8 format | MessagePack array: cluster, secret (16 B), members, ring or nil, buckets, plan
+//!             | array: `Gate::opened_ms`, the access rules | array: the decisions about buckets
 //! ```
 //!
 //! Equal states have equal bytes. The same bytes are stored in the data directory and sent to
-//! peers. Format 1 is written until somebody plans a change of the ring, so the first release can
-//! read it. The later ones are written once the [`Gate`] has turned them on.
-
-use std::fmt;
+//! peers. Formats before [`Gate::OLDEST`] are only read from the disk: format 3 lacks the third
+//! array, format 2 the second too, and format 1 has no plan and a layout for the ring.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::service::access::AccessRules;
@@ -22,7 +19,7 @@ use crate::service::cluster::ballots::{Decisions, Electorate, Proposal};
 use crate::service::cluster::buckets::{BucketError, BucketRecord, Buckets};
 use crate::service::cluster::ring_plan::RingPlan;
 use crate::service::cluster::secret::Secret;
-use common::gate::{Feature, Gate};
+use common::gate::Gate;
 use ring::{ClusterId, Layout, MemberMap, MemberMapError, NodeId, RingState};
 
 /// The largest state in bytes, so that it fits into one frame: 7 MiB. A cluster with the most
@@ -44,27 +41,27 @@ pub struct ClusterState {
     pub buckets: Buckets,
     /// What operators have planned and done with the ring.
     pub plan: RingPlan,
-    /// The formats that are turned on.
+    /// The format that is turned on.
     pub gate: Gate,
-    /// Who may do what. They are empty while the gate is closed.
+    /// Who may do what.
     pub access: AccessRules,
-    /// The changes of buckets that ballots have decided. There are none before format 4.
+    /// The changes of buckets that ballots have decided.
     pub decisions: Decisions,
 }
 
 /// The fields of format 1.
-#[derive(Serialize, Deserialize)]
-struct FirstRecord<L, M, B> {
+#[derive(Deserialize)]
+struct FirstRecord {
     cluster: ClusterId,
     secret: Secret,
-    members: M,
-    layout: Option<L>,
-    buckets: B,
+    members: MemberMap,
+    layout: Option<Layout>,
+    buckets: Buckets,
 }
 
-/// The fields of format 2.
+/// The first array of all later formats.
 #[derive(Serialize, Deserialize)]
-struct SecondRecord<R, M, B, P> {
+struct Record<R, M, B, P> {
     cluster: ClusterId,
     secret: Secret,
     members: M,
@@ -186,90 +183,54 @@ impl ClusterState {
     /// # Errors
     /// When there would be more than [`MAX_STATE`].
     pub fn encode(&self) -> Result<Vec<u8>, StateError> {
-        let cluster = self.cluster;
-        let secret = self.secret;
-        let members = &self.members;
-        let buckets = &self.buckets;
-        let mut bytes = match self.plain_layout() {
-            Some(layout) => encode(
-                FORMAT,
-                &FirstRecord {
-                    cluster,
-                    secret,
-                    members,
-                    layout,
-                    buckets,
-                },
-            ),
-            None => encode(
-                self.gate.format,
-                &SecondRecord {
-                    cluster,
-                    secret,
-                    members,
-                    ring: self.ring.as_ref(),
-                    buckets,
-                    plan: &self.plan,
-                },
-            ),
-        }?;
-        bytes.extend(self.behind_gate()?);
+        let record = Record {
+            cluster: self.cluster,
+            secret: self.secret,
+            members: &self.members,
+            ring: self.ring.as_ref(),
+            buckets: &self.buckets,
+            plan: &self.plan,
+        };
+        let mut bytes = vec![self.gate.format];
+        self.append(&mut bytes, &record)?;
         within_limit(bytes.len())?;
         Ok(bytes)
     }
 
-    /// Returns the bytes that follow those of format 2. There are none while the gate is closed.
-    fn behind_gate(&self) -> Result<Vec<u8>, StateError> {
-        if self.gate == Gate::CLOSED {
-            return Ok(Vec::new());
-        }
-        let record = (self.gate.opened_ms, &self.access);
-        let mut bytes = rmp_serde::to_vec(&record).map_err(|error| malformed(&error))?;
-        if self.gate.has(Feature::BucketBallots) {
-            let written = rmp_serde::encode::write(&mut bytes, &self.decisions);
-            written.map_err(|error| malformed(&error))?;
-        }
-        Ok(bytes)
-    }
-
-    /// Returns the layout if it says everything about the ring. The outer `None` means that it does
-    /// not, the inner one that there is none.
-    fn plain_layout(&self) -> Option<Option<&Layout>> {
-        let is_plain = |ring: &RingState| ring.is_single() && !ring.wants_change();
-        let is_plain = self.ring.as_ref().is_none_or(is_plain) && self.plan.is_empty();
-        let is_plain = is_plain && self.gate == Gate::CLOSED;
-        is_plain.then(|| self.ring.as_ref().map(|ring| &**ring.newest()))
+    /// Appends `first`, and the arrays with the rules and the decisions.
+    fn append(&self, bytes: &mut Vec<u8>, first: &impl Serialize) -> Result<(), StateError> {
+        rmp_serde::encode::write(bytes, first)
+            .and_then(|()| rmp_serde::encode::write(bytes, &(self.gate.opened_ms, &self.access)))
+            .and_then(|()| rmp_serde::encode::write(bytes, &self.decisions))
+            .map_err(|error| malformed(&error))
     }
 
     /// A hash of everything except the members, never zero. Nodes compare it to find differences.
     /// If two different states ever have the same hash, the next change makes the difference
     /// visible.
     pub(crate) fn agreed_digest(&self) -> Result<u64, StateError> {
-        let bytes = match self.plain_layout() {
-            Some(layout) => rmp_serde::to_vec(&(self.cluster, self.secret, layout, &self.buckets)),
-            None => rmp_serde::to_vec(&(
-                (self.cluster, self.secret),
-                (&self.ring, &self.buckets, &self.plan),
-            )),
-        };
-        let mut bytes = bytes.map_err(|error| malformed(&error))?;
-        bytes.extend(self.behind_gate()?);
-        // An upgrade may change nothing but the format. The digests of earlier formats must stay
-        // equal to those that earlier releases compute.
-        if self.gate.has(Feature::FormatInDigest) {
-            bytes.push(self.gate.format);
-        }
+        let agreed = (
+            (self.cluster, self.secret),
+            (&self.ring, &self.buckets, &self.plan),
+        );
+        let mut bytes = Vec::new();
+        self.append(&mut bytes, &agreed)?;
+        bytes.push(self.gate.format);
         Ok(xxh3_64(&bytes).max(1))
     }
 
     /// Reads what [`ClusterState::encode`] wrote.
     ///
     /// # Errors
-    /// When the bytes are not a state.
+    /// When the bytes are not a state, or one of a format before [`Gate::OLDEST`].
     pub fn decode(bytes: &[u8]) -> Result<Self, StateError> {
         within_limit(bytes.len())?;
         let mut rest = bytes;
         let state = Self::decode_first(&mut rest)?;
+        if state.gate.format < Gate::OLDEST {
+            let found = state.gate.format;
+            return Err(StateError::RetiredFormat { found });
+        }
         if rest.is_empty() {
             return Ok(state);
         }
@@ -278,7 +239,7 @@ impl ClusterState {
         })
     }
 
-    /// Reads a state from the beginning of the bytes, and leaves the bytes after it.
+    /// Reads a state of any format from the beginning of the bytes, and leaves the bytes after it.
     ///
     /// # Errors
     /// When the bytes do not begin with a state.
@@ -289,8 +250,8 @@ impl ClusterState {
                 reason: "it is empty".to_owned(),
             })?;
         Ok(match *format {
-            FORMAT => {
-                let record: FirstRecord<Layout, _, _> = decode(bytes)?;
+            1 => {
+                let record: FirstRecord = decode(bytes)?;
                 Self {
                     cluster: record.cluster,
                     secret: record.secret,
@@ -298,21 +259,21 @@ impl ClusterState {
                     ring: record.layout.map(RingState::new),
                     buckets: record.buckets,
                     plan: RingPlan::default(),
-                    gate: Gate::CLOSED,
+                    gate: Gate::of_format(1),
                     access: AccessRules::default(),
                     decisions: Decisions::default(),
                 }
             }
-            format @ SECOND_FORMAT..=Gate::SUPPORTED => {
-                let record: SecondRecord<_, _, _, _> = decode(bytes)?;
+            format @ 2..=Gate::SUPPORTED => {
+                let record: Record<_, _, _, _> = decode(bytes)?;
                 let (opened_ms, access) = match format {
-                    SECOND_FORMAT => Default::default(),
+                    2 => Default::default(),
                     _ => decode(bytes)?,
                 };
                 let gate = Gate { format, opened_ms };
-                let decisions = match gate.has(Feature::BucketBallots) {
-                    true => decode(bytes)?,
-                    false => Decisions::default(),
+                let decisions = match format {
+                    2 | 3 => Decisions::default(),
+                    _ => decode(bytes)?,
                 };
                 Self {
                     cluster: record.cluster,
@@ -331,13 +292,6 @@ impl ClusterState {
     }
 }
 
-fn encode(format: u8, record: &impl Serialize) -> Result<Vec<u8>, StateError> {
-    let mut bytes = Vec::with_capacity(4096);
-    bytes.push(format);
-    rmp_serde::encode::write(&mut bytes, record).map_err(|error| malformed(&error))?;
-    Ok(bytes)
-}
-
 fn decode<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, StateError> {
     rmp_serde::decode::from_read(bytes).map_err(|error| malformed(&error))
 }
@@ -349,9 +303,13 @@ fn malformed(error: &dyn std::error::Error) -> StateError {
 }
 
 /// Why a state was refused or cannot be written. The state of this node was not changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum StateError {
     /// It belongs to another cluster.
+    #[error(
+        "refused the state of cluster {there}, because this node belongs to cluster {here}: \
+         correct the addresses or the certificates"
+    )]
     OtherCluster {
         /// This node's cluster.
         here: ClusterId,
@@ -359,70 +317,60 @@ pub enum StateError {
         there: ClusterId,
     },
     /// It belongs to another forming of this cluster.
+    #[error(
+        "refused a state with another secret: the two nodes belong to clusters that formed \
+         separately; both keep their data and exchange none: see `starling status`"
+    )]
     OtherSecret,
     /// Its members do not fit.
+    #[error("{0}")]
     Members(MemberMapError),
     /// Its buckets do not fit.
+    #[error("{0}")]
     Buckets(BucketError),
     /// It is too large.
+    #[error(
+        "refused a cluster state of {size} bytes, at most {MAX_STATE} are exchanged; the current \
+         one is kept: use fewer partitions, members or buckets"
+    )]
     TooLarge {
         /// Its size in bytes.
         size: usize,
     },
     /// A newer version wrote it.
+    #[error(
+        "refused a cluster state of format {found}, this version reads up to {}; the current one \
+         is kept: update this node",
+        Gate::SUPPORTED
+    )]
     UnknownFormat {
         /// The format found.
         found: u8,
     },
+    /// Its sender uses a format before [`Gate::OLDEST`].
+    #[error(
+        "refused a cluster state of format {found}, this version works with nodes from format {} \
+         on; nothing was changed: stop all nodes that run an earlier version, and start them with \
+         this one",
+        Gate::OLDEST
+    )]
+    RetiredFormat {
+        /// The format found.
+        found: u8,
+    },
     /// Its sender has not turned on the format that this cluster uses.
+    #[error(
+        "refused a cluster state from before `starling upgrade finish`; the current one is kept: \
+         if this repeats, update the node that has sent it"
+    )]
     OlderFormat,
     /// The bytes are not a state.
+    #[error("refused a malformed cluster state, the known one stays: {reason}")]
     Malformed {
         /// Why.
         reason: String,
     },
 }
-
-impl fmt::Display for StateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherCluster { here, there } => write!(
-                f,
-                "refused the state of cluster {there}, because this node belongs to cluster \
-                 {here}: correct the addresses or the certificates"
-            ),
-            Self::OtherSecret => f.write_str(
-                "refused a state with another secret: the two nodes belong to clusters that \
-                 formed separately; both keep their data and exchange none: see `starling status`",
-            ),
-            Self::Members(error) => error.fmt(f),
-            Self::Buckets(error) => error.fmt(f),
-            Self::TooLarge { size } => write!(
-                f,
-                "refused a cluster state of {size} bytes, at most {MAX_STATE} are exchanged; the \
-                 current one is kept: use fewer partitions, members or buckets"
-            ),
-            Self::UnknownFormat { found } => write!(
-                f,
-                "refused a cluster state of format {found}, this version reads up to \
-                 {}; the current one is kept: update this node",
-                Gate::SUPPORTED
-            ),
-            Self::OlderFormat => f.write_str(
-                "refused a cluster state from before `starling upgrade finish`; the current one is \
-                 kept: if this repeats, update the node that has sent it",
-            ),
-            Self::Malformed { reason } => {
-                write!(
-                    f,
-                    "refused a malformed cluster state, the known one stays: {reason}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for StateError {}
 
 fn within_limit(size: usize) -> Result<(), StateError> {
     if size <= MAX_STATE {
@@ -431,7 +379,3 @@ fn within_limit(size: usize) -> Result<(), StateError> {
         Err(StateError::TooLarge { size })
     }
 }
-
-/// The format of a ring that nobody has changed.
-const FORMAT: u8 = 1;
-const SECOND_FORMAT: u8 = Gate::CLOSED.format;

@@ -10,7 +10,7 @@ use super::surveys::Purpose;
 use super::{Control, Reports};
 use crate::service::access::Requester;
 use crate::service::api::failure;
-use crate::service::cluster::{Feature, Gate};
+use crate::service::cluster::Gate;
 use common::time::Moment;
 use ring::NodeId;
 use wire::{AccessChange, CertifiedKey, Failure, Role};
@@ -92,7 +92,7 @@ impl Control {
         }
         let opened = self
             .exchange
-            .change_access(now, |gate, _| *gate = gate.opened(now.wall_ms));
+            .change_access(now, |gate, _| gate.format = Gate::SUPPORTED);
         opened.map_err(|too_large| failure::bad_request(&too_large))
     }
 
@@ -121,9 +121,7 @@ impl Control {
     }
 
     fn apply_access(&mut self, now: Moment, change: &AccessChange) -> Result<bool, Failure> {
-        if !self.changeable_gate()?.has(Feature::Access) {
-            return Err(failure::gate_closed("have no access rules"));
-        }
+        self.changeable_gate()?;
         let here = self.here.node;
         let mut applied = Ok(false);
         let changed = self.exchange.change_access(now, |_, rules| {

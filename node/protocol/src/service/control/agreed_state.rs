@@ -8,7 +8,6 @@ use super::{Call, Control, Effect, Update};
 use crate::node::vnode_manager::{Input, StrongScope};
 use crate::service::cluster::{BucketRecord, Changed, ClusterReply, ClusterRequest, Event, Vote};
 use crate::vnode::core::Policies;
-use common::gate::{Feature, Gate};
 use common::time::Moment;
 use ring::NodeId;
 use wire::Siblings;
@@ -125,7 +124,6 @@ impl Control {
         self.publish_state();
         self.publish_roles(now.time);
         self.publish_transfer_limit();
-        self.publish_gate();
         self.publish_policies();
         self.publish_strong_scope();
         self.follow_ring(now);
@@ -140,25 +138,17 @@ impl Control {
         self.announce(now.time);
     }
 
-    /// Tells the vnode manager the format of the cluster, if that has changed.
-    pub(super) fn publish_gate(&mut self) {
-        let gate = self.state().map_or(Gate::CLOSED, |state| state.gate);
-        if std::mem::replace(&mut self.published_gate, gate) != gate {
-            self.emit(Effect::Submit(Input::GateOpened(gate)));
-        }
-    }
-
     /// Tells the vnode manager its policies, if they have changed.
     pub(super) fn publish_policies(&mut self) {
         let policies = self.state().map(|state| Policies {
             is_ring_paused: state.plan.transfers().is_paused,
-            indexes: state.gate.has(Feature::FieldIndexes).then(|| {
+            indexes: Some(
                 state
                     .buckets
                     .iter()
                     .flat_map(BucketRecord::field_indexes)
-                    .collect()
-            }),
+                    .collect(),
+            ),
             latest_buckets: (state.buckets.iter())
                 .filter(|bucket| bucket.siblings == Siblings::Latest)
                 .map(BucketRecord::storage_id)

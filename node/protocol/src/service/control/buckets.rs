@@ -3,49 +3,22 @@
 //! Every change is decided by a ballot, and then spread. Creating a bucket that exists needs none,
 //! because programs do it at every start: the node asks the others whether it was dropped, and
 //! trusts its own record if they do not answer.
-//!
-//! Until the gate has turned ballots on, a change is made as earlier releases make it:
-//!
-//! ```text
-//!   consult   fetch the states of a majority of the owners: they know every acknowledged change
-//!   change    the record, here
-//!   spread    acknowledge when a majority has it on disk
-//! ```
-//!
-//! Without the first step, a command that fails on the smaller side of a network partition would
-//! delete the data later, and a node that was away could acknowledge a bucket that is dropped.
 
 use std::collections::BTreeSet;
 
 use super::Control;
-use super::spread::Change;
 use crate::mutants::mutant;
 use crate::service::api::{describe_bucket, failure};
-use crate::service::cluster::{
-    BucketError, BucketProperties, BucketRecord, Defaults, Feature, Holders,
-};
+use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Holders};
 use common::time::Moment;
 use ring::{NodeId, RingState};
-use wire::{Bucket, BucketChange, Confirmation, Durability, Failure, Response};
+use wire::{Bucket, BucketChange, Confirmation, Failure, Response};
 
 /// What a client wants done with a bucket.
 #[derive(Debug)]
 pub(super) enum BucketTask {
     Create(BucketProperties),
     Change(BucketChange),
-}
-
-impl BucketTask {
-    /// Returns what the gate has to allow, unless earlier releases can do the task too.
-    fn feature(&self) -> Feature {
-        match self {
-            Self::Create(properties) if properties.is_strong => Feature::StrongKeys,
-            Self::Create(properties) if properties.defaults.key_expiry.is_some() => {
-                Feature::KeyExpiry
-            }
-            Self::Create(_) | Self::Change(_) => Feature::BucketChanges,
-        }
-    }
 }
 
 impl Control {
@@ -57,46 +30,22 @@ impl Control {
         name: String,
         task: BucketTask,
     ) {
-        let is_gate_open = match self.changeable_gate() {
-            Ok(gate) => gate.has(task.feature()),
-            Err(failure) => return self.fail(ticket, failure),
-        };
-        let has_ballots = self.needs_ballot(&task);
-        match task {
-            _ if has_ballots && self.existing_bucket(&name, &task).is_none() => {
-                self.queue_task(now.time, ticket, name, task);
-            }
-            _ if is_gate_open => self.consult(now, ticket, name, task, self.owners()),
-            BucketTask::Create(properties) if properties.is_strong => {
-                self.fail(ticket, failure::gate_closed("cannot have strong buckets"));
-            }
-            BucketTask::Create(properties) if properties.defaults.key_expiry.is_some() => {
-                self.fail(ticket, failure::gate_closed("cannot let whole keys expire"));
-            }
-            BucketTask::Create(mut properties)
-                if properties.as_recorded().defaults == Defaults::default() =>
-            {
-                // This format has no place for another durability.
-                properties.defaults.durability = Some(Durability::Wal);
-                self.create_bucket(now, ticket, &name, properties);
-            }
-            BucketTask::Create(_) | BucketTask::Change(_) => {
-                self.fail(
-                    ticket,
-                    failure::gate_closed("cannot change or drop buckets"),
-                );
-            }
+        if let Err(failure) = self.changeable_gate() {
+            self.fail(ticket, failure);
+        } else if self.existing_bucket(&name, &task).is_some() {
+            self.consult(now, ticket, name, task, self.owners());
+        } else {
+            self.queue_task(now.time, ticket, name, task);
         }
     }
 
-    /// Continues a task when these members have sent what they know.
+    /// Continues a task when the owners have sent what they know.
     pub(super) fn continue_bucket_task(
         &mut self,
         now: Moment,
         ticket: u64,
         name: String,
         task: BucketTask,
-        consulted: &Holders,
     ) {
         if let Some(record) = self.existing_bucket(&name, &task) {
             let described = match task {
@@ -107,21 +56,9 @@ impl Control {
                 })),
             };
             self.respond(ticket, described.unwrap_or_else(Response::Failed));
-        } else if self.needs_ballot(&task) {
-            self.queue_task(now.time, ticket, name, task);
         } else {
-            self.change_without_ballot(now, ticket, &name, &task, consulted);
+            self.queue_task(now.time, ticket, name, task);
         }
-    }
-
-    #[cfg_attr(
-        not(feature = "mutants"),
-        expect(unused_variables, reason = "only deliberate bugs tell tasks apart")
-    )]
-    fn needs_ballot(&self, task: &BucketTask) -> bool {
-        mutant!(CreatedWithoutBallot => if let BucketTask::Create(_) = task { return false });
-        mutant!(ChangedWithoutBallot => if let BucketTask::Change(_) = task { return false });
-        self.state_with_ballots().is_some()
     }
 
     /// Returns the record if a ballot has already decided the bucket or index that a task creates.
@@ -133,56 +70,6 @@ impl Control {
             BucketTask::Change(change) => record.has_index_of(change),
         };
         (record.is_decided && exists).then_some(record)
-    }
-
-    fn change_without_ballot(
-        &mut self,
-        now: Moment,
-        ticket: u64,
-        name: &str,
-        task: &BucketTask,
-        consulted: &Holders,
-    ) {
-        match task {
-            // A majority of the earlier owners may not know all that the present ones do.
-            _ if *consulted.members() != self.owners() => {
-                self.fail(ticket, failure::owners_changed());
-            }
-            // A new bucket harms nobody, so it may spread even if its creation fails. A strong one
-            // would displace a rival.
-            BucketTask::Create(properties) if !properties.is_strong || may_change(consulted) => {
-                self.create_bucket(now, ticket, name, *properties);
-            }
-            BucketTask::Change(change) if may_change(consulted) => {
-                match self.exchange.change_bucket(now, name, change) {
-                    Ok(is_new) => {
-                        let change = Change::Bucket {
-                            name: name.to_owned(),
-                            is_new,
-                            needs_owners_of: None,
-                        };
-                        self.spread(now, ticket, change, self.owners());
-                    }
-                    Err(error) => self.fail(ticket, failure::of_bucket(&error)),
-                }
-            }
-            BucketTask::Create(_) | BucketTask::Change(_) => {
-                let count = consulted.count();
-                let required = consulted.required();
-                self.fail(
-                    ticket,
-                    failure::no_majority_for_bucket(name, count, required),
-                );
-            }
-        }
-    }
-
-    /// Creates a bucket, or finds an equal one, and sends it to the other owners.
-    fn create_bucket(&mut self, now: Moment, ticket: u64, name: &str, wanted: BucketProperties) {
-        match self.exchange.create_bucket(now, name, wanted) {
-            Ok((_, record)) => self.spread(now, ticket, Change::NewBucket(record), self.owners()),
-            Err(error) => self.fail(ticket, failure::of_bucket(&error)),
-        }
     }
 
     /// Returns the nodes that own data in a live layout.
@@ -230,9 +117,4 @@ impl Control {
         let describe = |record| describe_bucket(record, ring.layout());
         state.buckets.iter().map(describe).collect()
     }
-}
-
-fn may_change(consulted: &Holders) -> bool {
-    mutant!(DroppedByMinority => return true);
-    consulted.is_reached()
 }

@@ -129,10 +129,7 @@ impl Update {
             coordinator.interrupt_polls();
         }
         match self {
-            Self::Cluster(state) => {
-                coordinator.set_gate(state.gate);
-                api.set_cluster(state);
-            }
+            Self::Cluster(state) => api.set_cluster(state),
             Self::Ring {
                 ring, coordinates, ..
             } => {

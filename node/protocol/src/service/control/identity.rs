@@ -2,7 +2,6 @@
 
 use super::{Control, Update};
 use crate::service::api::failure;
-use crate::service::cluster::Feature;
 use common::time::Time;
 use ring::NodeId;
 use wire::{ForeignNode, Forming, Response};
@@ -36,7 +35,7 @@ impl Control {
             accepts_background: true,
             id: state.secret.forming(),
             has_met_another: self.foreign_nodes(now).next().is_some(),
-            accepts_finished: state.gate.has(Feature::FinishedOperations),
+            accepts_finished: true,
         })
     }
 }

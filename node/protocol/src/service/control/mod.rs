@@ -20,7 +20,7 @@
 //! | `persistence` | when the state is written, and which replies wait for that |
 //! | `ring_changes` | which ring the node works by; who makes the next layout, and when |
 //! | `tasks` | which of the following files a client's request goes to |
-//! | `buckets` | whether the task for a bucket needs a ballot; how it is done before the gate |
+//! | `buckets` | whether the task for a bucket needs a ballot |
 //! | `ballots` | when this node asks for votes, and what it does with them |
 //! | `proposals` | which tasks a ballot proposes, and how they end |
 //! | `voters` | the ballots that no client asks for |
@@ -64,7 +64,6 @@ use crate::service::cluster::{
 };
 use crate::vnode::core::Policies;
 use ballots::Ballots;
-use common::gate::Gate;
 use common::time::{Moment, Time};
 use crdt::Hlc;
 use members::Peers;
@@ -96,8 +95,6 @@ pub struct Control {
     ballots: Ballots,
     surveys: Surveys,
     serving: Serving,
-    /// The gate that the vnode manager knows.
-    published_gate: Gate,
     /// This process found no agreed state on its disk.
     has_started_empty: bool,
     /// The agreed state has this node as a voter, and names no other disk for it.
@@ -176,7 +173,6 @@ impl Control {
             ballots: Ballots::new(seed),
             surveys: Surveys::default(),
             serving: Serving::new(setup.is_restored),
-            published_gate: Gate::CLOSED,
             policies: Policies::default(),
             strong_scope: StrongScope::default(),
             effects: VecDeque::new(),
@@ -188,7 +184,6 @@ impl Control {
             control.publish_members(now.time);
             control.publish_transfer_limit();
             control.publish_stored_drops();
-            control.publish_gate();
             control.publish_disk_loss();
             control.publish_policies();
             control.publish_strong_scope();

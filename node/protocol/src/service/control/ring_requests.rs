@@ -14,10 +14,10 @@ use super::ring_changes::counts;
 use super::surveys::Purpose;
 use super::{Control, Reports};
 use crate::service::api::failure;
-use crate::service::cluster::{self, AppliedPlan, Asked, Feature, Gate, RingError, RingPlan};
+use crate::service::cluster::{self, AppliedPlan, Asked, RingError, RingPlan};
 use common::time::{Moment, Time};
 use ring::change::Stage;
-use ring::{Member, MemberState, NodeId, RingState, Roles};
+use ring::{Member, MemberState, NodeId, RingState};
 use wire::{
     AcceptedHarm, AppliedChange, Failure, Response, RingNode, RingReport, RingRequest, Role,
 };
@@ -45,8 +45,7 @@ impl Control {
             RingRequest::Show => return self.show_ring(now.time, ticket),
             RingRequest::Stage(changes) => {
                 let asked = self.asked(now, operator);
-                result = cluster::stage(ring.roles(), &mut plan, asked, &changes)
-                    .and_then(|()| self.check_gate(&plan.staged(ring.roles())));
+                result = cluster::stage(ring.roles(), &mut plan, asked, &changes);
             }
             RingRequest::AcceptLoss
                 if self
@@ -101,26 +100,11 @@ impl Control {
         self.finish_ring_request(now, ticket, applied);
     }
 
-    /// Refuses roles that older nodes could not read.
-    fn check_gate(&self, staged: &Roles) -> Result<(), RingError> {
-        let is_open = self
-            .state()
-            .is_some_and(|state| state.gate.has(Feature::Regions));
-        let are_plain = staged
-            .iter()
-            .all(|(_, role)| role.zone.region().is_default());
-        (is_open || are_plain)
-            .then_some(())
-            .ok_or(RingError::RegionsBeforeUpgrade)
-    }
-
     /// Returns a node that the plan gives data, and that does not support the cluster's format.
     fn too_old_to_join(&self, reports: &Reports) -> Option<NodeId> {
         let (state, ring) = self.state().zip(self.agreed_ring())?;
         let is_older = |node: &NodeId| {
-            let supports = reports
-                .get(node)
-                .map(|report| report.supports.max(Gate::CLOSED.format));
+            let supports = reports.get(node).map(|report| report.supports);
             supports.is_some_and(|format| format < state.gate.format)
         };
         let staged = state.plan.staged(ring.roles());
@@ -196,14 +180,11 @@ impl Control {
     }
 
     fn asked<'a>(&'a self, now: Moment, operator: &'a Role) -> Asked<'a> {
-        let has_names = self
-            .state()
-            .is_some_and(|state| state.gate.has(Feature::Access));
         Asked {
             here: self.here.node,
             members: self.gossip.members(),
             wall_ms: now.wall_ms,
-            operator: has_names.then_some(operator),
+            operator,
         }
     }
 

@@ -169,7 +169,7 @@ impl Control {
             let missing = self.names_of(self.owners_without(&change, &holders));
             let outcome = match change {
                 Change::Intended { name, task } => {
-                    self.continue_bucket_task(now, ticket, name, task, &holders);
+                    self.continue_bucket_task(now, ticket, name, task);
                     continue;
                 }
                 Change::NewBucket(record) => {

@@ -4,12 +4,15 @@
 //!   the agreed state, as peers exchange it | how far the node is with the ring | its votes
 //! ```
 //!
-//! The last two are `MessagePack`. Votes are left out until the node has voted, which is behind the
-//! gate. Without them, the progress is left out while the ring is at rest.
+//! The last two are `MessagePack`. Votes are left out until the node has voted. Without them,
+//! the progress is left out while the ring is at rest.
 
 use serde::de::DeserializeOwned;
 
-use crate::service::cluster::{ClusterState, MAX_STATE, StateError, Voter};
+use crate::service::cluster::{
+    Buckets, ClusterState, Gate, MAX_STATE, RingPlan, StateError, Voter,
+};
+use ring::NodeId;
 use ring::change::Progress;
 
 /// What a node knew of its cluster when it was last running.
@@ -41,6 +44,35 @@ impl StoredState {
         })
     }
 
+    /// Returns whether the state must be raised before a node can use it.
+    #[must_use]
+    pub fn has_retired_format(&self) -> bool {
+        self.state.gate.format < Gate::OLDEST
+    }
+
+    /// Raises the state of the node `here` to [`Gate::OLDEST`], and returns the bytes to store
+    /// then. All other data is read in the form in which it was written.
+    ///
+    /// # Errors
+    /// When the state is too large.
+    pub fn raise(&mut self, here: NodeId) -> Result<Vec<u8>, StateError> {
+        let state = &mut self.state;
+        let ring = state.ring.as_ref();
+        // `upgrade finish` does not ask nodes without a role. Such a node may have gone on without
+        // the access rules of format 3 or the ballots of format 4, and what it has changed that way
+        // must not spread. The owners have every change that was acknowledged.
+        if ring.is_none_or(|ring| ring.roles().role(here).is_none()) {
+            if state.gate.format < 4 {
+                state.buckets = Buckets::default();
+            }
+            if state.gate.format < 3 {
+                state.plan = RingPlan::default();
+            }
+        }
+        state.gate.format = state.gate.format.max(Gate::OLDEST);
+        self.encode()
+    }
+
     /// Forgets the votes, and returns the bytes to store then. A node does that before it starts
     /// from a backup, which lacks the votes that it has given since.
     ///
@@ -48,8 +80,17 @@ impl StoredState {
     /// When the state is too large.
     pub fn forget_votes(&mut self) -> Result<Vec<u8>, StateError> {
         self.voter = None;
+        self.encode()
+    }
+
+    fn encode(&self) -> Result<Vec<u8>, StateError> {
         let encoded = self.state.encode()?;
-        Ok(encode(&self.state, &encoded, self.progress, None))
+        Ok(encode(
+            &self.state,
+            &encoded,
+            self.progress,
+            self.voter.as_ref(),
+        ))
     }
 }
 

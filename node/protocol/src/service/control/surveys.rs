@@ -183,7 +183,7 @@ impl Control {
         judge: impl FnOnce(&Survey<'_>) -> T,
     ) -> Option<T> {
         let conditions = reports.into_iter();
-        let conditions = conditions.map(|(node, report)| (node, report.into_condition()));
+        let conditions = conditions.map(|(node, report)| (node, report.condition));
         Some(judge(&Survey {
             layout: self.ring.used.as_ref()?.layout(),
             buckets: &BucketGroup::all(&self.all_buckets()),

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | this node owns data, and no decision has named its disk | makes it a voter |
 //! | a voter no longer owns data, or is about to leave | ends its vote |
-//! | a record is from before the gate | keeps later ones of that kind from displacing it |
+//! | a record is from before format 4 | keeps later ones of that kind from displacing it |
 //! | this node has accepted a proposal whose decision does not arrive | finishes it |
 //!
 //! Several nodes see the same need, so each waits for its turn.
@@ -12,9 +12,8 @@
 use std::time::Duration;
 
 use super::{Control, Effect};
-use crate::mutants::mutant;
 use crate::node::batch::Input;
-use crate::service::cluster::{ClusterState, Feature};
+use crate::service::cluster::ClusterState;
 use common::time::Time;
 use ring::{LayoutId, NodeId, RingState};
 
@@ -48,7 +47,7 @@ impl Control {
     /// change until one has.
     pub(super) fn awaits_first_decision(&self) -> bool {
         let is_first = |state: &ClusterState| state.decisions.count() == 0;
-        self.state_with_ballots().is_some_and(is_first) && !self.owners().is_empty()
+        self.state().is_some_and(is_first) && !self.owners().is_empty()
     }
 
     /// Returns whether this node is a voter that still has the disk with which it became one. Then
@@ -56,7 +55,7 @@ impl Control {
     pub(super) fn has_kept_its_disk(&self) -> bool {
         let here = self.here.node;
         let disk = self.exchange.voter().disk();
-        let state = self.state_with_ballots();
+        let state = self.state();
         state.is_some_and(|state| {
             // A state that names no disk accepts any. If that state was stored, it may come from a
             // copy of the disk that is older than the buckets.
@@ -68,7 +67,7 @@ impl Control {
     /// Tells the vnode manager if this node has mistaken its disk for its first. An empty node
     /// cannot tell a new cluster from a peer that has been cut off since the cluster was formed.
     pub(super) fn publish_disk_loss(&mut self) {
-        let Some(state) = self.state_with_ballots() else {
+        let Some(state) = self.state() else {
             return;
         };
         let (here, disk) = (self.here.node, self.exchange.voter().disk());
@@ -89,16 +88,9 @@ impl Control {
         Some(ring)
     }
 
-    /// Returns the agreed state, if its buckets are changed by ballots.
-    pub(super) fn state_with_ballots(&self) -> Option<&ClusterState> {
-        self.state()
-            .filter(|state| state.gate.has(Feature::BucketBallots))
-    }
-
     /// Returns how long this node leaves a needed ballot to others. `None` if none is needed.
     fn turn_for_upkeep(&self) -> Option<Duration> {
-        mutant!(CreatedWithoutBallot => return None);
-        let state = self.state_with_ballots()?;
+        let state = self.state()?;
         let here = self.here.node;
         let owners = self.ring_of_voters()?.participants();
         let voter = self.exchange.voter();
@@ -122,7 +114,7 @@ impl Control {
     }
 
     fn has_voter_without_data(&self) -> bool {
-        let Some((state, ring)) = self.state_with_ballots().zip(self.ring_of_voters()) else {
+        let Some((state, ring)) = self.state().zip(self.ring_of_voters()) else {
             return false;
         };
         let owners = ring.participants();

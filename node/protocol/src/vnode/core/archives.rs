@@ -7,8 +7,7 @@ use crate::base::archives::{Archives, new_row};
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
-use crate::vnode::core::{Conditions, Limits, Vnode};
-use common::gate::Feature;
+use crate::vnode::core::{Limits, Vnode};
 use crdt::dots::Archive;
 use crdt::{Actor, Context, Hlc, Row, Version};
 
@@ -35,14 +34,13 @@ impl Vnode {
         &mut self,
         hlc: Hlc,
         limits: &Limits,
-        conditions: &Conditions,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Change>, SourceError> {
         let is_held = |dot| {
             self.state.log.unlogged().contains(dot) || self.state.owners.is_durable_everywhere(dot)
         };
         self.use_archive(self.archives().successor(&self.state.clock, is_held));
-        if !self.is_archive_due(limits, conditions) {
+        if !self.is_archive_due(limits) {
             return Ok(None);
         }
         let (key, body) = new_row(
@@ -78,12 +76,11 @@ impl Vnode {
 
     /// Returns true if the clock has enough unarchived actors, and no newer archive is still
     /// spreading to the other owners.
-    fn is_archive_due(&self, limits: &Limits, conditions: &Conditions) -> bool {
+    fn is_archive_due(&self, limits: &Limits) -> bool {
         let used = self.archives().used();
         let is_new = |actor: &Actor| used.is_none_or(|used| !used.has_actor(*actor));
         let rest = self.state.clock.dots().bases().without_archive();
-        conditions.gate.has(Feature::BoundedGrowth)
-            && rest.actors().filter(is_new).count() >= limits.actors_per_archive
+        rest.actors().filter(is_new).count() >= limits.actors_per_archive
             && self.may_be_compared()
             && self
                 .archives()

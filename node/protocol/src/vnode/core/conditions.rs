@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::base::certainty::Certainty;
 use crate::base::disk_space::Room;
 use crate::base::field_index::FieldIndex;
-use common::gate::Gate;
 use ring::BucketId;
 
 /// The state of the node and of the cluster that the work of a vnode depends on.
@@ -20,8 +19,6 @@ pub struct Conditions {
     pub has_room_for_reads: bool,
     /// How far the time can be relied on. Default [`Certainty::Agreed`].
     pub certainty: Certainty,
-    /// The formats that all nodes understand. Default [`Gate::NEWEST`].
-    pub gate: Gate,
     /// Other settings that the cluster has agreed on.
     pub policies: Arc<Policies>,
     /// The shard is below its limit of deferred records. Default true.
@@ -38,20 +35,8 @@ pub struct Policies {
     pub is_ring_paused: bool,
     /// The buckets that show only the latest of concurrent values.
     pub latest_buckets: BTreeSet<BucketId>,
-    /// The secondary indexes. `None` until the agreed state is known and has format 7.
+    /// The secondary indexes. `None` until the agreed state is known.
     pub indexes: Option<Vec<FieldIndex>>,
-}
-
-impl Conditions {
-    /// Returns the conditions of a starting node, which must not use any newer format before
-    /// reading the agreed state.
-    #[must_use]
-    pub fn at_start() -> Self {
-        Self {
-            gate: Gate::CLOSED,
-            ..Self::default()
-        }
-    }
 }
 
 impl Default for Conditions {
@@ -60,7 +45,6 @@ impl Default for Conditions {
             room: Room::Ample,
             has_room_for_reads: true,
             certainty: Certainty::Agreed,
-            gate: Gate::NEWEST,
             policies: Arc::default(),
             may_defer_records: true,
             spare_records: 0,

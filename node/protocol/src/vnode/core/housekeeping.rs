@@ -214,7 +214,7 @@ fn cut_log(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobRe
 }
 
 fn update_archives(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
-    let made = vnode.update_archives(round.hlc, round.limits, round.conditions, stage)?;
+    let made = vnode.update_archives(round.hlc, round.limits, stage)?;
     Ok(Cleaned::of_events(made.into_iter().collect()))
 }
 
@@ -278,7 +278,7 @@ fn resolve_missing_causes(vnode: &mut Vnode, _: &Round<'_>, stage: &mut Stage<'_
 }
 
 fn update_summary(vnode: &mut Vnode, round: &Round<'_>, stage: &mut Stage<'_>) -> JobResult {
-    vnode.update_summary(round.limits, round.conditions, stage);
+    vnode.update_summary(round.limits, stage);
     Ok(Cleaned::default())
 }
 

@@ -12,8 +12,7 @@
 use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
-use crate::vnode::core::{Conditions, Limits, State, Vnode};
-use common::gate::Feature;
+use crate::vnode::core::{Limits, State, Vnode};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use ring::VnodeId;
@@ -108,15 +107,10 @@ impl Summarised {
 }
 
 impl Vnode {
-    /// Writes a new summary after `events_per_summary` changes, if the gate allows the format.
-    pub(crate) fn update_summary(
-        &mut self,
-        limits: &Limits,
-        conditions: &Conditions,
-        stage: &mut Stage<'_>,
-    ) {
+    /// Writes a new summary after `events_per_summary` changes.
+    pub(crate) fn update_summary(&mut self, limits: &Limits, stage: &mut Stage<'_>) {
         let changes = self.summarised.changes_in(&self.state);
-        if conditions.gate.has(Feature::BoundedGrowth) && changes >= limits.events_per_summary {
+        if changes >= limits.events_per_summary {
             self.summarised
                 .write(&mut self.state, &self.cuts.retries, stage);
         }

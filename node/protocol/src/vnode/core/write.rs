@@ -180,8 +180,6 @@ impl Writer<'_> {
         if !conditions.room.takes_writes() {
             return Ok(Err(Rejected::DiskFull));
         }
-        let renamed = self.under_other_id(command, stage)?;
-        let command = renamed.as_ref().unwrap_or(command);
         let earlier = match self.earlier(command, stage)? {
             Ok(earlier) => earlier,
             Err(rejected) => return Ok(Err(rejected)),
@@ -244,29 +242,6 @@ impl Writer<'_> {
         self.state.expect_unused_lifetimes(command, stage)?;
         self.carry_out(hlc, command, plans, recording, stage)
             .map(Ok)
-    }
-
-    /// Returns the command under `other_id`, if only that id has a record. Operation ids change at
-    /// the end of an upgrade, which may fall between two attempts.
-    fn under_other_id(
-        &self,
-        command: &Command,
-        stage: &Stage<'_>,
-    ) -> Result<Option<Command>, SourceError> {
-        let Some(operation) = command.other_id else {
-            return Ok(None);
-        };
-        let has_record = |id| {
-            self.state
-                .records
-                .get(id, stage)
-                .map(|record| record.is_some())
-        };
-        let is_other = has_record(operation)? && !has_record(command.operation)?;
-        Ok(is_other.then(|| Command {
-            operation,
-            ..command.clone()
-        }))
     }
 
     /// Looks for earlier applications of the operation in this vnode. Rejects a reused id.

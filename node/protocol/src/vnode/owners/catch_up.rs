@@ -232,7 +232,7 @@ fn mark_all(source: &dyn Source, value: &[u8]) -> Result<WriteBatch, SourceError
     Ok(stage.into_changes())
 }
 
-/// The marker of a vnode that has lost its data. Earlier releases take any value for a marker.
+/// The marker of a vnode that has lost its data.
 const LOST_DATA: &[u8] = &[1];
 
 #[cfg(test)]

@@ -29,7 +29,6 @@ use crate::net::{NetEvent, NodeRequest, Peers};
 pub(crate) use clients::ClientCall;
 use clients::SeriesOfBuckets;
 pub(crate) use peers::PeerReplyTo;
-use protocol::cluster::Feature;
 use protocol::control::Update;
 use protocol::server::{Effect, Notice, Server};
 use protocol::shards::{Dispatcher, Shard};
@@ -212,7 +211,6 @@ impl RequestHandler {
         match update {
             Update::Members(members) => self.peers.set_members(members),
             Update::Hello { peer, instance } => self.peers.handle_hello(*peer, *instance),
-            Update::Cluster(state) => self.tracer.propagates = state.gate.has(Feature::Traces),
             _ => {}
         }
     }

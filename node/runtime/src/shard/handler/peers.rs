@@ -111,8 +111,7 @@ impl RequestHandler {
                 }
             }
         }
-        self.peers
-            .call_in_trace(parent.filter(|_| self.tracer.propagates), request, calls);
+        self.peers.call_in_trace(parent, request, calls);
     }
 
     /// Handles the reply to a call of this node. `None` if there is none.
@@ -151,7 +150,6 @@ impl RequestHandler {
                 metrics.rows_pulled.inc_by(pulled.bundle.rows.len() as u64)
             }
             PeerReply::Run(run) => metrics.rows_pulled.inc_by(run.rows),
-            PeerReply::Page(page) => metrics.rows_pulled.inc_by(page.bundle.rows.len() as u64),
             _ => return,
         };
     }

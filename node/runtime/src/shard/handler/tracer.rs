@@ -22,8 +22,6 @@ use wire::trace::{Envelope, TraceParent, add_explanation};
 #[derive(Debug)]
 pub(crate) struct Tracer {
     exporter: Option<Exporter>,
-    /// Whether all peers understand the context of a trace.
-    pub(super) propagates: bool,
     /// Requests that take at least this long are logged. Zero disables the log.
     slow_request: Duration,
     slow_log: LogQuota,
@@ -53,7 +51,6 @@ impl Tracer {
     pub(crate) fn new(exporter: Option<Exporter>, slow_request: Duration, shard: Shard) -> Self {
         Self {
             exporter,
-            propagates: false,
             slow_request,
             slow_log: LogQuota::new(shard.part_of(MAX_PER_SECOND)),
             answered: VecDeque::new(),

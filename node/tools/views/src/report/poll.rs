@@ -11,10 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use tokio::task::JoinSet;
 
-use common::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem, codes};
+use common::health::{BucketGroup, Impairment, MemberReport, MemberReports, codes};
 use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
-use starling::wire::{MemberStatus, Reason, RingReport, RingRequest, VnodeStatus};
-use starling::{Client, Error, ErrorKind, Status};
+use starling::wire::{MemberStatus, RingReport, RingRequest, VnodeStatus};
+use starling::{Client, Error, ErrorKind};
 
 /// The live layouts, and the buckets whose keys they place.
 pub(super) struct KnownRing {
@@ -144,15 +144,8 @@ where
 }
 
 async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
-    let report = match client.node_status().on_node(NodeId(node)).await {
-        Ok(answer) => Ok(MemberReport::from(answer)),
-        // Older nodes do not know this request.
-        Err(error) if error.kind() == ErrorKind::BadRequest => {
-            let status = client.status().on_node(NodeId(node)).await;
-            status.map(report_of_older)
-        }
-        Err(error) => Err(error),
-    };
+    let answer = client.node_status().on_node(NodeId(node)).await;
+    let report = answer.map(MemberReport::from);
     let Ok(mut report) = report else {
         return (node, report);
     };
@@ -162,22 +155,6 @@ async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
         report.impaired = vnodes.ok().map(|vnodes| impaired(&vnodes));
     }
     (node, Ok(report))
-}
-
-/// Creates the report of an older node, which does not know the request for its own status.
-fn report_of_older(status: Status) -> MemberReport {
-    let mut members = status.members.iter();
-    let own = members.find(|member| member.node == status.node);
-    MemberReport {
-        overdue: None,
-        ready: None,
-        formats: None,
-        enforces_access: false,
-        vitals: None,
-        reasons: own.map(reasons_of).unwrap_or_default(),
-        status,
-        impaired: Some(BTreeMap::new()),
-    }
 }
 
 fn impaired(vnodes: &[VnodeStatus]) -> BTreeMap<VnodeId, Impairment> {
@@ -210,29 +187,6 @@ fn are_suspected(reports: &MemberReports, silent: &BTreeSet<u64>) -> bool {
     !silent.is_empty() && silent.iter().all(is_suspected)
 }
 
-/// Derives the problems of an older node, which does not report them, from its note and its
-/// numbers.
-fn reasons_of(own: &MemberStatus) -> Vec<Reason> {
-    if !own.note.is_empty() {
-        return vec![Reason {
-            code: "not_ready".to_owned(),
-            what: own.note.clone(),
-            next: "look at its log".to_owned(),
-            refuses_writes: false,
-        }];
-    }
-    let damaged = Problem::Damaged(own.vnodes_quarantined.into());
-    let catching_up = Problem::CatchingUp {
-        vnodes: own.catching_up.into(),
-        all: own.vnodes.into(),
-    };
-    let reasons = [
-        (own.vnodes_quarantined > 0).then_some(damaged),
-        (own.catching_up > 0).then_some(catching_up),
-    ];
-    reasons.iter().flatten().map(Into::into).collect()
-}
-
 /// Decodes a part of a node's answer about the ring.
 pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
     rmp_serde::from_slice(bytes).context(
@@ -253,10 +207,8 @@ mod tests {
     use anyhow::anyhow;
     use tokio::time::{sleep, timeout};
 
-    use super::{
-        Impairment, TIMEOUT, VnodeStatus, are_suspected, collect_reports, impaired, report_of_older,
-    };
-    use common::health::fixtures::{reports, status};
+    use super::{Impairment, TIMEOUT, VnodeStatus, are_suspected, collect_reports, impaired};
+    use common::health::fixtures::reports;
     use ring::MemberState;
 
     #[tokio::test(start_paused = true)]
@@ -298,18 +250,6 @@ mod tests {
         assert!(are_suspected(&reports_of_three, &silent));
         assert!(!are_suspected(&reports_of_three, &[].into()));
         assert!(!are_suspected(&reports(&[], 5), &silent));
-    }
-
-    #[test]
-    fn the_problems_of_an_older_node_follow_from_its_note_and_numbers() {
-        let mut old = status(1, 3);
-        assert!(report_of_older(old.clone()).reasons.is_empty());
-        old.members[0].vnodes_quarantined = 1;
-        assert_eq!(report_of_older(old.clone()).reasons[0].code, "damaged");
-        old.members[0].note = "not ready: the disk is full".to_owned();
-        let report = report_of_older(old);
-        assert!(report.reasons[0].what.contains("the disk is full"));
-        assert_eq!((report.ready, report.overdue), (None, None));
     }
 
     #[test]

@@ -3,26 +3,19 @@
 use std::collections::BTreeSet;
 
 use super::ClusterReport;
-use common::gate::{Feature, Gate};
 use ring::NodeId;
 use starling::wire::{Formats, Role};
 
 impl ClusterReport {
-    /// Returns the formats of a node. `None` if it has not answered.
+    /// Returns the formats of a node. `None` if it has not answered, or has no cluster yet.
     pub fn formats_of(&self, node: u64) -> Option<Formats> {
-        let report = self.reports.get(&node)?;
-        Some(report.formats.unwrap_or(Formats::UNREPORTED))
+        self.reports.get(&node)?.formats
     }
 
     /// Returns the newest format that some node has turned on.
     pub fn format(&self) -> u8 {
-        let all = self
-            .reports
-            .keys()
-            .filter_map(|&node| self.formats_of(node));
-        all.map(|formats| formats.in_use)
-            .max()
-            .unwrap_or(Gate::CLOSED.format)
+        let all = self.reports.values().filter_map(|report| report.formats);
+        all.map(|formats| formats.in_use).max().unwrap_or_default()
     }
 
     /// Returns whether all nodes that answer enforce the access rules.
@@ -62,22 +55,14 @@ impl ClusterReport {
                 .get(&node)
                 .is_some_and(|report| !report.enforces_access)
         };
-        let gate = Gate {
-            format: self.format(),
-            ..Gate::CLOSED
-        };
         if self.reports.values().any(|report| report.enforces_access) {
             let open = self.names(is_open);
             let note = format!("the access rules are not enforced yet at {open}");
             return (!open.is_empty()).then_some(note);
         }
-        let next = match gate.has(Feature::Access) {
-            true => "see `starling access audit` and `starling access enforce`",
-            false => "access rules need a finished upgrade",
-        };
-        Some(format!(
-            "the cluster is open: every client may do everything\n  Next: {next}"
-        ))
+        let note = "the cluster is open: every client may do everything\n  Next: see `starling \
+                    access audit` and `starling access enforce`";
+        Some(note.to_owned())
     }
 
     /// Returns the nodes and connected clients whose certificates are from an old authority.

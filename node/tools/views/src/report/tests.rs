@@ -3,7 +3,7 @@
 use super::poll::KnownRing;
 use super::{ClusterReport, Reason};
 use common::health::fixtures::{buckets, reports, ring_of};
-use common::health::{MemberReports, Problem, Verdict, overdue};
+use common::health::{MemberReports, Problem, Verdict};
 
 /// Creates the report of a cluster of three nodes with a bucket for each n.
 pub(super) fn cluster_with(reports: MemberReports, counts: &[u8]) -> ClusterReport {
@@ -26,7 +26,7 @@ fn only_writes_that_are_missing_for_long_are_a_problem() {
     all.get_mut(&1).unwrap().status.members[1].missing_there = 9;
     let lagging = cluster(all.clone());
     assert!(lagging.health.verdict == Verdict::Healthy && !lagging.is_equal());
-    all.get_mut(&3).unwrap().overdue = Some([(2, 1)].into());
+    all.get_mut(&3).unwrap().overdue = [(2, 1)].into();
     assert_eq!(cluster(all).health.verdict, Verdict::Degraded);
     assert!(cluster(reports(&[1, 2, 3], 3)).is_equal());
 }
@@ -45,28 +45,9 @@ fn status_waits_for_a_starting_node_only_if_nothing_else_is_wrong() {
 }
 
 #[test]
-fn if_no_node_reports_for_how_long_every_missing_write_counts() {
-    let mut all = reports(&[1, 2, 3], 3);
-    all.get_mut(&1).unwrap().status.members[1].missing_there = 9;
-    all.get_mut(&3).unwrap().status.members[0].missing_here = 7;
-    for node in [1, 2] {
-        all.get_mut(&node).unwrap().overdue = None;
-    }
-    let health = cluster(all.clone()).health.verdict;
-    assert_eq!(health, Verdict::Healthy, "one node reports it");
-    all.get_mut(&3).unwrap().overdue = None;
-    let cluster = cluster(all);
-    assert_eq!(
-        [1, 2, 3].map(|node| overdue(&cluster.reports, node)),
-        [0, 9, 7]
-    );
-    assert_eq!(cluster.health.verdict, Verdict::Degraded);
-}
-
-#[test]
 fn problems_of_a_member_degrade_the_cluster_and_are_in_the_json() {
     let mut all = reports(&[1, 2, 3], 3);
-    all.get_mut(&2).unwrap().ready = Some(false);
+    all.get_mut(&2).unwrap().ready = false;
     all.get_mut(&2).unwrap().reasons = vec![Reason {
         code: "duplicate".to_owned(),
         what: "two processes".to_owned(),

@@ -232,10 +232,7 @@ impl Member {
             quarantined: member.view.is_quarantined,
             reachable: member.reachable,
             note: member.note.clone(),
-            ready: cluster
-                .reports
-                .get(&member.node)
-                .and_then(|report| report.ready),
+            ready: cluster.reports.get(&member.node).map(|report| report.ready),
             reasons: cluster
                 .reasons(member.node)
                 .iter()

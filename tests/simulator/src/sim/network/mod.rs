@@ -110,7 +110,7 @@ impl Simulation {
                 self.trace
                     .say(now, format_args!("    {}", ReplySummary(&reply)));
                 let reply = self.through_codec(reply, PeerReply::decode);
-                if matches!(reply, PeerReply::Page(_) | PeerReply::Run(_)) {
+                if matches!(reply, PeerReply::Run(_)) {
                     let node = if self.random.bool() { from } else { to };
                     self.trigger(Trigger::Page, node);
                 }

@@ -245,11 +245,7 @@ impl Simulation {
         let context = context.filter(|_| self.random.bool()).unwrap_or_default();
         let kind = self.turns.keys[index].bucket.kind;
         self.turns.keys[index].current = Some(Current {
-            // Older formats have no guards.
-            guard: match self.plan.has(Feature::Upgrade) {
-                true => Guard::default(),
-                false => Guard::draw(kind, &context, &mut self.random),
-            },
+            guard: Guard::draw(kind, &context, &mut self.random),
             list_change: ListChange::draw(&wish, &mut self.random),
             wish,
             context,

@@ -178,12 +178,15 @@ fn requests() -> Vec<PeerRequest> {
             need: None,
         }),
         PeerRequest::PullKey(pull_key),
-        PeerRequest::Sync(Sync {
-            vnode,
-            incarnation,
-            from: Cursor::RowsAfter(vec![1, 2].into()),
-            have: clock(),
-        }),
+        PeerRequest::SyncRun(
+            Sync {
+                vnode,
+                incarnation,
+                from: Cursor::RowsAfter(vec![1, 2].into()),
+                have: clock(),
+            },
+            0,
+        ),
         PeerRequest::Examine(examine()),
     ]
 }
@@ -273,7 +276,7 @@ fn replies() -> Vec<PeerReply> {
         PeerReply::Rows(rows),
         PeerReply::Differences(differences),
         PeerReply::Pulled(Box::new(pulled)),
-        PeerReply::Page(Box::new(page)),
+        PeerReply::Run(Box::new(crate::messages::Run::of(&page).unwrap())),
         PeerReply::Examined(Examined {
             clock: 7,
             digests: vec![Some(u64::MAX), None],

@@ -16,7 +16,6 @@ use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::vnode::core::Limits;
-use common::gate::Feature;
 use ring::VnodeId;
 
 /// The cached state of each vnode's index, reloaded from the store after a failed batch.
@@ -82,8 +81,7 @@ impl Vnodes {
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<bool, SourceError> {
-        // Wait for the gate: after a rollback, the older release would not maintain the index.
-        let may_build = self.conditions.gate.has(Feature::BucketIndex) && self.takes_growth();
+        let may_build = self.takes_growth();
         let has_work = |id: &VnodeId| {
             self.bucket_indexes
                 .0

@@ -41,7 +41,6 @@ use crate::node::replication::{
 use crate::vnode::core::Vnode;
 use crate::vnode::owners::PeerView;
 use crate::vnode::transfer::Progress;
-use common::gate::Feature;
 use common::time::Time;
 use crdt::Clock;
 use pull_order::{Candidate, PullOrder};
@@ -316,12 +315,9 @@ impl AntiEntropy<'_> {
     pub(crate) fn handle_differences(
         &mut self,
         from: NodeId,
-        mut differences: Differences,
+        differences: Differences,
         batch: &mut Batch<'_>,
     ) {
-        if !self.vnodes.conditions.gate.has(Feature::OwnFitness) {
-            differences.infer_catch_ups();
-        }
         self.pulls.may_pull = true;
         self.update_far_behind(from, &differences.differing, batch);
         self.report_full_disks(from, &differences, batch);

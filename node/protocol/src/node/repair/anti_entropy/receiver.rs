@@ -15,7 +15,6 @@ use crate::base::storage::SourceError;
 use crate::node::batch::Batch;
 use crate::node::replication::{Call, Purpose};
 use crate::vnode::core::Vnode;
-use common::gate::Feature;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
@@ -35,7 +34,6 @@ impl AntiEntropy<'_> {
         let mut runs = asked.len() + self.pulls.received.len();
         let is_limited = |vnode: &&Candidate| vnode.is_being_filled && asked.contains(&vnode.id);
         let mut limited = vnodes.iter().filter(is_limited).count();
-        let has_runs = self.vnodes.conditions.gate.has(Feature::PageRuns);
         let is_paused = self.vnodes.conditions.policies.is_ring_paused;
         // Replace lost copies before filling new vnodes. The fixed order finishes vnodes one after
         // the other, so each counts for reads early.
@@ -47,10 +45,9 @@ impl AntiEntropy<'_> {
         {
             // A vnode cannot pull before its first page arrives, so that page gets a higher limit.
             let is_first = self.vnodes.get(&id).is_some_and(Vnode::awaits_first_page);
-            let most = match (is_first, has_runs) {
-                (true, _) => self.config.pulls + RUNS,
-                (false, true) => RUNS,
-                (false, false) => self.config.pulls,
+            let most = match is_first {
+                true => self.config.pulls + RUNS,
+                false => RUNS,
             };
             let must_wait = !is_first && self.pace.awaits_compaction(batch.now.time);
             if must_wait || runs >= most || asked.contains(&id) {
@@ -83,9 +80,6 @@ impl AntiEntropy<'_> {
         }
         let (_, mut sync) = vnode.next_page()?;
         sync.from = from.clone();
-        if !self.vnodes.conditions.gate.has(Feature::PageRuns) {
-            return Some((source, PeerRequest::Sync(sync)));
-        }
         let is_single_page = is_first || self.pace.compaction_lags;
         let peer = self.peers.get_mut(&source).filter(|_| !is_single_page);
         let mut bytes = peer.map_or(0, |peer| peer.run_size.bytes());

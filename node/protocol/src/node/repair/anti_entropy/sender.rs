@@ -80,17 +80,6 @@ impl AntiEntropy<'_> {
         limits
     }
 
-    /// Answers a request for one page. An older receiver recognises a busy source by a short page.
-    pub(crate) fn answer_sync(
-        &mut self,
-        sync: &Sync,
-        batch: &Batch<'_>,
-    ) -> Result<PeerReply, SourceError> {
-        let limits = self.pace.background(self.config, batch.now.time).limits;
-        let page = self.page(sync, &limits, batch)?;
-        Ok(page.map_or_else(PeerReply::Refused, |page| PeerReply::Page(Box::new(page))))
-    }
-
     /// Queues a request for a run of pages. Returns a refusal if too many wait.
     pub(crate) fn begin_run(
         &mut self,

@@ -133,7 +133,6 @@ impl Question {
                     | PeerReply::Rows(_)
                     | PeerReply::Differences(_)
                     | PeerReply::Pulled(_)
-                    | PeerReply::Page(_)
                     | PeerReply::Run(_)
                     | PeerReply::AckedExcept(_)
                     | PeerReply::Examined(_)

@@ -73,16 +73,6 @@ pub(crate) fn without_contents(mut failure: Failure) -> Failure {
     failure
 }
 
-/// A change cannot be stored in the cluster's formats. `lack` says what is wrong with those.
-pub(crate) fn gate_closed(lack: &str) -> Failure {
-    let message = format!(
-        "the cluster still uses the formats of an earlier release, which {lack}; nothing was \
-         changed: upgrade all nodes, and run `starling upgrade finish`"
-    );
-    let failure = refused(FailureKind::BadRequest, message);
-    with_code(FailureCode::UPGRADE_NOT_FINISHED, failure)
-}
-
 /// Some nodes with a role are not known to support the newest format.
 pub(crate) fn upgrade_incomplete(older: &[String], silent: &[String]) -> Failure {
     let mut problems = Vec::new();

@@ -13,7 +13,7 @@ use super::token::BadToken;
 use crate::service::cluster::{Alarm, BucketError, RingError};
 pub use access::over_quota;
 pub(crate) use access::{
-    bucket_full, change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
+    bucket_full, change_not_stored, denied, key_in_use, node_removed, own_node_key,
     upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
@@ -23,7 +23,7 @@ pub(super) use operations::{
 };
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
-pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_lagging, watch_unconfirmed};
+pub(super) use watch::{watch_catching_up, watch_lagging, watch_unconfirmed};
 use wire::{
     Failure, FailureCode, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError,
 };
@@ -61,23 +61,6 @@ pub(crate) fn bucket_below_majority(name: &str, holders: usize, required: usize)
             ),
         )
     }
-}
-
-/// Too few members can be reached to change a bucket.
-pub(crate) fn no_majority_for_bucket(name: &str, reached: usize, required: usize) -> Failure {
-    let message = format!(
-        "only {reached} of the required {required} nodes can be reached; this node has not \
-         changed bucket {name}: try again when more nodes are reachable"
-    );
-    refused(FailureKind::Unavailable, message)
-}
-
-/// The ring changed while a node prepared the change of a bucket.
-pub(crate) fn owners_changed() -> Failure {
-    refused(
-        FailureKind::Unavailable,
-        "the nodes that own data have just changed; no bucket was created or changed: try again",
-    )
 }
 
 /// Too few members confirmed that they have the change of a bucket.

@@ -3,14 +3,6 @@
 use super::refused;
 use wire::{Failure, FailureKind};
 
-pub(in crate::service::api) fn watch_before_upgrade() -> Failure {
-    refused(
-        FailureKind::BadRequest,
-        "watches and backups need a format that the cluster has not turned on; nothing was read: \
-         upgrade all nodes, and run `starling upgrade finish`",
-    )
-}
-
 pub(in crate::service::api) fn watch_catching_up() -> Failure {
     refused(
         FailureKind::Unavailable,

@@ -1,17 +1,16 @@
-//! What responses keep from a client, and what changes behind the gate. Who may send which request
-//! is shown on real nodes, in `tests/features/access`.
+//! What responses keep from a client. Who may send which request is shown on real nodes, in
+//! `tests/features/access`.
 
 use serde_bytes::ByteBuf;
 
-use super::{api_before_gate, api_of, cluster, command_of, encoded, now, put, read, write};
+use super::{api_of, cluster, command_of, encoded, now, put, read, write};
 use crate::base::excerpts::Unread;
 use crate::base::messages::Selection;
 use crate::coordinator::{ClientOperation, OperationError, OperationResult, ReadDone};
 use crate::service::access::Requester;
+use crate::service::api::token::{SealedDots, TokenKey};
 use crate::service::api::{Accepted, ClientApi, ResponseFormat};
-use crate::service::cluster::{ClusterState, Gate};
 use crate::vnode::core::{Command, Rejected};
-use common::time::Moment;
 use crdt::Context;
 use crdt::dots::DotSet;
 use ring::NodeId;
@@ -20,17 +19,9 @@ use wire::{
     Right, RingReport, Role, VnodeStatus, WriteRequest,
 };
 
-fn behind_gate(opened_ms: u64) -> ClusterState {
-    let format = Gate::SUPPORTED;
-    ClusterState {
-        gate: Gate { format, opened_ms },
-        ..cluster(3)
-    }
-}
-
 /// Returns the API of a cluster that enforces these grants to `anonymous`.
 fn enforcing(grants: &[(Right, &str)]) -> ClientApi {
-    let mut state = behind_gate(0);
+    let mut state = cluster(3);
     let grants = grants.iter().map(|&(right, bucket)| {
         AccessChange::Grant(Grant {
             client: "anonymous".to_owned(),
@@ -104,20 +95,20 @@ fn a_cursor_shows_neither_the_row_at_which_a_listing_stopped_nor_its_length() {
 }
 
 #[test]
-fn a_listing_continues_across_the_gate_but_takes_no_chosen_position_under_enforced_rules() {
-    let closed = api_before_gate();
-    let open = api_of(&behind_gate(1));
-    let plain = cursor_at(&closed, ROW);
-    let encrypted = cursor_at(&open, ROW);
-    assert_eq!(
-        start_of(&open, &plain),
-        plain[..],
-        "older nodes need it plain"
-    );
-    assert_eq!(start_of(&closed, &encrypted), plain[..]);
+fn a_listing_takes_no_position_that_its_client_has_chosen() {
     let api = enforcing(&[(Right::Read, "values")]);
-    let refused = super::refused(&api, &listing("values", Some(plain)));
+    let position = start_of(&api, &cursor_at(&api, ROW));
+    let refused = super::refused(&api, &listing("values", Some(position.to_vec().into())));
     assert_eq!(refused.kind, FailureKind::BadRequest);
+}
+
+#[test]
+fn the_context_of_a_read_lets_a_client_of_the_previous_release_update_a_document() {
+    let state = cluster(3);
+    let tokens = TokenKey::new(state.cluster, &state.secret);
+    let subject = tokens.scope(ring::BucketId(1), &wire::Key::new(b"key", b""), None);
+    let token = tokens.seal_with(subject, &SealedDots::default(), Some(1));
+    assert_ne!(token.unwrap()[0] & wire::HAS_FORMAT_7, 0);
 }
 
 #[test]
@@ -127,44 +118,23 @@ fn a_cursor_grants_no_right() {
     assert_eq!(refused.kind, FailureKind::Denied);
 }
 
-fn command(api: &ClientApi, wall_ms: u64, write: WriteRequest) -> Command {
-    let now = Moment { wall_ms, ..now() };
+fn command(api: &ClientApi, write: WriteRequest) -> Command {
     let request = Request::Write(write);
-    match api.accept(now, &Requester::anonymous(), &encoded(&request)) {
+    match api.accept(now(), &Requester::anonymous(), &encoded(&request)) {
         Accepted::Operation { operation, .. } => command_of(operation),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn behind_the_gate_one_bucket_cannot_use_up_the_operation_ids_of_another() {
-    let ids = |api: &ClientApi| {
-        let increment = write("counts", Mutation::Increment(1));
-        [write("values", put()), increment].map(|request| command(api, 1, request).operation)
-    };
-    let [given, same] = ids(&api_before_gate());
-    assert_eq!(given, same, "older nodes record it as it is");
-    let [one, other] = ids(&api_of(&behind_gate(0)));
-    assert!(one != other && one != given && one.sequence == given.sequence);
-}
-
-#[test]
-fn both_operation_ids_are_looked_up_only_around_the_opening_of_the_gate() {
-    let closed = api_before_gate();
-    let open = api_of(&behind_gate(5));
-    let first = || write("values", put());
-    let before = command(&closed, 1, first());
-    let after = command(&open, 9, first());
-    assert_eq!(after.other_id, Some(before.operation));
-    let retry = WriteRequest {
-        age_ms: 1,
-        ..first()
-    };
-    assert_eq!(command(&closed, 1, retry).other_id, Some(after.operation));
-    let later = command(&open, 5 + 30 * 60 * 1_000 + 1, first());
-    let new_cluster = command(&api_of(&behind_gate(0)), 1, first());
-    let others = [before, later, new_cluster].map(|command| command.other_id);
-    assert_eq!(others, [None; 3]);
+fn one_bucket_cannot_use_up_the_operation_ids_of_another() {
+    let api = api_of(&cluster(3));
+    let writes = [
+        write("values", put()),
+        write("counts", Mutation::Increment(1)),
+    ];
+    let [one, other] = writes.map(|request| command(&api, request).operation);
+    assert!(one != other && one.sequence == other.sequence);
 }
 
 #[test]

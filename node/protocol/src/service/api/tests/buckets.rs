@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{accepted, api_of, cluster, read, refused, write};
 use crate::coordinator::{ClientOperation, WriteOperation};
 use crate::service::api::ClientApi;
-use crate::service::cluster::{BucketStamp, Gate};
+use crate::service::cluster::BucketStamp;
 use ring::NodeId;
 use wire::{
     BucketChange, BucketSetting, Durability, FailureCode, FailureKind, Kind, Mutation, NO_TTL,
@@ -21,7 +21,6 @@ fn after(change: &BucketChange) -> ClientApi {
     let mut state = cluster(3);
     let wall_ms = 5;
     let node = NodeId(1);
-    state.gate.format = Gate::SUPPORTED;
     let stamp = BucketStamp { wall_ms, node };
     state.buckets.change("values", change, stamp).unwrap();
     api_of(&state)

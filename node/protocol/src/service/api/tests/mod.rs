@@ -24,10 +24,9 @@ use super::{Accepted, ClientApi, ResponseFormat, ServingState};
 use crate::coordinator::ClientOperation;
 use crate::service::access::Requester;
 use crate::service::cluster::{
-    BucketProperties, BucketStamp, ClusterState, InitMember, InitPlan, Secret,
+    BucketProperties, BucketStamp, ClusterState, InitGate, InitMember, InitPlan, Secret,
 };
 use crate::vnode::core::{Action, Command};
-use common::gate::Gate;
 use common::time::{Moment, Time};
 use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 use ring::{Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, Zone};
@@ -51,10 +50,9 @@ pub(crate) fn cluster(nodes: u64) -> ClusterState {
         members: (1..=nodes).map(member).collect(),
         q_bits: QBits::new(4).unwrap(),
         n: ReplicaCount::DEFAULT,
-        gate: None,
+        gate: InitGate::newest(false),
     })
     .unwrap();
-    state.gate = Gate::NEWEST;
     let stamp = BucketStamp {
         wall_ms: 0,
         node: NodeId(1),
@@ -83,13 +81,6 @@ fn api_of(state: &ClusterState) -> ClientApi {
     api.set_cluster(state);
     api.set_state(ServingState::Serving);
     api
-}
-
-fn api_before_gate() -> ClientApi {
-    api_of(&ClusterState {
-        gate: Gate::CLOSED,
-        ..cluster(3)
-    })
 }
 
 fn api() -> ClientApi {

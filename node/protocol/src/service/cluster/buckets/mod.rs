@@ -6,7 +6,7 @@
 //! a dropped one again. The record of a dropped bucket stays for ever: otherwise a node that was
 //! away would bring the bucket back.
 //!
-//! Decided records of one name follow from each other. Before the gate has turned ballots on, two
+//! Decided records of one name follow from each other. Before format 4 brought ballots, two
 //! people can create one name with different properties. The later bucket is then displaced: what
 //! was written to it stays on the disks and is not shown.
 
@@ -397,7 +397,7 @@ impl TryFrom<Vec<BucketRecord>> for Buckets {
     }
 }
 
-/// The most records from before the gate that one proposal decides. Further proposals follow.
+/// The most records from before format 4 that one proposal decides. Further proposals follow.
 const DECIDED_AT_ONCE: usize = 1_024;
 /// The most bytes of a record beside its name.
 const RECORD_BYTES: usize = 110;

@@ -27,7 +27,7 @@ pub struct BucketProperties {
     pub is_strong: bool,
 }
 
-/// The defaults of a bucket that earlier releases do not have.
+/// The defaults of a bucket that format 3 has added.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub struct Defaults {
     /// The r of reads. `None` for a majority.
@@ -204,7 +204,7 @@ impl fmt::Display for Defaults {
     }
 }
 
-/// Leaves out the last fields while they are empty, because format 3 does not have them.
+/// Leaves out the last fields while they are empty, as 0.6.0 does: digests cover these bytes.
 impl Serialize for Defaults {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_size = self.max_size.is_some();

@@ -45,8 +45,7 @@ pub struct BucketRecord {
     pub(super) declared: DeclaredIndexes,
 }
 
-/// What has become of a bucket since its name was first used. It has its default value as long as
-/// the gate is closed.
+/// What has become of a bucket since its name was first used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Life {
     /// How often the bucket was emptied, or created again.
@@ -277,7 +276,7 @@ impl BucketRecord {
     }
 }
 
-/// Leaves out the last fields while they are empty, because earlier releases do not accept them.
+/// Leaves out the last fields while they are empty, as 0.6.0 does: digests cover these bytes.
 impl Serialize for BucketRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_indexes = self.declared != DeclaredIndexes::default();

@@ -10,7 +10,7 @@ use crate::service::cluster::messages::{
 use crate::service::cluster::plan::InitPlan;
 use crate::service::cluster::run_ids::{Alarm, SILENCE};
 use crate::service::cluster::state::{Changed, ClusterState, StateError};
-use common::gate::{Feature, Gate};
+use common::gate::Gate;
 use common::time::{Moment, Time};
 use ring::{FormingId, NodeId, RingState};
 
@@ -76,7 +76,7 @@ impl Exchange {
         offer: &Offer,
     ) -> Result<ClusterReply, ClusterRefusal> {
         if self.is_removed(from) {
-            return self.answer_removed(offer);
+            return self.answer_removed();
         }
         match (offer, &self.state) {
             (Offer::Digest(_), None) => Ok(ClusterReply::Blank),
@@ -101,24 +101,13 @@ impl Exchange {
     }
 
     /// Answers a node that was removed. It must learn that, and may change nothing.
-    fn answer_removed(&self, offer: &Offer) -> Result<ClusterReply, ClusterRefusal> {
-        let Some(Known { state, bytes, .. }) = &self.state else {
+    fn answer_removed(&self) -> Result<ClusterReply, ClusterRefusal> {
+        let Some(state) = self.state() else {
             return Ok(ClusterReply::Blank);
         };
-        match offer {
-            // An earlier release learns of its removal only from a whole state.
-            Offer::Digest(_) if state.gate == Gate::CLOSED => {
-                Ok(ClusterReply::State(ByteBuf::from(bytes.clone())))
-            }
-            Offer::State(_) if state.gate == Gate::CLOSED => Err(ClusterRefusal::Unusable {
-                reason: "this node was permanently removed from the cluster".to_owned(),
-            }),
-            Offer::Digest(_) | Offer::State(_) => {
-                let ring = ByteBuf::from(wire::encode_own(&state.ring));
-                let forming = Some(state.secret.forming());
-                Err(ClusterRefusal::Removed { ring, forming })
-            }
-        }
+        let ring = ByteBuf::from(wire::encode_own(&state.ring));
+        let forming = state.secret.forming();
+        Err(ClusterRefusal::Removed { ring, forming })
     }
 
     /// Joins the ring by which a peer has refused this node as removed.
@@ -127,10 +116,10 @@ impl Exchange {
         now: Moment,
         from: NodeId,
         ring: &[u8],
-        forming: Option<FormingId>,
+        theirs: FormingId,
     ) {
         // Another forming may have removed this node too. Its ring would take the data here away.
-        if let (Some(theirs), Some(Known { state, .. })) = (forming, &self.state)
+        if let Some(Known { state, .. }) = &self.state
             && theirs != state.secret.forming()
         {
             return self.foreign.insert(now.time, from, theirs, &state.members);
@@ -195,31 +184,14 @@ impl Exchange {
         if theirs.cluster == known.state.cluster && theirs.secret != known.state.secret {
             return Err(StateError::OtherSecret);
         }
-        // A node of an earlier release enforces no rules, so any client could change the cluster
-        // through it. A peer that merely has not heard of the gate sends its changes again later.
+        // A node of the previous release does not keep the rules of the new format. A peer that
+        // merely has not heard of the gate sends its changes again later.
         if theirs.gate.format < known.state.gate.format {
             return Err(StateError::OlderFormat);
         }
         let mut joined = known.state.clone();
         // Only gossip updates the members.
         theirs.members.clone_from(&joined.members);
-        // The gate opens without asking nodes that have no role. Such a node may have run an
-        // earlier release until now, so what it has changed without the new rules is void.
-        let is_guest = |state: &ClusterState| {
-            let ring = state.ring.as_ref();
-            ring.is_none_or(|ring| ring.roles().role(self.here.node).is_none())
-        };
-        if theirs.gate.format > joined.gate.format && (is_guest(&joined) || is_guest(&theirs)) {
-            if !joined.gate.has(Feature::Access) {
-                // This refuses the state of another cluster.
-                joined.join(&theirs)?;
-                return self.adopt(now, theirs).map(|()| digest);
-            }
-            // The owners have every change of a bucket that was acknowledged.
-            if !joined.gate.has(Feature::BucketBallots) {
-                joined.buckets = Buckets::default();
-            }
-        }
         let changed = joined.join(&theirs)?;
         if !changed.is_nothing() {
             *known = Known::of(joined, self.here)?;

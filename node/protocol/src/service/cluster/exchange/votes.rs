@@ -4,7 +4,7 @@ use serde_bytes::ByteBuf;
 
 use super::{Exchange, Known};
 use crate::service::cluster::{
-    Ballot, ClusterRefusal, ClusterReply, Feature, Motion, Proposal, StateError, Vote, Voter,
+    Ballot, ClusterRefusal, ClusterReply, Motion, Proposal, StateError, Vote, Voter,
 };
 use common::time::Moment;
 use ring::NodeId;
@@ -87,7 +87,7 @@ impl Exchange {
     /// each vote for another proposal.
     fn decided(&self, now: Moment) -> Option<u64> {
         let state = self.state()?;
-        let may_vote = state.gate.has(Feature::BucketBallots) && self.alarm(now).is_none();
+        let may_vote = self.alarm(now).is_none();
         may_vote.then(|| state.decisions.count())
     }
 }

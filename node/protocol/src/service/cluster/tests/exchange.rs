@@ -8,8 +8,8 @@ use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 use crate::base::messages::codec;
 use crate::service::cluster::tests::{node, plan};
 use crate::service::cluster::{
-    Alarm, BucketError, BucketProperties, ClusterRefusal, ClusterReply, ClusterRequest,
-    ClusterState, Creation, Event, Exchange, ExchangeConfig, Hello, Offer, Secret, Transmit,
+    Alarm, BucketProperties, BucketStamp, ClusterRefusal, ClusterReply, ClusterRequest,
+    ClusterState, Event, Exchange, ExchangeConfig, Hello, Offer, Secret, Transmit,
 };
 use common::time::{Moment, Time};
 use ring::{Address, ClusterId, NodeId, ReplicaCount};
@@ -127,6 +127,23 @@ impl Net {
         self.settle();
     }
 
+    /// Gives a node a bucket that no other has. Does nothing if the node has no cluster, or has the
+    /// name already.
+    fn add_bucket(&mut self, id: u64, name: &str, kind: Kind) {
+        let now = moment(self.now);
+        let Some(mut state) = self.node(id).state().cloned() else {
+            return;
+        };
+        let stamp = BucketStamp {
+            wall_ms: now.wall_ms,
+            node: node(id),
+        };
+        let properties = BucketProperties::new(kind, ReplicaCount::DEFAULT);
+        if state.buckets.create(name, properties, stamp).is_ok() {
+            self.node(id).join(now, &state.encode().unwrap()).unwrap();
+        }
+    }
+
     fn are_equal(&self) -> bool {
         let mut states = self.nodes.values().map(Exchange::encoded_state);
         let first = states.next().flatten();
@@ -155,29 +172,19 @@ fn one_initialised_node_brings_in_all_the_others_at_once() {
 #[test]
 fn a_bucket_is_known_everywhere_within_a_round_trip() {
     let mut net = Net::new(5, 1, 0.0);
-    let kind = Kind::Set;
-    let n = ReplicaCount::DEFAULT;
-    let early = net
-        .node(1)
-        .create_bucket(moment(0), "tags", BucketProperties::new(kind, n));
-    assert_eq!(early, Err(BucketError::NotInitialised));
     net.init(1);
     net.run(1_000);
-    let (creation, record) = net
-        .node(2)
-        .create_bucket(moment(1_000), "tags", BucketProperties::new(kind, n))
-        .unwrap();
-    assert_eq!(creation, Creation::Created);
+    net.add_bucket(2, "tags", Kind::Set);
     net.settle();
     assert!(net.are_equal());
-    let known = net
-        .node(5)
-        .state()
-        .unwrap()
-        .buckets
-        .of_name("tags")
-        .cloned();
-    assert_eq!(known, Some(record));
+    assert!(
+        net.node(5)
+            .state()
+            .unwrap()
+            .buckets
+            .of_name("tags")
+            .is_some()
+    );
 }
 
 #[test]
@@ -210,11 +217,7 @@ fn members_are_kept_and_sent_along_and_nobody_is_asked_because_of_them() {
     net.settle();
     assert_eq!(net.calls, 0);
     // Another bucket on another node: the state travels, and the members stay whose they are.
-    let kind = Kind::Set;
-    let n = ReplicaCount::DEFAULT;
-    net.node(1)
-        .create_bucket(moment(1_000), "tags", BucketProperties::new(kind, n))
-        .unwrap();
+    net.add_bucket(1, "tags", Kind::Set);
     net.run(10_000);
     let of = |node: &mut Exchange| node.state().unwrap().members.clone();
     assert_eq!(of(net.node(2)), members);
@@ -341,11 +344,7 @@ proptest! {
         net.run(60_000);
         for id in 1..=count {
             let kind = [Kind::Value, Kind::Counter, Kind::Set][net.random.usize(..3)];
-            let now = moment(net.now);
-            let properties = BucketProperties::new(kind, ReplicaCount::DEFAULT);
-            let is_member = net.node(id).state().is_some();
-            let created = net.node(id).create_bucket(now, "same", properties);
-            prop_assert_eq!(created == Err(BucketError::NotInitialised), !is_member);
+            net.add_bucket(id, "same", kind);
         }
         net.run(60_000);
         net.loss = 0.0;

@@ -47,7 +47,7 @@ impl Cluster {
         act: impl FnOnce(&mut RingState, &mut RingPlan, Asked<'_>, &Survey<'_>) -> T,
     ) -> T {
         let asked = Asked {
-            operator: None,
+            operator: &wire::Role::Node(NodeId(1)),
             here: node(1),
             members: &self.members,
             wall_ms: 5,

@@ -6,7 +6,7 @@ mod harm;
 mod role_changes;
 mod state;
 
-use crate::service::cluster::{InitMember, InitPlan, Secret};
+use crate::service::cluster::{InitGate, InitMember, InitPlan, Secret};
 use ring::{Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, Zone};
 
 fn node(id: u64) -> NodeId {
@@ -30,6 +30,6 @@ fn plan(members: impl IntoIterator<Item = u64>) -> InitPlan {
         members: members.into_iter().map(member).collect(),
         q_bits: QBits::new(3).unwrap(),
         n: ReplicaCount::DEFAULT,
-        gate: None,
+        gate: InitGate::newest(false),
     }
 }

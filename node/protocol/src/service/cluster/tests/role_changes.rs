@@ -14,7 +14,7 @@ fn ask(
 ) -> Result<(), RingError> {
     let state = ClusterState::from_plan(&plan([1, 2, 3])).unwrap();
     let asked = Asked {
-        operator: None,
+        operator: &wire::Role::Node(ring::NodeId(1)),
         here: node(1),
         members: &state.members,
         wall_ms: 5,
@@ -123,7 +123,7 @@ fn a_node_gets_no_role_in_another_region_and_five_regions_are_the_most() {
     }
     let staged = |changes: &[RoleChange]| {
         let asked = Asked {
-            operator: None,
+            operator: &wire::Role::Node(ring::NodeId(1)),
             here: node(1),
             members: &members,
             wall_ms: 5,

@@ -6,7 +6,7 @@ use serde_bytes::ByteBuf;
 
 use crate::service::cluster::tests::{node, plan};
 use crate::service::cluster::{
-    BucketError, BucketProperties, BucketStamp, Buckets, ClusterState, Creation, InitPlan,
+    BucketError, BucketProperties, BucketStamp, Buckets, ClusterState, Creation, Gate, InitPlan,
     MAX_BUCKETS, PlanError, Secret, StateError,
 };
 use ring::{BucketId, ClusterId, NodeRole, NodeState, ReplicaCount, RoleStamp, Roles};
@@ -114,7 +114,7 @@ proptest! {
 
     #[test]
     fn any_bytes_give_a_state_or_an_error(
-        mut bytes in vec(any::<u8>(), 0..200), format in 0_u8..5
+        mut bytes in vec(any::<u8>(), 0..200), format in 0..=Gate::SUPPORTED + 1
     ) {
         if let Some(first) = bytes.first_mut() {
             *first = format;
@@ -124,17 +124,31 @@ proptest! {
 }
 
 #[test]
-fn the_bytes_of_format_1_stay() {
+fn the_stored_states_of_all_formats_are_read_and_those_of_retired_ones_are_not_taken_from_peers() {
     let mut plan = plan([1]);
     plan.q_bits = ring::QBits::new(0).unwrap();
     let mut state = ClusterState::from_plan(&plan).unwrap();
-    state
-        .buckets
-        .create("b", BucketProperties::new(Kind::Set, n(3)), stamp(5, 1))
-        .unwrap();
-    let bytes = state.encode().unwrap();
-    let text: String = bytes.escape_ascii().to_string();
-    assert_eq!(text, GOLDEN);
+    let mut properties = BucketProperties::new(Kind::Set, n(3));
+    properties.defaults.durability = Some(wire::Durability::Wal);
+    state.buckets.create("b", properties, stamp(5, 1)).unwrap();
+    for format in 1..=Gate::SUPPORTED {
+        let arrays = match format {
+            1 => &[FORMAT_1][..],
+            2 => &ARRAYS[..1],
+            3 => &ARRAYS[..2],
+            _ => &ARRAYS,
+        };
+        let bytes = [vec![format], arrays.concat()].concat();
+        state.gate = Gate::of_format(format);
+        if format < Gate::OLDEST {
+            let refusal = StateError::RetiredFormat { found: format };
+            assert_eq!(ClusterState::decode(&bytes), Err(refusal));
+        } else {
+            let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
+            assert_eq!(text(&state.encode().unwrap()), text(&bytes));
+        }
+        assert_eq!(ClusterState::decode_first(&mut &bytes[..]).unwrap(), state);
+    }
 }
 
 #[test]
@@ -272,11 +286,24 @@ fn there_are_at_most_ten_thousand_buckets() {
     assert!(state.encode().unwrap().len() < 1 << 20);
 }
 
-const GOLDEN: &str = concat!(
-    r"\x01\x95\x92\x00\x07\xc4\x10\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t",
-    r"\x91\x9d\x01\x01\x92\x00\x00\xa5alive\x00\xa6node-1\x91\xae127.0.0.1:7401\xc0\xa6zone-1",
-    r"d\xc0\x92\x00\x00\x00",
-    r"\x97\x01\x92\x01\x92\xcf\xafo\x89\xae\xc4\xb3\x98]\xcf\xcc\x15\xb5\xddi\xe7\xf10\xc0\x00",
-    r"\x03\x91\x92\x01\x94\x92\x01\x01\xa6normald\xa6zone-1\x91\x91\x00",
-    r"\x91\x97\xcfWZ\x0b\x1cD\xd8\x84?\xa1b\xa3Set\x03\x81\xa4Keep@\x92\x05\x01\xc2",
-);
+/// The bytes after the first of a state in format 1.
+const FORMAT_1: &[u8] = b"\x95\x92\x00\x07\xc4\x10\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t\
+    \x91\x9d\x01\x01\x92\x00\x00\xa5alive\x00\xa6node-1\x91\xae127.0.0.1:7401\xc0\xa6zone-1\
+    d\xc0\x92\x00\x00\x00\
+    \x97\x01\x92\x01\x92\xcf\xafo\x89\xae\xc4\xb3\x98]\xcf\xcc\x15\xb5\xddi\xe7\xf10\xc0\x00\
+    \x03\x91\x92\x01\x94\x92\x01\x01\xa6normald\xa6zone-1\x91\x91\x00\
+    \x91\x97\xcfWZ\x0b\x1cD\xd8\x84?\xa1b\xa3Set\x03\x81\xa4Keep@\x92\x05\x01\xc2";
+
+/// The arrays of the same state in later formats.
+const ARRAYS: [&[u8]; 3] = [
+    b"\x96\x92\x00\x07\xc4\x10\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t\
+      \x91\x9d\x01\x01\x92\x00\x00\xa5alive\x00\xa6node-1\x91\xae127.0.0.1:7401\xc0\xa6zone-1\
+      d\xc0\x92\x00\x00\x00\
+      \x92\x91\x92\x01\x94\x92\x01\x01\xa6normald\xa6zone-1\x91\
+      \x97\x01\x92\x01\x92\xcf\xafo\x89\xae\xc4\xb3\x98]\xcf\xcc\x15\xb5\xddi\xe7\xf10\xc0\x00\
+      \x03\x91\x92\x01\x94\x92\x01\x01\xa6normald\xa6zone-1\x91\x91\x00\
+      \x91\x97\xcfWZ\x0b\x1cD\xd8\x84?\xa1b\xa3Set\x03\x81\xa4Keep@\x92\x05\x01\xc2\
+      \x93\x80\x90\x93\x92\x00\x00\xc2\x00",
+    b"\x92\x00\x94\x00\x80\x80\x80",
+    b"\x93\x00\x80\x90",
+];

@@ -116,14 +116,13 @@ fn a_change_that_is_on_no_disk_fails() {
 fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
     let mut cluster = TestCluster::before_the_gate(3, 1);
     let format = |cluster: &mut TestCluster| cluster.node(2).stored.clone().unwrap().state.encode();
-    assert!(cluster.refusal(1, grant()).contains("upgrade finish"));
-    cluster.node(2).supports = 0;
+    cluster.node(2).supports = Gate::OLDEST;
     cluster.node(3).is_silent = true;
     let refusal = cluster.refusal(1, NodeTask::FinishUpgrade);
     assert!(refusal.ends_with("upgrade node-2, and start or remove node-3, which did not answer"));
-    assert_eq!(format(&mut cluster).unwrap()[0], 1);
+    assert_eq!(format(&mut cluster).unwrap()[0], Gate::OLDEST);
     cluster.node(2).supports = Gate::SUPPORTED;
-    cluster.node(4).supports = 0;
+    cluster.node(4).supports = Gate::OLDEST;
     cluster.reconnect(3);
     assert_eq!(cluster.unconfirmed(1, NodeTask::FinishUpgrade), [0_u64; 0]);
     assert_eq!(format(&mut cluster).unwrap()[0], Gate::SUPPORTED);
@@ -141,16 +140,14 @@ fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
 
 #[test]
 fn nodes_that_miss_the_end_of_an_upgrade_learn_the_format_without_another_change() {
-    for format in 3..Gate::SUPPORTED {
-        let mut cluster = TestCluster::with_format(3, 1, format);
-        cluster.pass(10);
-        cluster.silence(&[3, 4]);
-        cluster.open_gate_at(1);
-        for id in [3, 4] {
-            assert_eq!(cluster.state(id).gate.format, format);
-            cluster.reconnect(id);
-            assert_eq!(cluster.state(id).gate, cluster.state(1).gate);
-        }
+    let mut cluster = TestCluster::before_the_gate(3, 1);
+    cluster.pass(10);
+    cluster.silence(&[3, 4]);
+    cluster.open_gate_at(1);
+    for id in [3, 4] {
+        assert_eq!(cluster.state(id).gate.format, Gate::OLDEST);
+        cluster.reconnect(id);
+        assert_eq!(cluster.state(id).gate, cluster.state(1).gate);
     }
 }
 
@@ -158,7 +155,7 @@ fn nodes_that_miss_the_end_of_an_upgrade_learn_the_format_without_another_change
 fn a_state_from_before_the_gate_is_not_joined_but_its_changes_follow_later() {
     let mut cluster = TestCluster::before_the_gate(3, 0);
     cluster.node(3).is_silent = true;
-    cluster.ask(3, create(Kind::Set));
+    cluster.unconfirmed(3, grant());
     let now = cluster.now;
     let format = Gate::SUPPORTED;
     let exchange = &mut cluster.node(1).control.exchange;
@@ -167,46 +164,17 @@ fn a_state_from_before_the_gate_is_not_joined_but_its_changes_follow_later() {
         .unwrap();
     let older = ByteBuf::from(cluster.state(3).encode().unwrap());
     let reply = cluster.offer(3, 1, Offer::State(older));
-    assert!(matches!(reply, ClusterReply::Refused(_)) && cluster.state(1).buckets.is_empty());
+    assert!(matches!(reply, ClusterReply::Refused(_)) && !cluster.shop_reads(1));
     cluster.reconnect(3);
-    assert_eq!(cluster.state(1).buckets.len(), 1);
+    assert!(cluster.shop_reads(1));
 }
 
 #[test]
-fn what_a_node_without_a_role_changed_before_it_passed_the_gate_is_void() {
-    let mut cluster = TestCluster::before_the_gate(2, 1);
-    cluster.node(3).is_silent = true;
-    cluster.unconfirmed(1, NodeTask::FinishUpgrade);
-    cluster.ask(3, create(Kind::Set));
-    cluster.pass(2);
-    assert_eq!(cluster.state(3).buckets.len(), 1);
-    cluster.reconnect(3);
-    assert!((1..=3).all(|id| cluster.state(id).buckets.is_empty()));
-    assert_eq!(cluster.state(3).gate, cluster.state(1).gate);
-}
-
-#[test]
-fn a_node_without_a_role_keeps_its_revocation_and_not_its_bucket_when_ballots_are_turned_on() {
-    let mut cluster = TestCluster::with_format(2, 1, 3);
-    cluster.unconfirmed(1, grant());
-    cluster.node(3).is_silent = true;
-    cluster.unconfirmed(1, NodeTask::FinishUpgrade);
-    assert_eq!(cluster.unconfirmed(3, revoke()), [1, 2]);
-    cluster.finish(3, create(Kind::Set));
-    assert!(cluster.bucket(3).is_some());
-    cluster.reconnect(3);
-    assert!((1..=3).all(|id| !cluster.shop_reads(id) && cluster.bucket(id).is_none()));
-}
-
-#[test]
-fn the_history_names_the_operator_only_behind_the_gate() {
-    for (mut cluster, operator) in [
-        (TestCluster::before_the_gate(1, 1), None),
-        (TestCluster::new(1, 1), Some(admin().role)),
-    ] {
-        cluster.apply(join(2));
-        assert_eq!(cluster.state(2).plan.applied()[0].operator, operator);
-    }
+fn the_history_names_the_operator() {
+    let mut cluster = TestCluster::new(1, 1);
+    cluster.apply(join(2));
+    let operator = &cluster.state(2).plan.applied()[0].operator;
+    assert_eq!(*operator, Some(admin().role));
 }
 
 #[test]

@@ -353,18 +353,3 @@ fn an_empty_node_that_first_meets_a_peer_without_decisions_notices_its_loss_late
         assert_eq!([1, 2].map(|id| cluster.node(id).noticed_losses), [0, 1]);
     }
 }
-
-#[test]
-fn records_from_before_the_gate_are_decided_and_later_ones_do_not_displace_them() {
-    let mut cluster = TestCluster::with_format(3, 0, 3);
-    cluster.silence(&[3]);
-    cluster.finish(3, create(Kind::Set));
-    let acknowledged = cluster.finish(1, create(Kind::Counter));
-    assert!(cluster.has_succeeded(acknowledged));
-    let stored = cluster.node(1).stored.clone().unwrap();
-    assert!(stored.voter.is_none() && !cluster.bucket(1).unwrap().is_decided);
-    cluster.open_gate_at(1);
-    assert!(cluster.bucket(2).unwrap().is_decided);
-    cluster.reconnect(3);
-    assert!((1..=3).all(|id| cluster.kind(id) == Some(Kind::Counter)));
-}

@@ -1,9 +1,7 @@
 //! When the creation or the drop of a bucket is acknowledged.
 
 use super::{BUCKET, Disk, TestCluster, create};
-use crate::mutants::{self, Mutant};
 use crate::service::api::NodeTask;
-use crate::service::cluster::Gate;
 use wire::{BucketChange, FailureKind, Kind, OperationId, Outcome};
 
 fn drop_bucket() -> NodeTask {
@@ -15,146 +13,89 @@ fn drop_bucket() -> NodeTask {
     }
 }
 
-/// The last format without ballots, and the newest one.
-const FORMATS: [u8; 2] = [3, Gate::SUPPORTED];
-
-fn without_ballots(owners: u64, guests: u64) -> TestCluster {
-    TestCluster::with_format(owners, guests, FORMATS[0])
-}
-
-fn with_bucket(format: u8) -> TestCluster {
-    let mut cluster = TestCluster::with_format(3, 0, format);
+fn with_bucket() -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
     cluster.ask(1, create(Kind::Set));
     cluster
 }
 
 #[test]
 fn a_drop_that_fails_on_the_smaller_side_never_takes_effect() {
-    let survives = |format, mutant| {
-        let mut cluster = with_bucket(format);
-        cluster.node(3).is_silent = true;
-        mutants::activate(mutant);
-        let ticket = cluster.ask(3, drop_bucket());
-        cluster.pass(2);
-        mutants::activate(None);
-        let outcome = cluster.failure(ticket).outcome;
-        cluster.reconnect(3);
-        (outcome, cluster.state(1).buckets.len())
-    };
-    for format in FORMATS {
-        assert_eq!(survives(format, None), (Outcome::NotApplied, 1));
-    }
-    assert_eq!(survives(FORMATS[0], Some(Mutant::DroppedByMinority)).1, 0);
+    let mut cluster = with_bucket();
+    cluster.node(3).is_silent = true;
+    let ticket = cluster.ask(3, drop_bucket());
+    cluster.pass(2);
+    assert_eq!(cluster.failure(ticket).outcome, Outcome::NotApplied);
+    cluster.reconnect(3);
+    assert_eq!(cluster.state(1).buckets.len(), 1);
 }
 
 #[test]
 fn a_node_that_has_missed_a_drop_creates_a_new_bucket_and_does_not_confirm_the_old_one() {
-    for mut cluster in FORMATS.map(with_bucket) {
-        cluster.node(3).is_silent = true;
-        let ticket = cluster.ask(1, drop_bucket());
-        cluster.pass(2);
-        assert!(cluster.has_succeeded(ticket));
-        cluster.node(3).is_silent = false;
-        assert_eq!(cluster.state(3).buckets.len(), 1);
-        let ticket = cluster.ask(3, create(Kind::Set));
-        assert!(cluster.has_succeeded(ticket));
-        assert!((1..=3).all(|id| cluster.state(id).buckets.len() == 1));
-    }
+    let mut cluster = with_bucket();
+    cluster.node(3).is_silent = true;
+    let ticket = cluster.ask(1, drop_bucket());
+    cluster.pass(2);
+    assert!(cluster.has_succeeded(ticket));
+    cluster.node(3).is_silent = false;
+    assert_eq!(cluster.state(3).buckets.len(), 1);
+    let ticket = cluster.ask(3, create(Kind::Set));
+    assert!(cluster.has_succeeded(ticket));
+    assert!((1..=3).all(|id| cluster.state(id).buckets.len() == 1));
 }
 
 #[test]
 fn rows_are_deleted_only_when_the_drop_is_on_the_disk_and_again_after_a_start() {
-    for mut cluster in FORMATS.map(with_bucket) {
-        let ticket = cluster.begin(1, drop_bucket());
-        cluster.run_until(|cluster| cluster.bucket(1).is_none());
-        cluster.node(2).disk = Disk::Hangs;
-        cluster.node(3).disk = Disk::Fails;
-        cluster.pass(2);
-        assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
-        let purges = |cluster: &mut TestCluster| [1, 2, 3].map(|id| cluster.node(id).purges);
-        assert_eq!(purges(&mut cluster), [true, false, false]);
-        cluster.set_disk(2, Disk::Works);
-        cluster.set_disk(3, Disk::Works);
-        cluster.node(1).purges = false;
-        cluster.start(1);
-        cluster.pass(2);
-        assert_eq!(purges(&mut cluster), [true; 3]);
-    }
-}
-
-#[test]
-fn a_bucket_is_not_dropped_before_the_upgrade_is_finished() {
-    let mut cluster = TestCluster::before_the_gate(1, 0);
-    cluster.ask(1, create(Kind::Set));
-    let ticket = cluster.ask(1, drop_bucket());
-    assert!(cluster.failure(ticket).message.contains("upgrade finish"));
+    let mut cluster = with_bucket();
+    let ticket = cluster.begin(1, drop_bucket());
+    cluster.run_until(|cluster| cluster.bucket(1).is_none());
+    cluster.node(2).disk = Disk::Hangs;
+    cluster.node(3).disk = Disk::Fails;
+    cluster.pass(2);
+    assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
+    let purges = |cluster: &mut TestCluster| [1, 2, 3].map(|id| cluster.node(id).purges);
+    assert_eq!(purges(&mut cluster), [true, false, false]);
+    cluster.set_disk(2, Disk::Works);
+    cluster.set_disk(3, Disk::Works);
+    cluster.node(1).purges = false;
+    cluster.start(1);
+    cluster.pass(2);
+    assert_eq!(purges(&mut cluster), [true; 3]);
 }
 
 #[test]
 fn a_bucket_is_acknowledged_when_a_majority_has_it_on_disk() {
-    for format in FORMATS {
-        let mut cluster = TestCluster::with_format(5, 0, format);
-        (1..=5).for_each(|id| cluster.set_disk(id, Disk::Hangs));
-        let ticket = cluster.ask(1, create(Kind::Set));
-        for id in [4, 1, 2] {
-            assert!(cluster.is_waiting(ticket), "before node {id} has written");
-            cluster.set_disk(id, Disk::Works);
-        }
-        assert!(cluster.has_succeeded(ticket));
+    let mut cluster = TestCluster::new(5, 0);
+    (1..=5).for_each(|id| cluster.set_disk(id, Disk::Hangs));
+    let ticket = cluster.ask(1, create(Kind::Set));
+    for id in [4, 1, 2] {
+        assert!(cluster.is_waiting(ticket), "before node {id} has written");
+        cluster.set_disk(id, Disk::Works);
     }
-}
-
-#[test]
-fn without_ballots_a_node_that_cannot_write_a_bucket_does_not_count_for_it() {
-    for failing in [[1, 2], [2, 3]] {
-        let mut cluster = without_ballots(3, 0);
-        for id in failing {
-            cluster.set_disk(id, Disk::Fails);
-        }
-        let ticket = cluster.ask(1, create(Kind::Set));
-        assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
-    }
+    assert!(cluster.has_succeeded(ticket));
 }
 
 #[test]
 fn a_repeated_creation_succeeds_when_the_disks_work_again() {
-    let failures = [FailureKind::QuorumNotReached, FailureKind::Unavailable];
-    for (format, failure) in FORMATS.into_iter().zip(failures) {
-        let mut cluster = TestCluster::with_format(1, 0, format);
-        cluster.set_disk(1, Disk::Fails);
-        let ticket = cluster.ask(1, create(Kind::Set));
-        assert_eq!(cluster.failure(ticket).kind, failure);
-        cluster.set_disk(1, Disk::Works);
-        let ticket = cluster.ask(1, create(Kind::Set));
-        assert!(cluster.has_succeeded(ticket));
-        cluster.start(1);
-        assert!(cluster.state(1).buckets.of_name(BUCKET).is_some());
-    }
-}
-
-#[test]
-fn without_ballots_nodes_without_data_do_not_make_a_majority() {
-    let mut cluster = without_ballots(3, 2);
-    cluster.node(2).is_silent = true;
-    cluster.node(3).is_silent = true;
-    let ticket = cluster.ask(4, create(Kind::Set));
-    cluster.pass(1);
-    assert!(cluster.is_waiting(ticket));
-    cluster.pass(2);
-    assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
-    assert!(cluster.state(5).buckets.of_name(BUCKET).is_some());
+    let mut cluster = TestCluster::new(1, 0);
+    cluster.set_disk(1, Disk::Fails);
+    let ticket = cluster.ask(1, create(Kind::Set));
+    assert_eq!(cluster.failure(ticket).kind, FailureKind::Unavailable);
+    cluster.set_disk(1, Disk::Works);
+    let ticket = cluster.ask(1, create(Kind::Set));
+    assert!(cluster.has_succeeded(ticket));
+    cluster.start(1);
+    assert!(cluster.state(1).buckets.of_name(BUCKET).is_some());
 }
 
 #[test]
 fn of_two_simultaneous_buckets_with_one_name_only_the_one_that_stays_is_acknowledged() {
-    for format in FORMATS {
-        let mut cluster = TestCluster::with_format(3, 0, format);
-        let first = cluster.begin(1, create(Kind::Set));
-        let second = cluster.begin(2, create(Kind::Counter));
-        cluster.run();
-        assert!(cluster.has_succeeded(first));
-        assert_eq!(cluster.failure(second).kind, FailureKind::WrongKind);
-    }
+    let mut cluster = TestCluster::new(3, 0);
+    let first = cluster.begin(1, create(Kind::Set));
+    let second = cluster.begin(2, create(Kind::Counter));
+    cluster.run();
+    assert!(cluster.has_succeeded(first));
+    assert_eq!(cluster.failure(second).kind, FailureKind::WrongKind);
 }
 
 #[test]

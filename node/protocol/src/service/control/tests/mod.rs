@@ -6,6 +6,7 @@ mod buckets;
 mod deletions;
 mod formings;
 mod members;
+mod migration;
 mod persistence;
 mod ring_changes;
 mod serving;
@@ -310,22 +311,11 @@ impl TestCluster {
         self.nodes.get_mut(&to).filter(|_| !is_lost)
     }
 
-    /// Starts a cluster as an earlier release has created it.
+    /// Starts a cluster in the format of the previous release.
     fn before_the_gate(owners: u64, guests: u64) -> Self {
-        Self::with_format(owners, guests, Gate::CLOSED.format)
-    }
-
-    /// Starts a cluster that has turned on no later format than this one.
-    fn with_format(owners: u64, guests: u64, format: u8) -> Self {
         let mut cluster = Self::blank(owners + guests);
-        let gate = InitGate {
-            format,
-            enforces_access: false,
-        };
-        let plan = InitPlan {
-            gate: (format > Gate::CLOSED.format).then_some(gate),
-            ..plan(owners)
-        };
+        let mut plan = plan(owners);
+        plan.gate.format = Gate::OLDEST;
         cluster.request(1, ClusterRequest::Init(plan));
         cluster.pass(5);
         cluster
@@ -381,7 +371,7 @@ impl TestNode {
             ..self.control.condition()
         };
         NodeReport {
-            condition: Some(condition),
+            condition,
             supports: self.supports,
             key: Some(key_of(self.control.here.node.0)),
             ..NodeReport::default()
@@ -417,7 +407,7 @@ fn plan(owners: u64) -> InitPlan {
         members: (1..=owners).map(member).collect(),
         q_bits: QBits::new(3).unwrap(),
         n: ReplicaCount::DEFAULT,
-        gate: Some(InitGate::newest(false)),
+        gate: InitGate::newest(false),
     }
 }
 

@@ -22,7 +22,6 @@ use crate::base::lifetimes::Lifetimes;
 use crate::base::storage::{SourceError, versions_of};
 use crate::mutants::mutant;
 use crate::vnode::core::plan::{Body, Checked, Planner};
-use common::gate::Feature;
 use crdt::dots::DotSet;
 use crdt::kinds::extremum;
 use crdt::window::{End, Window as Lifetime, WindowId as LifetimeId};
@@ -150,8 +149,7 @@ impl Planner<'_> {
             mutant!(DeletedEndInherited => if !lifetimes.unused.is_empty() {
                 open = std::mem::take(&mut lifetimes.unused);
             });
-            let is_noted = rows.lifetimes.absence.is_some()
-                && self.conditions.gate.has(Feature::LastingExpiry);
+            let is_noted = rows.lifetimes.absence.is_some();
             lifetimes.opened = is_noted.then_some((id, began_ms));
             lifetimes.changed.extend(&open);
             // Close ended lifetimes, or a reader whose clock is behind would see old and new data

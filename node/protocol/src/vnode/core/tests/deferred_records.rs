@@ -114,8 +114,7 @@ fn a_start_finds_deferred_records_in_spite_of_a_summary() {
     let [_, mut owner, _] = owners_with(2);
     owner.limits.events_per_summary = 1;
     owner.vnode.handle_synced();
-    let conditions = owner.conditions.clone();
-    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, &conditions, stage));
+    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, stage));
     owner.restart(8);
     assert_eq!(owner.vnode.deferred_records(), 2);
     assert!(recognises(&mut owner, 1) && recognises(&mut owner, 2));

@@ -355,7 +355,6 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
     Command {
         targets: targets.collect(),
         operation: op_id(op),
-        other_id: None,
         digest,
         age_ms: 0,
         ttl_ms: None,

@@ -329,21 +329,3 @@ fn an_operation_is_recognised_after_a_pass_that_keeps_its_record() {
     }
     assert!(!owner.write(4, &none, put("value")).unwrap().repeated);
 }
-
-#[test]
-fn a_retry_across_the_gate_finds_the_record_under_its_other_id() {
-    let mut owner = Owner::new(NodeId(1));
-    let first = command(1, vec![edit(&[], Action::Increment(5))]);
-    owner.run(&first).unwrap();
-    let retry = |op, other_id| Command {
-        operation: super::op_id(op),
-        other_id: Some(other_id),
-        ..first.clone()
-    };
-    assert!(owner.run(&retry(2, first.operation)).unwrap().repeated);
-    assert_eq!(owner.counter(), 5);
-    let new = retry(3, super::op_id(4));
-    assert!(!owner.run(&new).unwrap().repeated);
-    assert!(owner.run(&new).unwrap().repeated, "under its own id");
-    assert_eq!(owner.counter(), 10);
-}

@@ -40,8 +40,7 @@ fn increment(owner: &mut Owner, ops: std::ops::Range<u64>) {
 fn summarise(owner: &mut Owner) {
     owner.limits.events_per_summary = 1;
     owner.vnode.handle_synced();
-    let conditions = owner.conditions.clone();
-    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, &conditions, stage));
+    owner.commit(|vnode, stage, limits| vnode.update_summary(limits, stage));
 }
 
 #[test]

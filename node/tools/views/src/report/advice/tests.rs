@@ -35,7 +35,7 @@ fn only_writes_that_are_missing_for_long_cause_advice() {
         }
     }
     assert_eq!(only_advice(&cluster(reports.clone())), None);
-    let overdue = reports.get_mut(&1).unwrap().overdue.as_mut().unwrap();
+    let overdue = &mut reports.get_mut(&1).unwrap().overdue;
     overdue.insert(2, 35_000);
     assert_advice(
         reports,
@@ -46,7 +46,7 @@ fn only_writes_that_are_missing_for_long_cause_advice() {
 #[test]
 fn a_member_that_refuses_writes_gets_no_advice_on_its_lag() {
     let mut reports = reports(&[1, 2, 3], 3);
-    let overdue = reports.get_mut(&1).unwrap().overdue.as_mut().unwrap();
+    let overdue = &mut reports.get_mut(&1).unwrap().overdue;
     overdue.insert(2, 35_000);
     reports.get_mut(&2).unwrap().reasons = vec![Reason {
         code: "store_failed".to_owned(),
