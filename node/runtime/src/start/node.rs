@@ -5,7 +5,6 @@
 //! `committer` thread writes what the network thread does not commit inline. With several shards,
 //! each has both. Nothing is global, so several nodes can run in one process.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, mpsc as threads};
 use std::thread::{self, JoinHandle};
@@ -50,13 +49,19 @@ pub struct Paused {
 
 /// Why the shutdown of a node was not clean. Writes that were acknowledged as `wal` or `synced` are
 /// on the disk, and the next start recovers as after a crash.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StopError {
     /// The store could not be synced.
+    #[error("{0}")]
     Store(StoreError),
     /// The data directory could not be marked as clean.
+    #[error("{0}")]
     Directory(DirectoryError),
     /// The network thread failed.
+    #[error(
+        "the network thread failed; what was acknowledged as `wal` or `synced` is on the disk: \
+         start the node again, and report what its log says"
+    )]
     Failed,
 }
 
@@ -226,21 +231,6 @@ impl Stopper {
         self.inbox.send(LoopEvent::Stop).ok();
     }
 }
-
-impl fmt::Display for StopError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Store(error) => error.fmt(f),
-            Self::Directory(error) => error.fmt(f),
-            Self::Failed => f.write_str(
-                "the network thread failed; what was acknowledged as `wal` or `synced` is on the \
-                 disk: start the node again, and report what its log says",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for StopError {}
 
 /// The network thread.
 fn run(

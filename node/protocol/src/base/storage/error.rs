@@ -1,6 +1,5 @@
 //! The errors of reading the store.
 
-use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
@@ -8,14 +7,16 @@ use ring::VnodeId;
 
 /// Why the store could not be read. The current batch is abandoned and nothing in it is
 /// acknowledged. The vnodes restart from the store.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
     /// Reading failed.
+    #[error("the store cannot be read: {reason}")]
     Unreadable {
         /// The error of the store.
         reason: String,
     },
     /// A stored value is damaged.
+    #[error("the stored value of {key} is damaged: {reason}")]
     Corrupt {
         /// The vnode to quarantine, if known.
         vnode: Option<VnodeId>,
@@ -24,6 +25,7 @@ pub enum SourceError {
     },
     /// A stored value is intact, but this release cannot interpret it: the value comes from another
     /// release or from a bug. The other owners have the same value.
+    #[error("the stored value of {key} cannot be decoded: {reason}")]
     Senseless { key: String, reason: String },
 }
 
@@ -88,22 +90,6 @@ impl SourceError {
         }
     }
 }
-
-impl fmt::Display for SourceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable { reason } => write!(f, "the store cannot be read: {reason}"),
-            Self::Corrupt { key, reason, .. } => {
-                write!(f, "the stored value of {key} is damaged: {reason}")
-            }
-            Self::Senseless { key, reason } => {
-                write!(f, "the stored value of {key} cannot be decoded: {reason}")
-            }
-        }
-    }
-}
-
-impl Error for SourceError {}
 
 /// After this long without a success a read error counts as permanent.
 pub(crate) const PERMANENT_AFTER: Duration = Duration::from_secs(10);

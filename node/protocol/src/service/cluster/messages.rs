@@ -14,8 +14,6 @@
 //! | [`ClusterRequest::Prepare`], [`ClusterRequest::Accept`] | `Vote` |
 //! | any | `Refused` |
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -103,21 +101,37 @@ pub enum ClusterReply {
 }
 
 /// Why a request was refused. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClusterRefusal {
     /// The receiver belongs to another cluster.
+    #[error(
+        "the node belongs to cluster {cluster}; nothing was changed: correct the addresses or the \
+         certificates"
+    )]
     OtherCluster {
         /// Its cluster.
         cluster: ClusterId,
     },
     /// The sender's certificate and its hello name different nodes.
+    #[error(
+        "the certificate belongs to node {certified}, but the hello names another; nothing was \
+         changed: the data directory is not this node's"
+    )]
     WrongNode {
         /// The node in its certificate.
         certified: NodeId,
     },
     /// Another live process has the sender's id.
+    #[error(
+        "two live processes have this node's id; both stop coordinating, nothing is lost: stop one \
+         of them, and give a copied node a certificate and an empty data directory of its own"
+    )]
     DuplicateNode,
     /// The plan does not name the receiver.
+    #[error(
+        "the plan does not name node {node}, which it was sent to; that node was not changed: \
+         correct the ids in the plan"
+    )]
     NotInPlan {
         /// The receiver.
         node: NodeId,
@@ -125,6 +139,10 @@ pub enum ClusterRefusal {
         supports: u8,
     },
     /// The sender was removed from the cluster.
+    #[error(
+        "this node was permanently removed from the cluster, and gets nothing from it: give it a \
+         new certificate and an empty data directory before it joins again"
+    )]
     Removed {
         /// The ring that says so, as `MessagePack`. The sender gets nothing else of the state.
         ring: ByteBuf,
@@ -132,42 +150,9 @@ pub enum ClusterRefusal {
         forming: FormingId,
     },
     /// The plan or the state cannot be used.
+    #[error("{reason}")]
     Unusable {
         /// Why.
         reason: String,
     },
 }
-
-impl fmt::Display for ClusterRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherCluster { cluster } => write!(
-                f,
-                "the node belongs to cluster {cluster}; nothing was changed: correct the \
-                 addresses or the certificates"
-            ),
-            Self::WrongNode { certified } => write!(
-                f,
-                "the certificate belongs to node {certified}, but the hello names another; nothing \
-                 was changed: the data directory is not this node's"
-            ),
-            Self::DuplicateNode => f.write_str(
-                "two live processes have this node's id; both stop coordinating, nothing is \
-                 lost: stop one of them, and give a copied node a certificate and an empty data \
-                 directory of its own",
-            ),
-            Self::NotInPlan { node, .. } => write!(
-                f,
-                "the plan does not name node {node}, which it was sent to; that node was not \
-                 changed: correct the ids in the plan"
-            ),
-            Self::Removed { .. } => f.write_str(
-                "this node was permanently removed from the cluster, and gets nothing from it: \
-                 give it a new certificate and an empty data directory before it joins again",
-            ),
-            Self::Unusable { reason } => f.write_str(reason),
-        }
-    }
-}
-
-impl std::error::Error for ClusterRefusal {}

@@ -1,7 +1,5 @@
 //! The plan that `starling init` sends to the first nodes of a cluster.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use crate::service::access::AccessRules;
@@ -148,55 +146,38 @@ impl InitMember {
 }
 
 /// Why a plan cannot be used. No node was changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// It names no node.
+    #[error("the plan names no node; nothing was initialised: name at least one")]
     NoMembers,
     /// It names a node twice.
+    #[error(
+        "the plan names node {node} twice; nothing was initialised: two nodes cannot share a \
+         certificate, so create one for each"
+    )]
     Repeated {
         /// Which.
         node: NodeId,
     },
     /// It gives no address of a node.
+    #[error(
+        "the plan does not say where node {node} is; nothing was initialised: give it an address"
+    )]
     NoAddress {
         /// Which.
         node: NodeId,
     },
     /// Its members are in too many regions.
+    #[error("a cluster can have {MAX_REGIONS} regions at most; nothing was initialised")]
     TooManyRegions,
     /// A member record breaks a bound.
+    #[error("{0}")]
     Members(MemberMapError),
     /// The partitions cannot be assigned to these nodes.
+    #[error("{0}")]
     Layout(LayoutError),
     /// The state would be too large, or have an unknown format.
+    #[error("{0}")]
     State(StateError),
 }
-
-impl fmt::Display for PlanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoMembers => {
-                f.write_str("the plan names no node; nothing was initialised: name at least one")
-            }
-            Self::Repeated { node } => write!(
-                f,
-                "the plan names node {node} twice; nothing was initialised: two nodes cannot share \
-                 a certificate, so create one for each"
-            ),
-            Self::NoAddress { node } => write!(
-                f,
-                "the plan does not say where node {node} is; nothing was initialised: give it an \
-                 address"
-            ),
-            Self::TooManyRegions => write!(
-                f,
-                "a cluster can have {MAX_REGIONS} regions at most; nothing was initialised"
-            ),
-            Self::Members(error) => error.fmt(f),
-            Self::Layout(error) => error.fmt(f),
-            Self::State(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for PlanError {}

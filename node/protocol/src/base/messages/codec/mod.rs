@@ -11,38 +11,24 @@
 //! has its default, because an older node refuses a request with a field that it does not know. New
 //! fields of a reply are ignored.
 
-use std::error::Error;
-use std::fmt;
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use wire::{Lenient, MessagePack, trailing_bytes};
 
 /// Why a message could not be decoded. The message is ignored.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// There are no bytes.
+    #[error("an empty message")]
     Empty,
     /// This build does not support the version of the peer.
+    #[error("message version {found} is not known here, {VERSION} is")]
     UnknownVersion { found: u8 },
     /// The body is not a valid encoding of the message.
+    #[error("a malformed message: {reason}")]
     Malformed { reason: String },
 }
-
-impl fmt::Display for MessageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("an empty message"),
-            Self::UnknownVersion { found } => {
-                write!(f, "message version {found} is not known here, {VERSION} is")
-            }
-            Self::Malformed { reason } => write!(f, "a malformed message: {reason}"),
-        }
-    }
-}
-
-impl Error for MessageError {}
 
 /// Encodes a message.
 ///
