@@ -82,14 +82,6 @@ impl DataDirectory {
         Self::open_in(path, identity, BootId::of(path))
     }
 
-    /// The node that the directory at `path` belongs to, if there is one.
-    ///
-    /// # Errors
-    /// The directory was written by a newer version, is damaged, or cannot be read.
-    pub fn identity_at(path: &Path) -> Result<Option<Identity>, DirectoryError> {
-        identity::read(path)
-    }
-
     /// Checks whether [`open`](Self::open) can succeed, and changes nothing. Returns whether a
     /// process has the directory open, which is not an error here.
     ///

@@ -211,12 +211,12 @@ fn directories_of_other_nodes_and_clusters_are_refused_and_stay_as_they_were() {
 fn identity_can_be_read_before_opening() {
     let parent = directory();
     assert_eq!(
-        DataDirectory::identity_at(parent.path()).expect("no directory"),
+        super::identity::read(parent.path()).expect("no directory"),
         None
     );
     let _opened = open(parent.path(), "kernel");
     assert_eq!(
-        DataDirectory::identity_at(parent.path()).expect("a directory"),
+        super::identity::read(parent.path()).expect("a directory"),
         Some(OWNER)
     );
 }
@@ -285,7 +285,7 @@ fn a_directory_that_never_joined_a_cluster_takes_another_certificate() {
     drop(DataDirectory::open(parent.path(), other).expect("a new directory"));
     assert!(DataDirectory::examine(parent.path(), OWNER).is_ok());
     drop(open(parent.path(), "kernel"));
-    let found = DataDirectory::identity_at(parent.path()).expect("a directory");
+    let found = super::identity::read(parent.path()).expect("a directory");
     assert_eq!(found, Some(OWNER));
     // An earlier release joins a cluster without removing the marker.
     fs::write(DataDirectory::cluster_state(parent.path()), "").expect("a file");
