@@ -32,7 +32,6 @@ impl Gate {
     pub const SUPPORTED: u8 = 9;
 
     /// Returns the gate of a cluster that was created in this format.
-    #[must_use]
     pub const fn of_format(format: u8) -> Self {
         Self {
             format,

@@ -86,13 +86,11 @@ pub struct Harms(Vec<Harm>);
 
 impl Survey<'_> {
     /// Returns whether a node has answered.
-    #[must_use]
     pub fn answers(&self, node: NodeId) -> bool {
         self.conditions.contains_key(&node)
     }
 
     /// Returns the harm of joining `staged` into the `wanted` roles.
-    #[must_use]
     pub fn harms_of_plan(&self, wanted: &Roles, staged: &Roles) -> Harms {
         let mut after = wanted.clone();
         after.join(staged);
@@ -124,7 +122,6 @@ impl Survey<'_> {
     }
 
     /// Returns the harm if a node stops serving clients.
-    #[must_use]
     pub fn harms_of_drain(&self, node: NodeId) -> Harms {
         let serves = |other: NodeId| {
             other != node
@@ -264,7 +261,6 @@ fn owners_in(roles: &Roles, region: &Region) -> Vec<NodeId> {
 
 impl Harm {
     /// Returns whether acknowledged writes may be lost.
-    #[must_use]
     pub fn is_loss(&self) -> bool {
         matches!(self, Self::Loss { .. })
     }
@@ -358,13 +354,11 @@ impl Harms {
     }
 
     /// Returns whether the command is harmless.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the harms that an operator has not accepted, if there are any.
-    #[must_use]
     pub fn beyond(mut self, accepted: AcceptedHarm) -> Option<Self> {
         self.0.retain(|harm| match harm {
             Harm::Loss { .. } => !accepted.data_loss,

@@ -42,7 +42,6 @@ type Group = (LayoutId, PreferenceList);
 impl LiveOwners {
     /// Returns the owners of a vnode, with those of all regions in one group; `None` if the ring
     /// has no such partition.
-    #[must_use]
     pub fn of(ring: &Ring, vnode: VnodeId) -> Option<Self> {
         let layout = ring.layout().id();
         let others = ring.layouts().filter(|other| other.id() != layout);
@@ -57,7 +56,6 @@ impl LiveOwners {
     }
 
     /// Returns the owners of a vnode for a request that `here` coordinates.
-    #[must_use]
     pub fn in_scope(ring: &Ring, vnode: VnodeId, here: NodeId, scope: Scope) -> Option<Self> {
         mutant!(DistantAckCountsLocally => if scope.is_local() { return Self::of(ring, vnode) });
         if !ring.has_regions() {
@@ -91,13 +89,11 @@ impl LiveOwners {
     }
 
     /// Returns the owners that reads ask in the coordinator's region, in order.
-    #[must_use]
     pub fn read(&self) -> &PreferenceList {
         &self.read.1
     }
 
     /// Returns the owners in any live layout and region. Those that reads ask come first, in order.
-    #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = self.read().iter().collect();
         let groups = self.others.iter().chain(&self.ignored);
@@ -127,7 +123,6 @@ impl LiveOwners {
     }
 
     /// Returns whether several layouts are live.
-    #[must_use]
     pub fn are_changing(&self) -> bool {
         self.others.iter().any(|(id, _)| *id != self.read.0)
     }
@@ -249,7 +244,6 @@ fn lacks_region(layout: &Layout, vnode: VnodeId, home: Option<&Region>) -> bool 
 }
 
 /// Returns the default r and w of a key with this many owners.
-#[must_use]
 pub fn majority(owners: usize) -> usize {
     owners / 2 + 1
 }

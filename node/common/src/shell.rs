@@ -2,7 +2,6 @@
 //! name of a file or a node can contain anything.
 
 /// Quotes a word for a shell, if it needs that.
-#[must_use]
 pub fn shell_word(word: &str) -> String {
     let is_plain = |letter: char| letter.is_alphanumeric() || "_-.=/:,".contains(letter);
     // Zsh replaces a word that begins with `=` by the path of a program.

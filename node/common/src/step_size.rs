@@ -26,7 +26,6 @@ struct Step {
 
 impl StepSize {
     /// Returns how many partitions a node gets at most, if the next step begins now.
-    #[must_use]
     pub fn next(&self, now: Time) -> usize {
         let Some(last) = &self.last else {
             return FEWEST;
@@ -38,7 +37,6 @@ impl StepSize {
     }
 
     /// Returns how many steps give a node so many partitions, if none of them takes long.
-    #[must_use]
     pub fn fewest_steps(partitions: usize) -> u32 {
         let mut steps = 0;
         let mut given = 0;

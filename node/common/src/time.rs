@@ -12,7 +12,6 @@ impl Time {
     pub const NEVER: Self = Self(Duration::MAX);
 
     /// The instant `since_start` after the node's start.
-    #[must_use]
     pub fn at(since_start: Duration) -> Self {
         Self(since_start)
     }
@@ -26,13 +25,11 @@ impl Time {
 
     /// How long this instant lies after `earlier`; zero if it does not.
     #[inline]
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 
     /// The time since the node's start.
-    #[must_use]
     pub fn since_start(self) -> Duration {
         self.0
     }

@@ -15,6 +15,7 @@
 //! without their layers. Below all of them lies [`common`], with the rules that the tools need too.
 
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
+#![expect(clippy::missing_errors_doc, reason = "no user depends on this crate")]
 
 mod base;
 pub mod coordinator;

@@ -36,6 +36,7 @@
 //! several nodes can run in one process.
 
 #![deny(clippy::expect_used)]
+#![expect(clippy::missing_errors_doc, reason = "no user depends on this crate")]
 
 mod audit;
 mod clock;

@@ -30,9 +30,6 @@ struct Waiting {
 
 impl LogQueue {
     /// Starts the thread that writes the lines to stderr.
-    ///
-    /// # Errors
-    /// If the process cannot have another thread or file.
     pub fn start() -> io::Result<Self> {
         // A blocked write must not hold the lock of `io::stderr`, so the thread uses its own file.
         let stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?);

@@ -72,7 +72,6 @@ pub enum TransportEvent {
 impl PeerTransport {
     /// Accepts peers at the endpoint, and keeps connections to those in `peers`, which must be of
     /// one forming. Must run inside of a tokio runtime.
-    #[must_use]
     pub fn start(endpoint: Endpoint, here: Hello, peers: Vec<(NodeId, Address)>) -> Self {
         let endpoint = Arc::new(endpoint);
         let (sender, inbox) = mpsc::unbounded_channel();
@@ -110,7 +109,6 @@ impl PeerTransport {
     }
 
     /// Returns the limits of a node's connections.
-    #[must_use]
     pub fn limits() -> Limits {
         connection_limits()
     }

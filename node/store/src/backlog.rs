@@ -27,13 +27,11 @@ pub struct Backlog {
 
 impl Backlog {
     /// Returns whether transfers should slow down, so that clients need not.
-    #[must_use]
     pub fn slows_transfers(self) -> bool {
         self.delays || self.files >= SLOW_TRANSFERS_FROM_FILES || self.bytes >= FEWER_FROM_BYTES / 2
     }
 
     /// Returns the level by which writers are paced, from 0 to [`MAX_COMPACTION_LAG`].
-    #[must_use]
     pub fn lag(self) -> u8 {
         let of_files = self.files.saturating_sub(SLOW_TRANSFERS_FROM_FILES - 1);
         let of_bytes = self.bytes.saturating_sub(FEWER_FROM_BYTES / 2) >> 30;
@@ -43,7 +41,6 @@ impl Backlog {
     }
 
     /// The share of its clients' writes that a node should refuse, in thousandths: 0 to 1,000.
-    #[must_use]
     pub fn pressure(self) -> u16 {
         if self.delays {
             return MOST;

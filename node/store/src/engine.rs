@@ -87,7 +87,6 @@ pub struct EngineStatistics {
 
 impl EngineStatistics {
     /// About how many rows `table` has.
-    #[must_use]
     pub const fn rows_of(&self, table: Table) -> u64 {
         self.rows[table.index()]
     }

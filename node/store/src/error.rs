@@ -127,19 +127,16 @@ impl From<StoreError> for SourceError {
 
 impl StoreError {
     /// Whether the process must abort at once, without a second try.
-    #[must_use]
     pub const fn must_abort(&self) -> bool {
         matches!(self, Self::SyncFailed { .. })
     }
 
     /// Whether what is stored is damaged, so that the vnodes in it begin anew.
-    #[must_use]
     pub const fn is_corruption(&self) -> bool {
         matches!(self, Self::Corruption { .. })
     }
 
     /// Whether the store can still be read but takes no more writes until there is space.
-    #[must_use]
     pub const fn is_disk_full(&self) -> bool {
         matches!(self, Self::DiskFull { .. })
     }

@@ -18,6 +18,7 @@
 //! checkpoint go through the same engine in the same order for exactly this reason.
 
 #![deny(clippy::expect_used)]
+#![expect(clippy::missing_errors_doc, reason = "no user depends on this crate")]
 
 pub use self::backlog::Backlog;
 pub use self::directory::{

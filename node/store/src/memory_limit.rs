@@ -5,7 +5,6 @@ use std::path::Path;
 
 /// The bytes of the machine's memory, or the smallest limit of the control groups around this
 /// process if that is less. `None` if neither is known.
-#[must_use]
 pub fn memory_limit() -> Option<u64> {
     let read = |file: &Path| fs::read_to_string(file).ok();
     let of_groups = read("/proc/self/cgroup".as_ref()).and_then(|groups| smallest(&groups, read));

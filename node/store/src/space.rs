@@ -14,9 +14,6 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
 }
 
 /// The size in bytes of the disk that holds `path`.
-///
-/// # Errors
-/// As for [`free_bytes`].
 pub fn total_bytes(path: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(path)?;
     Ok(disk.f_blocks.saturating_mul(disk.f_frsize))

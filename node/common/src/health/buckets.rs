@@ -34,7 +34,6 @@ pub struct Fraction {
 
 impl BucketGroup {
     /// Groups buckets, by ascending n.
-    #[must_use]
     pub fn all(buckets: &[Bucket]) -> Vec<Self> {
         let mut names: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for bucket in buckets {
@@ -58,7 +57,6 @@ impl BucketGroup {
     }
 
     /// Returns a group that has no bucket yet.
-    #[must_use]
     pub fn empty(n: ReplicaCount) -> Self {
         Self {
             n,
@@ -90,7 +88,6 @@ impl fmt::Display for BucketGroup {
 
 impl Fraction {
     /// Returns the share, unless it is nothing.
-    #[must_use]
     pub fn nonzero(part: u32, whole: u32) -> Option<Self> {
         (part > 0).then_some(Self { part, whole })
     }

@@ -54,7 +54,6 @@ impl Condition {
 
     /// Returns whether a vnode holds every write that it has acknowledged, so that it counts for
     /// reads.
-    #[must_use]
     pub fn is_intact(&self, vnode: VnodeId) -> bool {
         let impaired = self.impaired.as_ref();
         impaired.is_some_and(|all| {
@@ -64,7 +63,6 @@ impl Condition {
     }
 
     /// Returns whether a vnode holds all that it has acknowledged of some buckets.
-    #[must_use]
     pub fn counts_for(&self, group: &BucketGroup, vnode: VnodeId) -> bool {
         let is_sound = || {
             mutant!(StatusIgnoresVotes => return self.is_intact(vnode));
@@ -80,7 +78,6 @@ impl Condition {
     }
 
     /// Returns whether a vnode acknowledges writes.
-    #[must_use]
     pub fn is_writable(&self, vnode: VnodeId) -> bool {
         let impairment = self.impaired.as_ref().and_then(|all| all.get(&vnode));
         self.takes_writes && impairment != Some(&Impairment::Damaged)

@@ -63,7 +63,6 @@ struct Reach {
 
 impl PartitionState {
     /// Returns the state of a partition in which `up` of `all` owners work.
-    #[must_use]
     pub fn with_owners(up: usize, all: usize) -> Self {
         match up {
             0 => Self::Unavailable,
@@ -76,7 +75,6 @@ impl PartitionState {
 
 impl Coverage {
     /// Returns the share of the partitions in which requests fail, if there are any.
-    #[must_use]
     pub fn failing(&self) -> Option<Fraction> {
         Fraction::nonzero(self.unavailable + self.below_quorum, self.all)
     }

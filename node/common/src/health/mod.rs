@@ -74,7 +74,6 @@ pub struct BucketHealth {
 
 impl Assessment {
     /// Judges a cluster by the reports of the nodes that have answered.
-    #[must_use]
     pub fn of(ring: &RingState, buckets: &[BucketGroup], reports: &MemberReports) -> Self {
         let quorums = Quorums::new(ring, reports);
         let default = [BucketGroup::empty(ring.newest().n())];
@@ -127,7 +126,6 @@ impl Assessment {
     }
 
     /// Judges the cluster as it will be when a node has stopped.
-    #[must_use]
     pub fn without(
         node: NodeId,
         ring: &RingState,
@@ -157,7 +155,6 @@ fn copies_in(layout: &Layout, group: &BucketGroup) -> usize {
 
 impl BucketHealth {
     /// Returns whether the buckets keep their quorums when any one node stops.
-    #[must_use]
     pub fn tolerates_a_stop(&self) -> bool {
         self.copies >= TOLERANT
     }

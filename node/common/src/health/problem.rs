@@ -101,7 +101,6 @@ pub enum Problem {
 
 impl Problem {
     /// Returns the code for programs.
-    #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
             Self::Stopping => codes::STOPPING,

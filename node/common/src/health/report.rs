@@ -86,34 +86,29 @@ impl From<NodeStatus> for MemberReport {
 
 impl MemberReport {
     /// Returns the node's own numbers.
-    #[must_use]
     pub fn own(&self) -> Option<&MemberStatus> {
         self.member(self.status.node)
     }
 
     /// Returns the node's view of a member.
-    #[must_use]
     pub fn member(&self, node: u64) -> Option<&MemberStatus> {
         let mut members = self.status.members.iter();
         members.find(|member| member.node == node)
     }
 
     /// Whether the node does not reach a member, or does not receive its heartbeats.
-    #[must_use]
     pub fn suspects(&self, node: u64) -> bool {
         self.member(node)
             .is_none_or(|member| !member.reachable || member.view.state != MemberState::Alive)
     }
 
     /// Returns whether the node reports a problem with one of these [`codes`].
-    #[must_use]
     pub fn has(&self, codes: &[&str]) -> bool {
         let mut reasons = self.reasons.iter();
         reasons.any(|reason| codes.contains(&reason.code.as_str()))
     }
 
     /// Returns the nodes of other formings that the node has met.
-    #[must_use]
     pub fn foreign_nodes(&self) -> &[ForeignNode] {
         self.vitals
             .as_ref()
@@ -121,7 +116,6 @@ impl MemberReport {
     }
 
     /// Returns the problem of its disk for which the node refuses writes.
-    #[must_use]
     pub fn disk_problem(&self) -> Option<&Reason> {
         // A node without vnodes has nothing to write to, but it would take writes.
         let has_no_share = [codes::GUEST, codes::LEFT, codes::NO_VNODES];
@@ -131,7 +125,6 @@ impl MemberReport {
     }
 
     /// Returns what the node can do.
-    #[must_use]
     pub fn condition(&self) -> Condition {
         let is_starting = self.has(&[codes::NO_VNODES]);
         Condition {
@@ -144,7 +137,6 @@ impl MemberReport {
     }
 
     /// Returns the live layout by which the node reads.
-    #[must_use]
     pub fn reads<'a>(&self, ring: &'a RingState) -> &'a Layout {
         let mut layouts = ring.layouts();
         let reads = layouts.find(|layout| layout.id().to_string() == self.status.layout);
@@ -152,7 +144,6 @@ impl MemberReport {
     }
 
     /// Returns whether the node receives vnodes in a change of the ring, and all others are intact.
-    #[must_use]
     pub fn only_receives(&self, ring: &RingState) -> bool {
         let node = NodeId(self.status.node);
         let reads = self.reads(ring);
@@ -166,7 +157,6 @@ impl MemberReport {
 }
 
 /// Returns whether a problem does harm now.
-#[must_use]
 pub fn is_urgent(reason: &Reason) -> bool {
     ![
         codes::CERTIFICATE_ENDS,
@@ -180,7 +170,6 @@ pub fn is_urgent(reason: &Reason) -> bool {
 
 /// Returns how many writes a member lacks that another has had for long, according to the other
 /// that reports most.
-#[must_use]
 pub fn overdue(reports: &MemberReports, node: u64) -> u64 {
     let reported = reports
         .values()
@@ -190,7 +179,6 @@ pub fn overdue(reports: &MemberReports, node: u64) -> u64 {
 
 /// Returns the members that have answered although another node does not reach them, each with one
 /// such node. Of the two ends of a broken link, this is the one that fewer nodes reach.
-#[must_use]
 pub fn unreached_members(reports: &MemberReports) -> BTreeMap<u64, u64> {
     let unreached_by = |node: u64| {
         let others = reports.iter().filter(move |(_, report)| {

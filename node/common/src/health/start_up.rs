@@ -35,7 +35,6 @@ pub struct PeerAtStart {
 
 impl StartUp {
     /// Begins to wait.
-    #[must_use]
     pub fn new(now: Time) -> Self {
         Self {
             began: now,

@@ -87,7 +87,6 @@ impl Archives {
     }
 
     /// Returns the archive that the vnode's clock shares.
-    #[must_use]
     pub fn used(&self) -> Option<&Arc<Archive>> {
         self.used.as_ref()
     }

@@ -55,9 +55,6 @@ impl Source for BucketRows<'_> {
 }
 
 /// Returns the buckets that a vnode's index omits; `None` if the vnode has no complete index.
-///
-/// # Errors
-/// When the store cannot be read.
 pub fn unindexed(
     source: &dyn Source,
     vnode: VnodeId,
@@ -82,7 +79,6 @@ pub(crate) fn marker_key(vnode: VnodeId) -> Vec<u8> {
 }
 
 /// Returns the `meta` key of a row's entry.
-#[must_use]
 pub fn entry_key(vnode: VnodeId, bucket: BucketId, row: &[u8]) -> Vec<u8> {
     [ENTRY, &vnode_prefix(vnode), &bucket.0.to_be_bytes(), row].concat()
 }
@@ -92,7 +88,6 @@ pub(crate) fn row_of_entry(entry: &[u8]) -> &[u8] {
 }
 
 /// Returns the range of all entries of a vnode.
-#[must_use]
 pub fn entries_of_vnode(vnode: VnodeId) -> Bounds {
     (
         [ENTRY, &vnode_prefix(vnode)].concat(),

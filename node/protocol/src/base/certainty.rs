@@ -17,7 +17,6 @@ pub enum Certainty {
 impl Certainty {
     /// Returns true if an operation may rely on the clock. An operation that involves other nodes
     /// anyway can afford to wait for a comparison with their clocks.
-    #[must_use]
     pub fn suffices(self, involves_others: bool) -> bool {
         match self {
             Self::Agreed => true,

@@ -18,12 +18,10 @@ impl Cost {
     /// The cost of a page of a backup, a transfer or a scrub.
     pub const PAGE: Self = Self::of_rows(256);
 
-    #[must_use]
     pub const fn of_rows(rows: usize) -> Self {
         Self { rows, bytes: 0 }
     }
 
-    #[must_use]
     pub fn of_write(command: &Command) -> Self {
         let edits = command.targets.iter().flat_map(|target| &target.edits);
         // A removal first searches for its rows.
@@ -44,7 +42,6 @@ impl Cost {
         }
     }
 
-    #[must_use]
     pub fn of_poll(poll: &Poll) -> Self {
         if poll.scans() {
             Self::PAGE
@@ -54,26 +51,22 @@ impl Cost {
     }
 
     /// Returns the estimated processing time, in units of one small row.
-    #[must_use]
     pub fn work(self) -> usize {
         (self.rows + self.bytes / BYTES_PER_ROW).max(1)
     }
 
     /// Returns the estimated size of the decoded request in bytes.
-    #[must_use]
     pub fn memory(self) -> usize {
         self.bytes + self.rows * MEMORY_PER_ROW
     }
 
     /// Returns whether the changes of a write fit into the message to the other owners. They must
     /// travel together, because the write is atomic.
-    #[must_use]
     pub fn fits_in_message(self) -> bool {
         self.bytes + self.rows * MESSAGE_BYTES_PER_ROW <= wire::MAX_MESSAGE
     }
 
     /// Returns whether the request may overtake expensive requests.
-    #[must_use]
     pub fn is_cheap(self) -> bool {
         self.work() <= Self::MAX_CHEAP_WORK
     }

@@ -67,19 +67,16 @@ impl Allowance {
 
 impl Room {
     /// Whether writes that grow the store are accepted.
-    #[must_use]
     pub fn takes_growth(self) -> bool {
         self == Self::Ample
     }
 
     /// Whether any write is accepted.
-    #[must_use]
     pub fn takes_writes(self) -> bool {
         self != Self::Spent
     }
 
     /// Whether a write is accepted. `grows` is true if the write adds data.
-    #[must_use]
     pub fn takes(self, grows: bool) -> bool {
         mutant!(ReserveIgnored => return self.takes_writes());
         match self {
@@ -96,7 +93,6 @@ impl RoomGauge {
 
     /// A gauge for a disk of which `reserve` bytes must stay free, and at least
     /// [`RoomGauge::LEAST`]. Before the first measurement there is ample space.
-    #[must_use]
     pub fn new(reserve: u64) -> Self {
         Self {
             reserve: reserve.max(Self::LEAST),
@@ -125,20 +121,17 @@ impl RoomGauge {
     /// Whether a store that ran out of space may be reopened, which copies its logs to files.
     /// Reopening must not wait for ample space, because only an open store can run the deletes and
     /// compactions that free space.
-    #[must_use]
     pub fn allows_reopening(&self, free: u64, log_bytes: u64) -> bool {
         self.room.takes_writes() && free >= log_bytes.saturating_add(Self::LEAST / 4)
     }
 
     /// Whether reads may still pull rows from peers. The last eighth of the reserve above the point
     /// where all writes stop is kept for deletes.
-    #[must_use]
     pub fn has_room_for_reads(&self, free: u64) -> bool {
         free >= self.reserve / 8 * 3
     }
 
     /// The result of the last measurement.
-    #[must_use]
     pub fn room(&self) -> Room {
         self.room
     }

@@ -83,7 +83,6 @@ impl IndexId {
 
 impl FieldIndex {
     /// Returns the index for one generation of a bucket.
-    #[must_use]
     pub fn new(bucket: BucketId, n: ReplicaCount, index: impl Into<IndexDefinition>) -> Self {
         let index = index.into();
         let path = encode_path(&index.field);
@@ -221,13 +220,11 @@ pub(crate) fn decode_entry(entry: &[u8]) -> Option<(IndexId, &[u8])> {
 }
 
 /// Returns whether a key of the table `meta` lies within an index.
-#[must_use]
 pub fn is_in_index(key: &[u8]) -> bool {
     key.starts_with(ENTRY)
 }
 
 /// Returns the range of the entries of all indexes. Its end lies in no index.
-#[must_use]
 pub fn all_entries() -> Bounds {
     (ENTRY.to_vec(), b"tern".to_vec())
 }

@@ -46,7 +46,6 @@ impl Coordinator {
     }
 
     /// Returns whether the peers agree that this node lags.
-    #[must_use]
     pub fn lags(&self) -> bool {
         self.peers.lags_here
     }

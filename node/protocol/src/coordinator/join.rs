@@ -120,7 +120,6 @@ fn join_rights(mine: &mut KeyedRow, theirs: &mut Row) {
 
 /// Returns the context of a client that has read `rows`. `bases` is the context of a client that
 /// has read no row.
-#[must_use]
 pub fn context_of_reader(bases: &Context, rows: &BTreeMap<RowKey, Row>) -> Context {
     let mut context = bases.clone();
     for (key, row) in rows {

@@ -105,7 +105,6 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// Creates the coordinator of `node`. All operations are refused until the ring is set.
-    #[must_use]
     pub fn new(node: NodeId, config: CoordinatorConfig) -> Self {
         let pace = LatencyTracker::new(config.ask_next_after);
         Self {
@@ -143,7 +142,6 @@ impl Coordinator {
     }
 
     /// Returns whether every operation in flight was begun with the present ring.
-    #[must_use]
     pub fn are_operations_current(&self) -> bool {
         let first = self.in_flight.first_key_value();
         first.is_none_or(|(ticket, _)| *ticket > self.last_before_ring)
@@ -507,7 +505,6 @@ impl Coordinator {
     }
 
     /// Returns when to call [`Coordinator::handle_timeout`].
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let first = self.timeouts.first().map(|&(time, _)| time);
         first.into_iter().chain(self.strong.poll_timeout()).min()
@@ -570,28 +567,23 @@ impl Coordinator {
     }
 
     /// Returns true if calls to `peer` succeed and the peer is not considered down.
-    #[must_use]
     pub fn is_reachable(&self, peer: NodeId) -> bool {
         self.peers.is_reachable(peer)
     }
 
-    #[must_use]
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    #[must_use]
     pub fn hedged(&self) -> u64 {
         self.outbox.hedged
     }
 
     /// Returns how often an owner was asked again for omitted values.
-    #[must_use]
     pub fn values_fetched(&self) -> u64 {
         self.outbox.values_fetched
     }
 
-    #[must_use]
     pub fn operation_of(&self, call: u64) -> Option<u64> {
         self.outbox.operation_of(call)
     }

@@ -70,7 +70,6 @@ impl ClientOperation {
     }
 
     /// Returns the time until which the client waits.
-    #[must_use]
     pub fn deadline(&self) -> Time {
         match self {
             Self::Read(read) | Self::Inspect(read) => read.deadline,
@@ -100,7 +99,6 @@ impl ClientOperation {
     }
 
     /// Returns whether stand-ins may take the place of unreachable owners.
-    #[must_use]
     pub fn is_sloppy(&self) -> bool {
         matches!(self, Self::Write(write) if write.sloppy)
     }
@@ -154,7 +152,6 @@ pub struct ReadOperation {
 
 impl ReadOperation {
     /// Creates a read without read repair, outside of a session.
-    #[must_use]
     pub fn new(vnode: VnodeId, selection: Selection, r: u8, deadline: Time) -> Self {
         Self {
             vnode,

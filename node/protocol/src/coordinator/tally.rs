@@ -17,7 +17,6 @@ pub struct Tally {
 
 impl Tally {
     /// Creates the tally for the owners in all live layouts.
-    #[must_use]
     pub fn new(owners: LiveOwners, required: u8) -> Self {
         Self {
             owners,
@@ -52,44 +51,37 @@ impl Tally {
     }
 
     /// Returns the number of owners that are needed in each layout.
-    #[must_use]
     pub fn required(&self) -> u8 {
         self.required
     }
 
     /// Returns the number of acks in the layout that has the fewest.
-    #[must_use]
     pub fn acks(&self) -> u8 {
         self.acks_towards(self.required)
     }
 
     /// Returns the acks that count towards another quorum, such as the w of a sloppy write. That
     /// differs only while the layouts give a key different numbers of owners.
-    #[must_use]
     pub fn acks_towards(&self, quorum: u8) -> u8 {
         self.fewest(quorum, |node| self.acked.contains(node))
     }
 
     /// Returns whether the quorum is reached.
-    #[must_use]
     pub fn is_reached(&self) -> bool {
         self.acks() >= self.required
     }
 
     /// Returns the number of acks that are still possible in the layout that has the fewest.
-    #[must_use]
     pub fn possible(&self) -> u8 {
         self.possible_towards(self.required)
     }
 
     /// Returns the acks that are still possible towards another quorum.
-    #[must_use]
     pub fn possible_towards(&self, quorum: u8) -> u8 {
         self.fewest(quorum, |node| !self.failed.contains(node))
     }
 
     /// Returns whether the quorum cannot be reached any more.
-    #[must_use]
     pub fn is_impossible(&self) -> bool {
         self.possible() < self.required
     }

@@ -222,7 +222,6 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns how many operations had passed their deadline before they could begin.
-    #[must_use]
     pub fn expired(&self) -> u64 {
         self.expired
     }

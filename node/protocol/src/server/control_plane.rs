@@ -157,7 +157,6 @@ impl<C: Client, P> ControlPlane<C, P> {
 
 impl<C: Client, P> Server<C, P> {
     /// Returns the control machine, if this is the first shard.
-    #[must_use]
     pub fn control(&self) -> Option<&Control> {
         Some(&self.control_plane.as_ref()?.control)
     }

@@ -87,7 +87,6 @@ impl Queued {
     pub const SMALL: usize = 64;
 
     /// Queues an input without values.
-    #[must_use]
     pub fn small(input: Input) -> Self {
         let bytes = Self::SMALL;
         Self { input, bytes }

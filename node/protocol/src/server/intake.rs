@@ -31,13 +31,11 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns the bytes that the reads and writes of clients hold or have reserved.
-    #[must_use]
     pub fn request_memory(&self) -> usize {
         self.write_memory + self.read_memory.used()
     }
 
     /// Returns whether an operation is background work that has begun beside live traffic.
-    #[must_use]
     pub fn gives_way(&self, ticket: u64) -> bool {
         self.scheduler.gives_way(ticket)
     }

@@ -75,9 +75,6 @@ pub enum Caller {
 
 impl NodeRequest {
     /// Encodes the request as a frame.
-    ///
-    /// # Errors
-    /// If the message is too large.
     pub fn encode(&self) -> Result<Bytes, MessageError> {
         match self {
             Self::Replica { left, request } => {
@@ -93,9 +90,6 @@ impl NodeRequest {
     }
 
     /// Decodes the request in a frame.
-    ///
-    /// # Errors
-    /// When the frame is malformed.
     pub fn decode(frame: &[u8]) -> Result<Self, MessageError> {
         match frame.split_first() {
             Some((&REPLICA, rest)) => {
@@ -114,7 +108,6 @@ impl NodeRequest {
 }
 
 impl NodeReply {
-    #[must_use]
     pub fn into_replica(self) -> Option<PeerReply> {
         match self {
             Self::Replica(reply) => Some(reply),
@@ -122,7 +115,6 @@ impl NodeReply {
         }
     }
 
-    #[must_use]
     pub fn into_cluster(self) -> Option<ClusterReply> {
         match self {
             Self::Cluster(reply) => Some(reply),
@@ -130,7 +122,6 @@ impl NodeReply {
         }
     }
 
-    #[must_use]
     pub fn into_report(self) -> Option<NodeReport> {
         match self {
             Self::Report(report) => Some(report),
@@ -139,9 +130,6 @@ impl NodeReply {
     }
 
     /// Encodes the reply as a frame.
-    ///
-    /// # Errors
-    /// If the message is too large.
     pub fn encode(&self) -> Result<Bytes, MessageError> {
         match self {
             Self::Replica(reply) => frame(&[REPLICA], reply),
@@ -152,9 +140,6 @@ impl NodeReply {
     }
 
     /// Decodes the reply in a frame.
-    ///
-    /// # Errors
-    /// When the frame is malformed.
     pub fn decode(frame: &[u8]) -> Result<Self, MessageError> {
         match frame.split_first() {
             Some((&REPLICA, message)) => PeerReply::decode(message).map(Self::Replica),

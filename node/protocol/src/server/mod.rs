@@ -146,7 +146,6 @@ pub struct ServerSetup {
 
 impl<C: Client, P> Server<C, P> {
     /// Creates a server, which refuses all requests until the agreed state arrives.
-    #[must_use]
     pub fn new(now: Time, setup: ServerSetup) -> Self {
         let node = setup.here.node;
         let control_plane = |control| Box::new(ControlPlane::new(now, control, setup.shard));
@@ -197,7 +196,6 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns when to call [`Server::handle_timeout`].
-    #[must_use]
     pub fn poll_timeout(&self, now: Time) -> Option<Time> {
         let timeouts = [
             self.coordinator.poll_timeout(),
@@ -237,20 +235,17 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns the ring that this node uses.
-    #[must_use]
     pub fn ring(&self) -> Option<&Ring> {
         self.ring.as_ref().map(|(_, ring)| ring)
     }
 
     /// Returns the number of that ring, if every operation in flight was begun with it.
-    #[must_use]
     pub fn current_ring(&self) -> Option<u64> {
         let (number, _) = self.ring.as_ref()?;
         self.coordinator.are_operations_current().then_some(*number)
     }
 
     /// Returns whether no client and no peer waits for an answer.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         self.operations.is_empty()
             && self.requests.is_empty()
@@ -261,13 +256,11 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns the API, which knows the members and the buckets.
-    #[must_use]
     pub fn api(&self) -> &ClientApi {
         &self.api
     }
 
     /// Returns the coordinator, for its counts.
-    #[must_use]
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
     }

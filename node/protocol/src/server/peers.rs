@@ -161,7 +161,6 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns whether a peer was removed for good, which it may not know yet.
-    #[must_use]
     pub fn is_removed(&self, peer: NodeId) -> bool {
         self.ring().is_some_and(|ring| ring.is_removed(peer))
     }

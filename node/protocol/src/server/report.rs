@@ -107,13 +107,11 @@ impl<C: Client, P> Server<C, P> {
     }
 
     /// Returns what this node reports to a peer, if this is the first shard.
-    #[must_use]
     pub fn report(&self, now: Moment, measured: &Measurements) -> Option<NodeReport> {
         Some(self.description(now, measured)?.report())
     }
 
     /// Returns the response to a client that wants something described, if this is the first shard.
-    #[must_use]
     pub fn describe(
         &self,
         now: Moment,

@@ -166,7 +166,6 @@ fn sum_of(one: Refill, other: Refill) -> Refill {
 
 impl Statistics {
     /// Collects the statistics of a vnode manager. Those of the store are left to its driver.
-    #[must_use]
     pub fn of(now: Time, manager: &VnodeManager) -> Self {
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         let each: Vec<VnodeStatistics> = manager
@@ -243,7 +242,6 @@ impl Statistics {
 
     /// Returns what a node with these vnodes can do. `serving` is what it could if they had no
     /// problem.
-    #[must_use]
     pub fn condition(&self, serving: &Condition) -> Condition {
         let recovering = self.each.iter().filter(|vnode| vnode.recovers_votes);
         let recovering = recovering.map(|vnode| (vnode.id, Impairment::RecoversVotes));

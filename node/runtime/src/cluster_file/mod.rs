@@ -26,18 +26,12 @@ fn write(directory: &Path, content: &[u8]) -> Result<(), DirectoryError> {
 }
 
 /// Removes the votes from a state that was restored from a backup, and from its file.
-///
-/// # Errors
-/// Returns the reason if the file cannot be written.
 pub(crate) fn forget_votes(directory: &Path, stored: &mut StoredState) -> Result<(), String> {
     let content = stored.forget_votes().map_err(|error| error.to_string())?;
     write(directory, &content).map_err(|error| error.to_string())
 }
 
 /// Raises the format of a state that an earlier release has stored, and of its file.
-///
-/// # Errors
-/// Returns the reason if the file cannot be written.
 pub(crate) fn raise(
     directory: &Path,
     stored: &mut StoredState,
@@ -48,9 +42,6 @@ pub(crate) fn raise(
 }
 
 /// Reads the file. `None` if the node has never been in a cluster.
-///
-/// # Errors
-/// Returns the reason if the file cannot be read, is damaged or belongs to another cluster.
 pub(crate) fn read(directory: &Path, cluster: ClusterId) -> Result<Option<StoredState>, String> {
     let file = path(directory);
     let length = match std::fs::metadata(&file) {

@@ -24,9 +24,6 @@ pub(crate) struct StateWriter {
 
 impl StateWriter {
     /// Starts the thread. It reports each written state to `finish`.
-    ///
-    /// # Errors
-    /// When the system starts no thread.
     pub(crate) fn start(
         directory: PathBuf,
         finish: impl Fn(WrittenState) + Send + 'static,

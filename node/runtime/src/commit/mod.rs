@@ -103,9 +103,6 @@ impl Shared {
 
 impl Committer {
     /// Starts the thread. `outputs` must not block.
-    ///
-    /// # Errors
-    /// When the operating system has no thread left.
     pub(crate) fn start(
         parts: CommitterParts,
         outputs: impl FnMut(Vec<Output>) + Send + 'static,
@@ -247,9 +244,6 @@ fn run(worker: &Mutex<Worker>, mut send: impl FnMut(Vec<Output>)) {
 
 /// Reads the timestamps that the node stored before its restart. With them, the node repeats no
 /// earlier timestamps and no value expires early, even if the wall clock is wrong now.
-///
-/// # Errors
-/// When the store cannot be read.
 pub(crate) fn past(engine: &dyn Engine) -> Result<Past, SourceError> {
     let number = |key: &[u8]| -> Result<u64, SourceError> {
         let stored = engine.get(Table::Meta, key)?;

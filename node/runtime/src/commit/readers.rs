@@ -74,9 +74,6 @@ struct Jobs {
 
 impl Readers {
     /// Starts the threads of a shard. They hand each finished read to `finish`.
-    ///
-    /// # Errors
-    /// When a thread cannot be started.
     pub(crate) fn start(
         parts: &ReaderParts,
         shard: Shard,

@@ -11,7 +11,6 @@ use super::{Config, ConfigError};
 impl Config {
     /// Returns the variables of this process that begin like those of a section. Not all of them
     /// need to name a key.
-    #[must_use]
     pub fn variables() -> BTreeMap<String, String> {
         let sections = Self::default().table();
         let prefixes: Vec<_> = sections
@@ -58,7 +57,6 @@ impl Config {
     }
 
     /// Returns the value of each key, by names such as `node.zone`.
-    #[must_use]
     pub fn values(&self) -> BTreeMap<String, Value> {
         let mut values = BTreeMap::new();
         for (section, keys) in self.table() {

@@ -57,7 +57,6 @@ impl StorageSection {
     }
 
     /// Returns a warning for each size that is below its minimum. The node uses the minimum.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let reserve = u32::try_from(RoomGauge::LEAST >> 20).unwrap_or(u32::MAX);
         let sizes = [
@@ -75,7 +74,6 @@ impl StorageSection {
 
 impl LimitsSection {
     /// Returns how many clients may be connected: by default one for each 512 KiB of memory.
-    #[must_use]
     pub fn client_connections(&self) -> u32 {
         let fitting = store::memory_limit().unwrap_or(ASSUMED_MEMORY) >> 19;
         match self.connections {

@@ -238,9 +238,6 @@ pub enum LogFormat {
 
 impl Config {
     /// Loads a file. Relative paths in it are resolved against the file's directory.
-    ///
-    /// # Errors
-    /// If the file cannot be read, is not TOML, or has unknown keys or invalid values.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
             file: path.to_owned(),
@@ -269,7 +266,6 @@ impl Config {
     }
 
     /// Returns an example with comments and all default values.
-    #[must_use]
     pub const fn example() -> &'static str {
         EXAMPLE
     }

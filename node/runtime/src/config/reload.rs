@@ -18,7 +18,6 @@ impl Config {
     }
 
     /// Returns the keys that have another value in `other`.
-    #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let mut ours = self.values();
         let theirs = other.values();

@@ -21,13 +21,11 @@ impl Size {
     pub const AUTO: Self = Self(u64::MAX);
 
     /// Returns a size of `count` mebibytes.
-    #[must_use]
     pub const fn mebibytes(count: u32) -> Self {
         Self((count as u64) << 20)
     }
 
     /// Returns the number of bytes, limited to what an address can hold.
-    #[must_use]
     pub fn bytes(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
@@ -72,7 +70,6 @@ pub enum DiskShare {
 
 impl DiskShare {
     /// Returns the bytes on a disk that has `total` of them.
-    #[must_use]
     pub fn of(self, total: u64) -> u64 {
         match self {
             Self::Percent(percent) => total / 100 * u64::from(percent),
@@ -149,7 +146,6 @@ impl RowCount {
     pub const DEFAULT: Self = Self(10_000);
 
     /// Returns the number of rows.
-    #[must_use]
     pub fn get(self) -> u32 {
         self.0
     }
@@ -218,7 +214,6 @@ impl ShardCount {
     pub const ONE: Self = Self(1);
 
     /// Returns the number of shards.
-    #[must_use]
     pub fn get(self) -> usize {
         // A node must not get another answer when the quota of its container changes.
         static CORES: LazyLock<usize> =
@@ -262,25 +257,21 @@ pub struct TimeSpan(Duration);
 
 impl TimeSpan {
     /// Returns a time span of `count` seconds.
-    #[must_use]
     pub const fn seconds(count: u64) -> Self {
         Self(Duration::from_secs(count))
     }
 
     /// Returns a time span of `count` milliseconds.
-    #[must_use]
     pub const fn of_milliseconds(count: u64) -> Self {
         Self(Duration::from_millis(count))
     }
 
     /// Returns the time span as a [`Duration`].
-    #[must_use]
     pub const fn duration(self) -> Duration {
         self.0
     }
 
     /// Returns the time span in milliseconds.
-    #[must_use]
     pub fn milliseconds(self) -> u64 {
         u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX)
     }

@@ -27,7 +27,6 @@ pub use protocol::server::{Caller, NodeReply, NodeRequest};
 pub(crate) use seeds::Seeds;
 
 /// Returns the limits of a node's connections.
-#[must_use]
 pub fn connection_limits() -> Limits {
     Limits {
         idle_timeout: IDLE_TIMEOUT,

@@ -57,9 +57,6 @@ struct ShardLoop {
 
 impl ShardParts {
     /// Starts the thread.
-    ///
-    /// # Errors
-    /// When the system starts no thread.
     pub(crate) fn start(self) -> io::Result<ShardThread> {
         let inbox = self.inbox.0.clone();
         let ring = Arc::new(AtomicU64::new(0));

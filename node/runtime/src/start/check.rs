@@ -23,9 +23,6 @@ pub struct Checked {
 
 /// Opens everything that a node opens when it starts, except for the database, and closes it again.
 /// This changes nothing and does not disturb the node if it is running.
-///
-/// # Errors
-/// The same as for [`Node::start`](crate::Node::start).
 pub fn check(config: &Config) -> Result<Checked, StartError> {
     let Certified { owner, endpoint } = Certified::read(config)?;
     has_engine(config)?;

@@ -135,7 +135,6 @@ impl fmt::Display for InitAnswer {
 }
 
 /// Says who may use a cluster that has just been formed, and what its operator does next.
-#[must_use]
 pub fn access_advice(enforces_access: bool) -> &'static str {
     if enforces_access {
         "the access rules are enforced, so a client may do nothing until an admin allows it with \

@@ -76,9 +76,6 @@ impl Node {
 
     /// Starts a node that uses `memory` if its store is in memory. So a test can restart a node
     /// without losing its data.
-    ///
-    /// # Errors
-    /// As for [`Node::start`].
     pub fn start_with(config: Config, memory: Arc<MemoryEngine>) -> Result<Self, StartError> {
         let opened = Opened::new(config, memory)?;
         let id = opened.node();
@@ -118,25 +115,21 @@ impl Node {
     }
 
     /// Returns the node's id, from its certificate.
-    #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.id
     }
 
     /// Returns the address for clients and nodes.
-    #[must_use]
     pub fn quic_address(&self) -> SocketAddr {
         self.quic
     }
 
     /// Returns the address of the HTTP server.
-    #[must_use]
     pub fn http_address(&self) -> SocketAddr {
         self.http
     }
 
     /// Returns a handle that stops this node, for a signal handler.
-    #[must_use]
     pub fn stopper(&self) -> Stopper {
         self.stopper.clone()
     }
@@ -170,7 +163,6 @@ impl Node {
 
     /// Makes a node with one shard silent until the result is dropped, as SIGSTOP would. Drop the
     /// result before the node.
-    #[must_use]
     pub fn pause(&self) -> Paused {
         let (paused, is_paused) = threads::channel();
         let (resume, resumed) = threads::channel();

@@ -10,9 +10,6 @@ use super::error::DirectoryError;
 use atomic_file::FileAccess;
 
 /// Does the same as [`atomic_file::replace_file`], with the error of a data directory.
-///
-/// # Errors
-/// The operating system refused.
 pub fn replace_file(path: &Path, bytes: &[u8], access: FileAccess) -> Result<(), DirectoryError> {
     Ok(atomic_file::replace_file(path, bytes, access)?)
 }

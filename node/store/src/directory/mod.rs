@@ -61,7 +61,6 @@ pub enum LastShutdown {
 
 impl LastShutdown {
     /// Whether writes acknowledged at `wal` may be lost, so that every vnode has to catch up.
-    #[must_use]
     pub const fn may_have_lost_wal(self) -> bool {
         matches!(self, Self::MachineCrash | Self::Restored)
     }
@@ -84,9 +83,6 @@ impl DataDirectory {
 
     /// Checks whether [`open`](Self::open) can succeed, and changes nothing. Returns whether a
     /// process has the directory open, which is not an error here.
-    ///
-    /// # Errors
-    /// As for [`open`](Self::open).
     pub fn examine(path: &Path, identity: Identity) -> Result<bool, DirectoryError> {
         claim(path, identity)?;
         files::check_writable(path)?;
@@ -94,16 +90,12 @@ impl DataDirectory {
     }
 
     /// Returns the file with the agreed state of the cluster in the directory at `path`.
-    #[must_use]
     pub fn cluster_state(path: &Path) -> PathBuf {
         path.join("cluster.state")
     }
 
     /// Binds the directory at `path` to its node for good. Call it before the first state of a
     /// cluster is written there, which also syncs this change.
-    ///
-    /// # Errors
-    /// The operating system refuses.
     pub fn mark_joined(path: &Path) -> Result<(), DirectoryError> {
         let marker = path.join(UNJOINED);
         match fs::remove_file(&marker) {
@@ -131,9 +123,6 @@ impl DataDirectory {
 
     /// Records that synced data is missing. Each opening says [`LastShutdown::Restored`] from now
     /// on, until [`mark_begun`](Self::mark_begun).
-    ///
-    /// # Errors
-    /// The operating system refuses.
     pub fn mark_data_lost(&self) -> Result<(), DirectoryError> {
         boot::remove(&self.path)
     }
@@ -156,7 +145,6 @@ impl DataDirectory {
     }
 
     /// Records failed syncs, for the thread that syncs the store.
-    #[must_use]
     pub fn failed_sync_note(&self) -> FailedSyncNote {
         FailedSyncNote {
             directory: self.path.clone(),
@@ -164,19 +152,16 @@ impl DataDirectory {
     }
 
     /// The path of the directory.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// The directory of the engine's files.
-    #[must_use]
     pub fn database(&self) -> PathBuf {
         self.path.join(DATABASE)
     }
 
     /// The node that the directory belongs to.
-    #[must_use]
     pub const fn identity(&self) -> Identity {
         self.identity
     }
@@ -222,9 +207,6 @@ pub struct FailedSyncNote {
 impl FailedSyncNote {
     /// Lets the next start take this end for a crash of the machine: what was written may not be on
     /// the disk, and the page cache no longer tells.
-    ///
-    /// # Errors
-    /// The note could not be written.
     pub fn write(&self) -> Result<(), DirectoryError> {
         let record = BootRecord {
             boot: BootId::unknown(),

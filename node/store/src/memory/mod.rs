@@ -68,7 +68,6 @@ pub struct MemoryCounters {
 
 impl MemoryEngine {
     /// An empty store without faults.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -128,7 +127,6 @@ impl MemoryEngine {
     }
 
     /// What happened to this store so far.
-    #[must_use]
     pub fn counters(&self) -> MemoryCounters {
         self.lock().counters
     }

@@ -85,9 +85,6 @@ pub struct RocksEngine {
 
 impl RocksEngine {
     /// Opens the database in the directory `database`, and creates it if it does not exist.
-    ///
-    /// # Errors
-    /// It is in use, damaged, from a newer version, or the operating system refuses.
     pub fn open(database: &Path, config: RocksConfig) -> Result<Self, StoreError> {
         refuse_headless(database)?;
         // RocksDB creates a missing directory, and reports unreadable files with more detail.
@@ -139,7 +136,6 @@ impl RocksEngine {
     /// Returns whether the database was opened with fewer writes than an earlier process had
     /// synced. `None` if that is unknown, as after a release before 0.5.0. The next sync erases the
     /// evidence on the disk.
-    #[must_use]
     pub fn lacks_synced_writes(&self) -> Option<bool> {
         self.database.lacks_synced_writes
     }

@@ -75,13 +75,11 @@ impl RocksConfig {
     pub const LEAST_BYTES: usize = 1 << 20;
 
     /// Returns how many write buffers are flushed at a time.
-    #[must_use]
     pub fn flushes(self) -> usize {
         (self.cores / 4).clamp(1, 4)
     }
 
     /// Returns how many compactions run at a time. All of them must fit into the reserve.
-    #[must_use]
     pub fn compactions(self) -> usize {
         let fitting = usize::try_from(self.reserve_bytes / RESERVE_OF_A_COMPACTION);
         self.background_cores()

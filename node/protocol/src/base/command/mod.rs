@@ -188,7 +188,6 @@ pub type PartUpdate = (Bytes, Update);
 
 impl Command {
     /// Returns a command with one change of a key that is not a map, without a time to live.
-    #[must_use]
     pub fn single(prefix: KeyPrefix, action: Action, context: Context, operation: OpId) -> Self {
         let edit = FieldEdit {
             path: Path::root(),
@@ -228,13 +227,11 @@ impl Command {
 
     /// Returns true if the command writes versions, and so grows the store. Removals do not, except
     /// for removing from a remove-wins set and turning off a flag that prefers off.
-    #[must_use]
     pub fn grows(&self) -> bool {
         self.targets.iter().any(Target::grows)
     }
 
     /// Returns the tokens of the target keys, without consecutive duplicates.
-    #[must_use]
     pub fn tokens(&self) -> Vec<Token> {
         let prefixes = self.targets.iter().map(|target| target.prefix.as_bytes());
         let mut tokens = Vec::from_iter(prefixes.filter_map(token_of));
@@ -375,7 +372,6 @@ impl Command {
 impl Target {
     /// Returns the approximate size of the changed rows in bytes. Each row repeats the key and the
     /// path to its field.
-    #[must_use]
     pub fn size(&self) -> usize {
         let of_edit = |FieldEdit { path, action }: &FieldEdit| {
             let names: usize = path.names().iter().map(Bytes::len).sum();
@@ -432,20 +428,17 @@ impl Target {
 
 impl Action {
     /// Creates an action that updates the only row of a leaf.
-    #[must_use]
     pub fn one(leaf: Leaf, update: Update) -> Self {
         Self::Update(leaf, vec![(Bytes::new(), update)])
     }
 
     /// Creates an action that applies `update` to the row of each of `parts`.
-    #[must_use]
     pub fn each(leaf: Leaf, parts: Vec<Bytes>, update: &Update) -> Self {
         let updates = parts.into_iter().map(|part| (part, update.clone()));
         Self::Update(leaf, updates.collect())
     }
 
     /// Returns true if the leaf's kind supports the updates, which are all the same variant.
-    #[must_use]
     pub fn is_of_kind(&self) -> bool {
         match self {
             Self::Update(leaf, updates) => {

@@ -73,7 +73,6 @@ pub struct Application {
 impl Event {
     /// Returns true if the event wrote a version. Removals do not, except that removing a counter
     /// writes shares.
-    #[must_use]
     pub fn has_version(&self) -> bool {
         let is_put = |operation: Operation| operation.effect == Effect::Carried;
         let is_removal = |operation: Operation| operation.effect == Effect::Removal;
@@ -87,7 +86,6 @@ impl Event {
     }
 
     /// Returns true if the event grows the store. Removals and housekeeping do not.
-    #[must_use]
     pub fn grows(&self) -> bool {
         let writes = |operation: Operation| match operation.effect {
             Effect::Removal => false,
@@ -107,7 +105,6 @@ impl Event {
     ///     [set of dots, not empty]; [u64 ballot, u8 applied, varint version]
     ///   | row key
     /// ```
-    #[must_use]
     pub fn encode_value(&self) -> Vec<u8> {
         let mut encoder = Encoder::with_capacity(USUAL_FIELD_BYTES + self.row.as_bytes().len());
         self.encode_fields(&mut encoder);
@@ -115,15 +112,11 @@ impl Event {
     }
 
     /// Decodes an entry of the event log.
-    ///
-    /// # Errors
-    /// When the bytes are not an event.
     pub fn decode_value(dot: Dot, bytes: &[u8]) -> Result<Self, DecodeError> {
         Self::decode_fields(dot, Decoder::new(bytes))
     }
 
     /// Encodes the dot and everything else.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut encoder =
             Encoder::with_capacity(24 + USUAL_FIELD_BYTES + self.row.as_bytes().len());
@@ -133,9 +126,6 @@ impl Event {
     }
 
     /// Decodes the result of [`Event::encode`].
-    ///
-    /// # Errors
-    /// When the bytes are not an event.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         let dot = Dot::decode(&mut decoder)?;
@@ -278,9 +268,6 @@ pub(crate) fn decode_number(
 }
 
 /// Decodes the versions that an event replaced. The set is small: all were siblings in one row.
-///
-/// # Errors
-/// When the bytes are not a set of dots, or the set is empty or larger than any row.
 pub fn decode_covers(decoder: &mut Decoder<'_>) -> Result<DotSet, DecodeError> {
     let covers = DotSet::decode(decoder)?;
     if covers.is_empty() || covers.len() > MAX_SPAN {

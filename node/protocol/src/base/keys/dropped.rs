@@ -12,13 +12,11 @@ use ring::BucketId;
 pub struct DroppedBuckets(Arc<[(BucketId, u64)]>);
 
 impl DroppedBuckets {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns whether the rows with this id are dropped.
-    #[must_use]
     pub fn contains(&self, id: BucketId) -> bool {
         let after = self.0.partition_point(|(first, _)| *first <= id);
         // The last bucket's ids may wrap around to 0.
@@ -28,13 +26,11 @@ impl DroppedBuckets {
     }
 
     /// Returns true if a row key, or a prefix of a row key, belongs to a dropped generation.
-    #[must_use]
     pub fn has_key(&self, key: &[u8]) -> bool {
         !self.is_empty() && super::bucket_of(key).is_some_and(|id| self.contains(id))
     }
 
     /// Returns a hash of the set. The empty set hashes to 0.
-    #[must_use]
     pub fn digest(&self) -> u64 {
         let hash = |(id, count): &(BucketId, u64)| xxh3_64_with_seed(&count.to_be_bytes(), id.0);
         self.0.iter().map(hash).fold(0, u64::wrapping_add)

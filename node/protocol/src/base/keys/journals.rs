@@ -49,7 +49,6 @@ pub(crate) fn subscription_key(vnode: VnodeId, bits: QBits, bucket: BucketId) ->
 
 impl RowKey {
     /// The subscribed bucket; `None` unless this is a subscription row.
-    #[must_use]
     pub fn subscribed_bucket(&self) -> Option<BucketId> {
         let part = self.part().try_into().ok();
         let part = part.filter(|_| self.bucket() == Some(RESERVED_BUCKET));

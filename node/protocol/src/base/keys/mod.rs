@@ -59,7 +59,6 @@ pub struct KeyPrefix(Vec<u8>);
 
 impl KeyPrefix {
     /// The prefix of a key in a bucket with `n` replicas.
-    #[must_use]
     pub fn new(n: u8, token: Token, bucket: BucketId, partition_key: &[u8], sort: &[u8]) -> Self {
         let mut encoder = Encoder::with_capacity(24 + partition_key.len() + sort.len());
         encoder.u8(n);
@@ -78,9 +77,6 @@ impl KeyPrefix {
     }
 
     /// Validates a prefix received from a peer.
-    ///
-    /// # Errors
-    /// When the bytes are not exactly one prefix.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         skip_prefix(&mut decoder)?;
@@ -89,13 +85,11 @@ impl KeyPrefix {
     }
 
     /// The prefix with which a row key, or a bound of a range, begins.
-    #[must_use]
     pub fn at_start_of(bytes: &[u8]) -> Option<Self> {
         prefix_of(bytes).map(|prefix| Self(prefix.to_vec()))
     }
 
     /// The key of a lifetime's row ([`crate::lifetimes`]).
-    #[must_use]
     pub fn lifetime(&self, id: LifetimeId) -> RowKey {
         self.row(Leaf::Max, &id.get().to_be_bytes())
     }
@@ -108,19 +102,16 @@ impl KeyPrefix {
     }
 
     /// The key of a row outside of maps.
-    #[must_use]
     pub fn row(&self, leaf: Leaf, part: &[u8]) -> RowKey {
         self.row_at(&Path::root(), leaf, part)
     }
 
     /// The key of a row of a strong bucket.
-    #[must_use]
     pub fn strong_row(&self, row: StrongRow) -> RowKey {
         self.row(Leaf::Value, &[row as u8])
     }
 
     /// The key of a row in a field of a map.
-    #[must_use]
     pub fn row_at(&self, path: &Path, leaf: Leaf, part: &[u8]) -> RowKey {
         let suffix = map::encode_suffix(path, leaf, part);
         RowKey {
@@ -131,7 +122,6 @@ impl KeyPrefix {
     }
 
     /// The key of an actor's share of a counter.
-    #[must_use]
     pub fn share(&self, path: &Path, actor: Actor) -> RowKey {
         let mut encoder = Encoder::with_capacity(Actor::LENGTH);
         actor.encode(&mut encoder);
@@ -139,7 +129,6 @@ impl KeyPrefix {
     }
 
     /// The range of all rows of one leaf of a field.
-    #[must_use]
     pub fn leaf_range(&self, path: &Path, leaf: Leaf) -> (Vec<u8>, Vec<u8>) {
         let (from, to) = map::leaf_range(path, leaf);
         self.bounds(&from, &to)
@@ -150,20 +139,17 @@ impl KeyPrefix {
     }
 
     /// The key of the row that records the clears of `scope` in a field.
-    #[must_use]
     pub fn cleared(&self, path: &Path, scope: ClearScope) -> RowKey {
         self.row_at(path, Leaf::Cleared, &scope.part())
     }
 
     /// The first possible row of the fields of a map whose names are `name` or later. An empty name
     /// gives the first field, after the rows of the map itself.
-    #[must_use]
     pub fn fields_from(&self, path: &Path, name: &[u8]) -> Vec<u8> {
         [&self.0[..], &map::fields_from(path, name)].concat()
     }
 
     /// The range of all rows of a field, including nested fields.
-    #[must_use]
     pub fn field_range(&self, path: &Path) -> (Vec<u8>, Vec<u8>) {
         if path.names().is_empty() {
             return (self.0.clone(), self.end());
@@ -172,13 +158,11 @@ impl KeyPrefix {
         self.bounds(&from, &to)
     }
 
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
     /// The partition key and the sort key.
-    #[must_use]
     pub fn keys(&self) -> (Vec<u8>, Vec<u8>) {
         let mut decoder = Decoder::new(self.0.get(FIXED..).unwrap_or_default());
         let partition = decoder.bytes("partition key").unwrap_or_default().to_vec();
@@ -199,7 +183,6 @@ impl KeyPrefix {
     }
 
     /// The range of all keys with the same partition key.
-    #[must_use]
     pub fn partition_range(&self) -> (Vec<u8>, Vec<u8>) {
         let (partition, _) = self.keys();
         let mut encoder = Encoder::with_capacity(FIXED + partition.len() + 5);
@@ -216,7 +199,6 @@ impl KeyPrefix {
     }
 
     /// The first key after all rows of this key.
-    #[must_use]
     pub fn end(&self) -> Vec<u8> {
         debug_assert_eq!(self.0.last(), Some(&END_OF_SORT), "a prefix is terminated");
         // The last byte is END_OF_SORT, so adding one never overflows.
@@ -253,9 +235,6 @@ pub struct RowKey {
 
 impl RowKey {
     /// Decodes a row key from the store or from a peer.
-    ///
-    /// # Errors
-    /// When the bytes are not a row key.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         skip_prefix(&mut decoder)?;
@@ -268,50 +247,42 @@ impl RowKey {
         })
     }
 
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    #[must_use]
     pub fn bucket(&self) -> Option<BucketId> {
         bucket_of(&self.bytes)
     }
 
     /// The key that the row belongs to.
-    #[must_use]
     pub fn prefix(&self) -> KeyPrefix {
         KeyPrefix(self.bytes.get(..self.prefix).unwrap_or_default().to_vec())
     }
 
     /// Whether the row belongs to this key.
-    #[must_use]
     pub fn is_of(&self, prefix: &KeyPrefix) -> bool {
         self.prefix == prefix.0.len() && self.bytes.starts_with(&prefix.0)
     }
 
     /// The leaf, which gives the type of the row's content.
-    #[must_use]
     pub fn leaf(&self) -> Leaf {
         let code = self.bytes.get(self.leaf).copied();
         code.and_then(Leaf::of).unwrap_or(Leaf::Value)
     }
 
     /// The key without the part: the common beginning of all rows of this leaf.
-    #[must_use]
     pub fn head(&self) -> &[u8] {
         self.bytes.get(..=self.leaf).unwrap_or_default()
     }
 
     /// The field of a map that the row is in; empty outside of maps.
-    #[must_use]
     pub fn path(&self) -> Path {
         let suffix = self.bytes.get(self.prefix..).unwrap_or_default();
         map::decode_suffix(suffix).map_or_else(|_| Path::root(), |(path, ..)| path)
     }
 
     /// The range of bytes of each step of the path, outermost first.
-    #[must_use]
     pub fn steps(&self) -> Vec<ops::Range<usize>> {
         let path = self.path();
         let mut begin = self.prefix;
@@ -320,19 +291,16 @@ impl RowKey {
     }
 
     /// Whether the row is in a field of a map.
-    #[must_use]
     pub fn is_in_field(&self) -> bool {
         self.leaf > self.prefix
     }
 
     /// The suffix that distinguishes the rows of a leaf: an element, an actor, or nothing.
-    #[must_use]
     pub fn part(&self) -> &[u8] {
         self.bytes.get(self.leaf + 1..).unwrap_or_default()
     }
 
     /// The type of strong row; `None` for any other row.
-    #[must_use]
     pub fn strong(&self) -> Option<StrongRow> {
         let &[part] = self.part() else { return None };
         let mut all = [StrongRow::Value, StrongRow::Lease, StrongRow::Term].into_iter();
@@ -340,7 +308,6 @@ impl RowKey {
     }
 
     /// The actor of a counter share; `None` for any other row.
-    #[must_use]
     pub fn actor(&self) -> Option<Actor> {
         if self.leaf() != Leaf::Share {
             return None;
@@ -351,14 +318,12 @@ impl RowKey {
     }
 
     /// The id of the lifetime whose end this row stores; `None` for any other row.
-    #[must_use]
     pub fn lifetime(&self) -> Option<LifetimeId> {
         let id = lifetime_in(self.part())?;
         (self.leaf() == Leaf::Max && !self.is_in_field()).then_some(id)
     }
 
     /// The lifetime that a counter share belongs to; `None` unless this is a share with a lifetime.
-    #[must_use]
     pub fn lifetime_of_share(&self) -> Option<LifetimeId> {
         let id = lifetime_in(self.part().get(Actor::LENGTH..)?)?;
         (self.leaf() == Leaf::Share).then_some(id)
@@ -378,7 +343,6 @@ impl RowKey {
     }
 
     /// The range that is cleared, if the row records a clear.
-    #[must_use]
     pub fn cleared(&self) -> Option<Bounds> {
         if self.leaf() != Leaf::Cleared {
             return None;
@@ -404,7 +368,6 @@ impl RowKey {
     }
 
     /// The vnode of the row, on a ring with 2^`bits` partitions.
-    #[must_use]
     pub fn vnode(&self, bits: QBits) -> Option<(u8, PartitionId)> {
         Some((*self.bytes.first()?, bits.partition(token_of(&self.bytes)?)))
     }
@@ -417,7 +380,6 @@ impl fmt::Display for RowKey {
 }
 
 /// The range of the `data` table that belongs to a vnode.
-#[must_use]
 pub fn data_range(vnode: VnodeId, bits: QBits) -> (Vec<u8>, Vec<u8>) {
     let n = u8::from(vnode.n);
     let (first, last) = vnode.partition.range(bits);
@@ -456,7 +418,6 @@ pub(crate) fn term_prefix(vnode: VnodeId, bits: QBits) -> KeyPrefix {
 }
 
 /// Returns the bytes of the [`KeyPrefix`] with which a row key, or a bound of a range, begins.
-#[must_use]
 pub fn prefix_of(key: &[u8]) -> Option<&[u8]> {
     let mut decoder = Decoder::new(key);
     skip_prefix(&mut decoder).ok()?;

@@ -10,20 +10,17 @@ use ring::{PartitionId, ReplicaCount, VnodeId};
 pub type Bounds = (Vec<u8>, Vec<u8>);
 
 /// The smallest key that is greater than `key`.
-#[must_use]
 pub fn successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
 /// The common part of all keys of a vnode in these tables.
-#[must_use]
 pub fn vnode_prefix(vnode: VnodeId) -> [u8; 5] {
     let [a, b, c, d] = vnode.partition.0.to_be_bytes();
     [u8::from(vnode.n), a, b, c, d]
 }
 
 /// The first key after all keys of a vnode.
-#[must_use]
 pub fn vnode_end(vnode: VnodeId) -> Vec<u8> {
     match vnode.partition.0.checked_add(1) {
         Some(next) => [&[u8::from(vnode.n)][..], &next.to_be_bytes()].concat(),
@@ -32,7 +29,6 @@ pub fn vnode_end(vnode: VnodeId) -> Vec<u8> {
 }
 
 /// The dotlog key of an event.
-#[must_use]
 pub fn event_key(vnode: VnodeId, dot: Dot) -> Vec<u8> {
     let mut encoder = Encoder::with_capacity(29);
     encoder.raw(&vnode_prefix(vnode));
@@ -42,9 +38,6 @@ pub fn event_key(vnode: VnodeId, dot: Dot) -> Vec<u8> {
 }
 
 /// The dot in a dotlog key.
-///
-/// # Errors
-/// When the bytes are not a key of the dotlog.
 pub fn dot_of_event_key(key: &[u8]) -> Result<Dot, DecodeError> {
     let rest = key.get(5..).ok_or(DecodeError::Truncated {
         field: "dotlog key",
@@ -58,7 +51,6 @@ pub fn dot_of_event_key(key: &[u8]) -> Result<Dot, DecodeError> {
 
 /// The dots in a trimmed range of the dotlog, from the key of the first event to the successor of
 /// the last. Empty if the range covers a whole vnode.
-#[must_use]
 pub fn dots_of_event_keys(from: &[u8], to: &[u8]) -> DotSet {
     let mut dots = DotSet::default();
     let last = to.strip_suffix(&[0]).map(dot_of_event_key);
@@ -69,7 +61,6 @@ pub fn dots_of_event_keys(from: &[u8], to: &[u8]) -> DotSet {
 }
 
 /// The key of an operation's record.
-#[must_use]
 pub fn record_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
     let mut encoder = Encoder::with_capacity(29);
     encoder.raw(&vnode_prefix(vnode));
@@ -78,93 +69,78 @@ pub fn record_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
 }
 
 /// The key of a vnode's checkpoint.
-#[must_use]
 pub fn checkpoint_key(vnode: VnodeId) -> Vec<u8> {
     [&b"vnode"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The key of the marker that a vnode is catching up.
-#[must_use]
 pub fn catch_up_key(vnode: VnodeId) -> Vec<u8> {
     [&b"behind"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The key of the missing causes of a vnode.
-#[must_use]
 pub fn missing_causes_key(vnode: VnodeId) -> Vec<u8> {
     [&b"borrowed"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The key that stores the progress of a vnode's full sync.
-#[must_use]
 pub fn full_sync_key(vnode: VnodeId) -> Vec<u8> {
     [&b"syncing"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The key of the marker that the rows of a vnode are being settled after a full sync.
-#[must_use]
 pub fn settling_key(vnode: VnodeId) -> Vec<u8> {
     [&b"settling"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The key of the summary of a vnode's event log and records.
-#[must_use]
 pub fn summary_key(vnode: VnodeId) -> Vec<u8> {
     [&b"summary"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The key of the marker that a vnode votes on strong keys.
-#[must_use]
 pub fn voter_key(vnode: VnodeId) -> Vec<u8> {
     [&b"voter"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The range of the [`voter_key`]s of all vnodes.
-#[must_use]
 pub fn voter_range() -> Bounds {
     (b"voter".to_vec(), b"votes".to_vec())
 }
 
 /// The key of the marker that an operation was applied more than once.
-#[must_use]
 pub fn duplicate_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
     [DUPLICATE, &record_key(vnode, op)].concat()
 }
 
 /// The range of a vnode's [`duplicate_key`]s.
-#[must_use]
 pub fn duplicate_range(vnode: VnodeId) -> Bounds {
     let from = [DUPLICATE, &vnode_prefix(vnode)].concat();
     (from, [DUPLICATE, &vnode_end(vnode)].concat())
 }
 
 /// Extracts the [`record_key`] from a [`duplicate_key`].
-#[must_use]
 pub fn record_of_duplicate_key(key: &[u8]) -> &[u8] {
     key.strip_prefix(DUPLICATE).unwrap_or_default()
 }
 
 /// The key of the marker that a vnode is damaged and quarantined.
-#[must_use]
 pub fn damaged_key(vnode: VnodeId) -> Vec<u8> {
     [&b"damaged"[..], &vnode_prefix(vnode)].concat()
 }
 
 /// The range of the [`checkpoint_key`]s of all vnodes.
-#[must_use]
 pub fn checkpoint_range() -> (Vec<u8>, Vec<u8>) {
     (b"vnode".to_vec(), b"vnodf".to_vec())
 }
 
 /// Converts a [`checkpoint_key`] to the same vnode's [`catch_up_key`]; `None` for any other key.
-#[must_use]
 pub fn catch_up_key_beside(checkpoint: &[u8]) -> Option<Vec<u8>> {
     let vnode = checkpoint.strip_prefix(b"vnode")?;
     Some([&b"behind"[..], vnode].concat())
 }
 
 /// Extracts the vnode from a [`checkpoint_key`]; `None` for any other key.
-#[must_use]
 pub fn vnode_of_checkpoint(key: &[u8]) -> Option<VnodeId> {
     let (&n, partition) = key.strip_prefix(b"vnode")?.split_first()?;
     Some(VnodeId {
@@ -174,13 +150,11 @@ pub fn vnode_of_checkpoint(key: &[u8]) -> Option<VnodeId> {
 }
 
 /// The key of the marker that a range of a vnode was cleared, but is not purged yet.
-#[must_use]
 pub fn cleared_key(vnode: VnodeId, row: &RowKey) -> Vec<u8> {
     [CLEARED, &vnode_prefix(vnode), row.as_bytes()].concat()
 }
 
 /// The range of a vnode's [`cleared_key`]s.
-#[must_use]
 pub fn cleared_range(vnode: VnodeId) -> Bounds {
     let from = [CLEARED, &vnode_prefix(vnode)].concat();
     let to = [CLEARED, &vnode_end(vnode)].concat();
@@ -188,9 +162,6 @@ pub fn cleared_range(vnode: VnodeId) -> Bounds {
 }
 
 /// Extracts the clear's row key from a [`cleared_key`].
-///
-/// # Errors
-/// When the bytes do not contain a valid row key.
 pub fn row_of_cleared_key(key: &[u8]) -> Result<RowKey, DecodeError> {
     let truncated = DecodeError::Truncated {
         field: "cleared key",

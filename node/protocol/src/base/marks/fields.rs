@@ -26,7 +26,6 @@ use crdt::kinds::Leaf;
 use ring::{QBits, VnodeId};
 
 /// Returns the `meta` keys of a row's index entries: one per enclosing map that samples the row.
-#[must_use]
 pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
     if !key.is_in_field() || !is_shown(key) {
         return Vec::new();
@@ -42,7 +41,6 @@ pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
 }
 
 /// Returns true if the row is visible, and so needs index entries. A reset counter is not visible.
-#[must_use]
 pub fn is_marked(key: &RowKey, row: &Row) -> bool {
     if key.leaf() == Leaf::Share {
         in_maps::is_marked(row)
@@ -53,21 +51,18 @@ pub fn is_marked(key: &RowKey, row: &Row) -> bool {
 
 /// Returns the range of the index entries of the names in a map. The keys of all rows below the map
 /// begin with `map`.
-#[must_use]
 pub fn marks_range(map: &[u8]) -> Bounds {
     let to = [NAMES, map, &MARKED_BELOW.to_be_bytes()].concat();
     ([NAMES, map].concat(), to)
 }
 
 /// Returns the range of the index entries of a vnode.
-#[must_use]
 pub fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     let (from, to) = data_range(id, bits);
     ([NAMES, &from].concat(), [NAMES, &to].concat())
 }
 
 /// Returns the key of the row to which an index entry in the range of a map belongs.
-#[must_use]
 pub fn row_of_mark(map: &[u8], entry: &[u8]) -> Vec<u8> {
     let rest = entry.get(NAMES.len() + map.len() + size_of::<u64>()..);
     [map, rest.unwrap_or_default()].concat()
@@ -75,7 +70,6 @@ pub fn row_of_mark(map: &[u8], entry: &[u8]) -> Vec<u8> {
 
 /// Returns the key prefix common to all rows of the field that contains `key` in the map at
 /// `depth`. `None` if the row is not nested that deeply, or is hidden from readers.
-#[must_use]
 pub fn name_of(key: &RowKey, depth: usize) -> Option<&[u8]> {
     if !is_shown(key) {
         return None;
@@ -85,7 +79,6 @@ pub fn name_of(key: &RowKey, depth: usize) -> Option<&[u8]> {
 }
 
 /// Returns the hash that decides whether the map at `depth` samples the row.
-#[must_use]
 pub fn hash_of(key: &RowKey, depth: usize) -> Option<u64> {
     let step = key.steps().get(depth)?.clone();
     let bytes = key.as_bytes();

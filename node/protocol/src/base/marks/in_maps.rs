@@ -19,7 +19,6 @@ use crdt::kinds::counter::Share;
 use ring::{QBits, VnodeId};
 
 /// Returns the `meta` key of a row's index entry; `None` unless the row is a share in a map.
-#[must_use]
 pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
     let is_marked = key.leaf() == Leaf::Share && key.is_in_field();
     is_marked.then(|| [SHARES, key.as_bytes()].concat())
@@ -27,26 +26,22 @@ pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
 
 /// Returns true if the share is not fully reset, and so needs an index entry. An undecodable share
 /// is indexed too, so that the next clear reports the damage.
-#[must_use]
 pub fn is_marked(row: &Row) -> bool {
     let share = Share::of(row);
     !share.is_ok_and(|share| share.is_reset())
 }
 
 /// Returns the range of the index entries of a range of rows.
-#[must_use]
 pub fn marks_range((from, to): &Bounds) -> Bounds {
     ([SHARES, from].concat(), [SHARES, to].concat())
 }
 
 /// Returns the range of the index entries of a vnode.
-#[must_use]
 pub fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     marks_range(&data_range(id, bits))
 }
 
 /// Returns the key of the row to which an index entry belongs.
-#[must_use]
 pub fn row_of_mark(entry: &[u8]) -> &[u8] {
     entry.strip_prefix(SHARES).unwrap_or_default()
 }

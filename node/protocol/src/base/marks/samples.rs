@@ -32,14 +32,12 @@ pub const COUNTED: u32 = 4_096;
 pub const MARKED_BELOW: u64 = 1 << 60;
 
 /// Returns the hash that decides whether a row has an index entry.
-#[must_use]
 pub fn hash(key: &RowKey) -> u64 {
     xxh3_64(key.part())
 }
 
 /// Returns the sampling hash of a row: the hash of its field name in the map at depth `map`, or
 /// [`hash`] if `map` is `None`. A row outside the map gets `u64::MAX`, so no sample includes it.
-#[must_use]
 pub fn hash_in(key: &RowKey, map: Option<usize>) -> u64 {
     map.map_or_else(
         || hash(key),
@@ -48,7 +46,6 @@ pub fn hash_in(key: &RowKey, map: Option<usize>) -> u64 {
 }
 
 /// Returns the `meta` key of a row's index entry; `None` if the row has none.
-#[must_use]
 pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
     key.leaf().rules().rows.presence()?;
     let hash = hash(key);
@@ -58,7 +55,6 @@ pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
 
 /// Returns the range of the index entries of one leaf of a field, whose row keys all begin with
 /// `head`.
-#[must_use]
 pub fn marks_range(head: &[u8]) -> Bounds {
     let from = [SAMPLED, head].concat();
     let to = [SAMPLED, head, &MARKED_BELOW.to_be_bytes()].concat();
@@ -66,14 +62,12 @@ pub fn marks_range(head: &[u8]) -> Bounds {
 }
 
 /// Returns the range of the index entries of a vnode.
-#[must_use]
 pub fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     let (from, to) = data_range(id, bits);
     ([SAMPLED, &from].concat(), [SAMPLED, &to].concat())
 }
 
 /// Decodes the key of an index entry into the hash and the row key. `None` if `entry` is too short.
-#[must_use]
 pub fn row_of_mark(head: &[u8], entry: &[u8]) -> Option<(u64, Vec<u8>)> {
     let rest = entry.get(SAMPLED.len() + head.len()..)?;
     let (hash, part) = rest.split_first_chunk()?;
@@ -81,7 +75,6 @@ pub fn row_of_mark(head: &[u8], entry: &[u8]) -> Option<(u64, Vec<u8>)> {
 }
 
 /// Estimates the total number of rows from the number of `visible` rows that hash below `bound`.
-#[must_use]
 pub fn estimate(visible: u64, bound: u64) -> u64 {
     let all = (u128::from(visible) << u64::BITS) / u128::from(bound.max(1));
     u64::try_from(all).unwrap_or(u64::MAX)

@@ -22,7 +22,6 @@ type Span = (ByteBuf, ByteBuf);
 
 impl Excerpt {
     /// Creates an excerpt. `None` if a range lies outside `key`, or two ranges in a list overlap.
-    #[must_use]
     pub fn new(key: KeyPrefix, named: Vec<Bounds>, sampled: Vec<Bounds>) -> Option<Self> {
         let spans = |mut ranges: Vec<Bounds>| {
             ranges.sort_unstable();

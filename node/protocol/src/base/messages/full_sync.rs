@@ -60,7 +60,6 @@ pub struct Page {
 
 impl Page {
     /// Returns the approximate size of the rows and records in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         self.bundle.size() + self.records.iter().map(KeyedRecord::size).sum::<usize>()
     }

@@ -102,15 +102,11 @@ pub enum PeerRequest {
 
 impl PeerRequest {
     /// Decodes a request. Unlike a call of the generic decoder, this is compiled only once.
-    ///
-    /// # Errors
-    /// If the bytes are not exactly one request.
     pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
         codec::decode(bytes)
     }
 
     /// Returns the deltas that an owner is asked to store.
-    #[must_use]
     pub fn as_replicate(&self) -> Option<&Replicate> {
         if let Self::Replicate(replicate) = self {
             Some(replicate)
@@ -153,9 +149,6 @@ pub enum PeerReply {
 
 impl PeerReply {
     /// Decodes a reply. Unlike a call of the generic decoder, this is compiled only once.
-    ///
-    /// # Errors
-    /// If the bytes are not exactly one reply.
     pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
         codec::decode_reply(bytes)
     }
@@ -280,7 +273,6 @@ pub struct Bundle {
 
 impl Bundle {
     /// Returns the approximate size of the rows and records in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         let rows = self.rows.iter().map(KeyedRow::size);
         rows.chain(self.records.iter().map(KeyedRecord::size)).sum()
@@ -299,7 +291,6 @@ pub struct KeyedRow {
 
 impl KeyedRow {
     /// Returns the approximate size in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         let versions = self.row.versions().values();
         let bodies: usize = versions.map(|version| version.body.len() + VERSION).sum();

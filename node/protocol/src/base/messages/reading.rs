@@ -44,7 +44,6 @@ pub enum Selection {
 impl Selection {
     /// Returns an empty selection, for reading only the clock. The range lies within `bucket`, so
     /// an owner still refuses the read if the bucket was dropped.
-    #[must_use]
     pub fn nothing_of(bucket: Option<BucketId>) -> Self {
         let start = |bucket| KeyPrefix::new(0, Token(0), bucket, b"", b"");
         let start = bucket.map(start);
@@ -58,7 +57,6 @@ impl Selection {
     }
 
     /// Returns true if the selection is an empty range.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Range(range) if range.from == range.to)
     }
@@ -71,7 +69,6 @@ impl Selection {
     }
 
     /// Returns the key that all selected rows belong to; `None` if the selection may span keys.
-    #[must_use]
     pub fn key(&self) -> Option<KeyPrefix> {
         match self {
             Self::Key(prefix) => Some(prefix.clone()),
@@ -85,7 +82,6 @@ impl Selection {
     }
 
     /// Returns the bucket of the rows. `None` for a range that spans buckets.
-    #[must_use]
     pub fn bucket(&self) -> Option<BucketId> {
         match self {
             Self::Key(prefix) => bucket_of(prefix.as_bytes()),
@@ -143,7 +139,6 @@ pub struct ReadRows {
 impl ReadRows {
     /// Returns true if the reply must name [`RowsRead::missing_causes`]: a session or a monotonic
     /// read may have to remember all events that the rows reflect.
-    #[must_use]
     pub fn needs_missing_causes(&self) -> bool {
         self.whole_clock && !self.selection.is_empty()
     }

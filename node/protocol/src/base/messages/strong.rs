@@ -126,7 +126,6 @@ pub enum StrongError {
 
 impl StrongCommand {
     /// Returns the row that the command reads or writes.
-    #[must_use]
     pub fn row(&self) -> RowKey {
         self.prefix.strong_row(match self.action {
             StrongAction::Get | StrongAction::Write { .. } => StrongRow::Value,
@@ -135,7 +134,6 @@ impl StrongCommand {
     }
 
     /// Returns the size of the written value in bytes, or 0 without a value.
-    #[must_use]
     pub fn size(&self) -> usize {
         match &self.action {
             StrongAction::Write {
@@ -148,7 +146,6 @@ impl StrongCommand {
 
 impl StrongFailure {
     /// Returns the failure of a command that was not proposed.
-    #[must_use]
     pub fn unapplied(error: StrongError) -> Self {
         Self {
             error,
@@ -157,7 +154,6 @@ impl StrongFailure {
     }
 
     /// Returns the failure of a command that may have been proposed.
-    #[must_use]
     pub fn uncertain(error: StrongError) -> Self {
         Self {
             error,

@@ -154,7 +154,6 @@ impl PollScope {
 
 impl Poll {
     /// Returns true if the poll reads a page of a snapshot.
-    #[must_use]
     pub fn scans(&self) -> bool {
         match &self.start {
             Start::Snapshot => true,
@@ -174,7 +173,6 @@ impl Position {
     }
 
     /// Returns true if no changes or snapshot rows remain to be sent.
-    #[must_use]
     pub fn is_caught_up(&self) -> bool {
         self.unseen.is_empty() && self.scan.is_none()
     }

@@ -234,7 +234,6 @@ impl Proposal {
 }
 
 /// Returns true if the header of an encoded proposal indicates a value that does not expire.
-#[must_use]
 pub fn has_value(body: &[u8]) -> bool {
     body.starts_with(&[FORMAT, VALUE])
 }

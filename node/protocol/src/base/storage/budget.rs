@@ -14,7 +14,6 @@ pub struct Budget {
 
 impl Budget {
     /// A budget for a step that handles one entry at a time: `entries` entries or 1 MiB.
-    #[must_use]
     pub fn step(entries: usize) -> Self {
         let bytes = STEP_BYTES;
         Self { entries, bytes }
@@ -22,21 +21,18 @@ impl Budget {
 
     /// A budget for a step that holds all entries in memory: `entries` entries, or fewer if the
     /// average size exceeds 2 KiB.
-    #[must_use]
     pub fn batch(entries: usize) -> Self {
         let bytes = entries.saturating_mul(BYTES_PER_ENTRY).min(MOST_BYTES);
         Self { entries, bytes }
     }
 
     /// Returns the number of entries in the largest [batch](Self::batch) that fits in `bytes`.
-    #[must_use]
     pub fn entries_in(bytes: usize) -> usize {
         bytes / BYTES_PER_ENTRY
     }
 
     /// A budget for a pass that cannot be resumed, and gives up when the budget is spent: `entries`
     /// entries or 64 MiB.
-    #[must_use]
     pub fn whole(entries: usize) -> Self {
         let bytes = MOST_BYTES;
         Self { entries, bytes }
@@ -50,7 +46,6 @@ impl Budget {
     }
 
     /// The bytes that are left.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -67,7 +62,6 @@ impl Budget {
     }
 
     /// Whether the pass has to stop.
-    #[must_use]
     pub fn is_spent(&self) -> bool {
         self.entries == 0 || self.bytes == 0
     }

@@ -64,9 +64,6 @@ pub type Overwrites<'a> = dyn Fn(Dot) -> bool + 'a;
 /// Ordered keys and values to read from.
 pub trait Source {
     /// Reads the value of a key.
-    ///
-    /// # Errors
-    /// When the store cannot be read, or the value is damaged.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError>;
 
     /// Returns the outline of a row, if the outline is cached in memory.
@@ -95,9 +92,6 @@ pub trait Source {
     ) -> Result<(), SourceError>;
 
     /// Visits the keys `from <= key < to` in order, until the visitor breaks.
-    ///
-    /// # Errors
-    /// As [`Source::scan_range`].
     fn scan(
         &self,
         table: Table,
@@ -111,9 +105,6 @@ pub trait Source {
 
     /// Visits keys until the visitor breaks or the budget is spent. The first key is visited even
     /// with an empty budget. Returns the last key visited if the budget ended the pass.
-    ///
-    /// # Errors
-    /// As [`Source::try_scan`].
     fn pass(
         &self,
         table: Table,
@@ -137,9 +128,6 @@ pub trait Source {
 
     /// Like [`Source::scan`], with a fallible visitor. The scan is unbounded, so use
     /// [`Source::pass`] wherever users control the size of the range.
-    ///
-    /// # Errors
-    /// As [`Source::scan`], and the first error of the visitor, which ends the scan.
     fn try_scan(
         &self,
         table: Table,

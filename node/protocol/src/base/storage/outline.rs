@@ -15,7 +15,6 @@ pub struct Outline {
 
 impl Outline {
     /// Returns the outline of a row in its stored form. The checksum is not checked.
-    #[must_use]
     pub fn of(stored: &[u8]) -> Option<Self> {
         let (bytes, _) = stored.split_last_chunk::<8>()?;
         let (row, shortest_body) = Row::decode_outline(bytes).ok()?;
@@ -27,7 +26,6 @@ impl Outline {
     }
 
     /// Encodes the outline in native byte order, for an in-process cache only.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.row.encode();
         bytes.extend_from_slice(&self.shortest_body.to_ne_bytes());
@@ -36,7 +34,6 @@ impl Outline {
     }
 
     /// Decodes the result of [`Outline::encode`].
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (bytes, length) = bytes.split_last_chunk()?;
         let (row, shortest_body) = bytes.split_last_chunk()?;

@@ -33,7 +33,6 @@ impl ReadAhead {
     }
 
     /// Returns true if the prefetch is about as quick as reading a single row.
-    #[must_use]
     pub fn is_short(&self) -> bool {
         self.entries <= ROWS_OF_KEY
     }

@@ -11,7 +11,6 @@ use crdt::{Context, Row};
 
 /// Encodes a row as it is stored: its canonical bytes, and a checksum of key and bytes, big endian.
 /// The checksum finds damage wherever it happened, on the disk, in memory or on the way.
-#[must_use]
 pub fn encode_row(key: &[u8], row: &Row) -> Vec<u8> {
     let mut bytes = row.encode();
     bytes.extend_from_slice(&checksum(key, &bytes).to_be_bytes());
@@ -19,9 +18,6 @@ pub fn encode_row(key: &[u8], row: &Row) -> Vec<u8> {
 }
 
 /// Reads the stored form of a row.
-///
-/// # Errors
-/// [`SourceError::Corrupt`] when the checksum does not match or the bytes are not a row.
 pub fn decode_row(key: &[u8], stored: &[u8]) -> Result<Row, SourceError> {
     let Some((bytes, sum)) = stored.split_last_chunk::<8>() else {
         return Err(SourceError::corrupt(
@@ -37,9 +33,6 @@ pub fn decode_row(key: &[u8], stored: &[u8]) -> Result<Row, SourceError> {
 }
 
 /// Reads a row with its key.
-///
-/// # Errors
-/// As [`decode_row`], and when the key is not a row key.
 pub fn decode_keyed(key: &[u8], stored: &[u8]) -> Result<KeyedRow, SourceError> {
     let row = decode_row(key, stored)?;
     let key = RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error))?;

@@ -43,7 +43,6 @@ pub struct Step {
 
 impl<'a> Stage<'a> {
     /// Begins an empty batch over `source`.
-    #[must_use]
     pub fn new(source: &'a dyn Source) -> Self {
         Self {
             source,
@@ -53,7 +52,6 @@ impl<'a> Stage<'a> {
     }
 
     /// The store under the batch.
-    #[must_use]
     pub fn source(&self) -> &'a dyn Source {
         self.source
     }
@@ -64,7 +62,6 @@ impl<'a> Stage<'a> {
     }
 
     /// Finishes the batch, and returns the changes to write.
-    #[must_use]
     pub fn into_changes(self) -> WriteBatch {
         self.changes
     }
@@ -104,9 +101,6 @@ impl<'a> Stage<'a> {
 
     /// Reads the first `limit` entries `from <= key < to`, in order. Only for entries that are
     /// always small: for others there is [`Source::pass`].
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn range(
         &self,
         table: Table,
@@ -130,9 +124,6 @@ impl<'a> Stage<'a> {
 
     /// Reads up to `limit` entries `from <= key < to`. Large entries end the step early, because a
     /// step blocks all writes and holds all its entries in memory. The first entry is always read.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub(crate) fn step(
         &self,
         table: Table,
@@ -153,9 +144,6 @@ impl<'a> Stage<'a> {
 
     /// Reads a step and caches the entries. Later point reads within the range that the step
     /// covered skip the store, even for absent keys.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn read_ahead(
         &mut self,
         table: Table,
@@ -182,9 +170,6 @@ impl<'a> Stage<'a> {
     }
 
     /// Reads the row of a key; the empty row if none is stored.
-    ///
-    /// # Errors
-    /// When the store cannot be read or the row is damaged.
     pub fn row(&self, key: &RowKey) -> Result<Row, SourceError> {
         match self.get(Table::Data, key.as_bytes())? {
             Some(bytes) => decode_row(key.as_bytes(), &bytes),

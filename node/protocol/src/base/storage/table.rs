@@ -34,7 +34,6 @@ impl Table {
     pub const COUNT: usize = 5;
 
     /// The name of the column family; part of the disk format.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Data => "data",
@@ -46,7 +45,6 @@ impl Table {
     }
 
     /// The index of this table in an array with one entry per table.
-    #[must_use]
     pub const fn index(self) -> usize {
         match self {
             Self::Data => 0,

@@ -18,7 +18,6 @@ pub struct WriteBatch {
 /// A half-open range of keys.
 pub type Keys = Range<Vec<u8>>;
 
-#[must_use]
 pub fn is_in(keys: &Keys, key: &[u8]) -> bool {
     &keys.start[..] <= key && key < &keys.end[..]
 }
@@ -30,19 +29,16 @@ type Change<'a> = (Table, &'a [u8], Option<&'a [u8]>);
 pub(super) type ChangeOfTable<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl WriteBatch {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.removed.is_empty() && self.tables.iter().all(|table| table.len() == 0)
     }
 
     /// The number of changed keys, not counting range deletes.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.tables.iter().map(TableChanges::len).sum()
     }
 
     /// The bytes of all keys and values.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         let changes = self.iter();
         let bytes = changes.map(|(_, key, value)| key.len() + value.map_or(0, <[u8]>::len));

@@ -17,7 +17,6 @@ use crdt::dots::DotSet;
 
 impl Input {
     /// Returns true if the input should be refused because the deadline has passed.
-    #[must_use]
     pub fn is_overdue(&self, now: Time) -> bool {
         match self {
             // Nothing has been applied yet, and the client has retried or given up.
@@ -50,14 +49,12 @@ impl Input {
     }
 
     /// Returns true if an overloaded node may drop this input without an answer.
-    #[must_use]
     pub fn is_dispensable(&self) -> bool {
         matches!(self, Self::Repair { .. } | Self::Unreadable(_))
     }
 
     /// Returns the answer to an input that is refused because the node is overloaded; `None` if
     /// nobody waits for an answer.
-    #[must_use]
     pub fn refused(&self) -> Option<Output> {
         let refusal = Refusal::Overloaded;
         match *self {

@@ -168,7 +168,6 @@ impl Input {
 
     /// Returns true if the input reconfigures the vnode manager. Settings are never resent, and so
     /// must take effect even if their batch fails.
-    #[must_use]
     pub fn is_setting(&self) -> bool {
         matches!(
             self,
@@ -184,7 +183,6 @@ impl Input {
     }
 
     /// Returns the requested read, whether from the local coordinator or from a peer.
-    #[must_use]
     pub fn as_read(&self) -> Option<&ReadRows> {
         if let Self::Read { read, .. }
         | Self::Request {
@@ -199,7 +197,6 @@ impl Input {
     }
 
     /// Returns the output that answers a read with `result`. `None` for other inputs.
-    #[must_use]
     pub fn read_output(&self, result: Result<RowsRead, Refusal>) -> Option<Output> {
         if let Self::Read { ticket, .. } = *self {
             Some(Output::RowsRead { ticket, result })

@@ -66,7 +66,6 @@ impl Input {
     }
 
     /// Returns the range that a find searches, or that another owner copies or compares.
-    #[must_use]
     pub fn range_to_read(&self, bits: QBits) -> Option<ReadAhead> {
         if let Self::Find { search, .. } = self {
             return Some(search.range());

@@ -63,19 +63,16 @@ impl Quarantine {
     }
 
     /// Returns a description of the damage.
-    #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
     }
 
     /// Returns true if the data is being deleted, because other owners hold all that must survive.
-    #[must_use]
     pub fn is_emptying(&self) -> bool {
         self.is_emptying
     }
 
     /// Returns the reason if the vnode cannot be emptied. An operator must then intervene.
-    #[must_use]
     pub fn stuck(&self) -> Option<&str> {
         self.stuck.as_deref()
     }
@@ -83,7 +80,6 @@ impl Quarantine {
     /// Returns the owners whose replica is out of use too. That is brief for an owner that has just
     /// started. If both replicas are damaged, each waits for the other until an operator
     /// intervenes.
-    #[must_use]
     pub fn unused_at(&self) -> &BTreeSet<NodeId> {
         &self.unused_at
     }

@@ -45,14 +45,12 @@ pub struct Unreadable<T> {
 
 impl<T> Unreadable<T> {
     /// Returns a description of the read error.
-    #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
     }
 
     /// Returns true if the vnode has served since the node started. If so, the scrub pass finds out
     /// whether the error is permanent; otherwise only the restart is retried.
-    #[must_use]
     pub fn has_served(&self) -> bool {
         self.before.is_some()
     }

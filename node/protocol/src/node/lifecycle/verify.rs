@@ -52,9 +52,6 @@ impl Verifier {
 
     /// Checks that the next `limit` entries, up to 1 MiB, are readable and intact. The entries
     /// needed for a restart come first, because the vnode is unusable without them.
-    ///
-    /// # Errors
-    /// An entry is damaged, or the store cannot be read.
     pub(super) fn verify(
         &self,
         position: Option<Position>,

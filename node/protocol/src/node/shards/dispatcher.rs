@@ -34,7 +34,6 @@ struct Comparison {
 
 impl Dispatcher {
     /// Creates a dispatcher for `shards` shards. Zero is treated as 1.
-    #[must_use]
     pub fn new(shards: usize) -> Self {
         Self {
             shards: shards.max(1),

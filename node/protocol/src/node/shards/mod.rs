@@ -32,31 +32,26 @@ impl Shard {
     }
 
     /// Returns the shard's zero-based index.
-    #[must_use]
     pub fn index(self) -> usize {
         self.index
     }
 
     /// Returns how many shards the node has.
-    #[must_use]
     pub fn count(self) -> usize {
         self.count
     }
 
     /// Returns true for the first shard, which acts for the whole node.
-    #[must_use]
     pub fn is_first(self) -> bool {
         self.index == 0
     }
 
     /// Returns true if `vnode` belongs to this shard.
-    #[must_use]
     pub fn has(self, vnode: VnodeId) -> bool {
         shard_of(vnode, self.count) == self.index
     }
 
     /// Returns this shard's share of a node-wide limit, rounded up. 0, meaning unlimited, stays 0.
-    #[must_use]
     pub fn part_of(self, limit: u64) -> u64 {
         part_of(limit, self.count)
     }

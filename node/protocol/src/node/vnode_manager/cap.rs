@@ -25,7 +25,6 @@ pub struct LogUsage {
 
 impl VnodeManager {
     /// Returns how much of their cap the event logs take.
-    #[must_use]
     pub fn log_usage(&self) -> LogUsage {
         let limit = self.config.limits.event_log_bytes.min(self.free_bytes);
         LogUsage {
@@ -70,7 +69,6 @@ impl VnodeManager {
 
     /// Returns how much of its space for operation ids the fullest vnode has used, while a node is
     /// away. Records that have not expired yet count too, because they are first in line for it.
-    #[must_use]
     pub fn id_space_percent(&self) -> u64 {
         let spare = self.vnodes.conditions.spare_records;
         let space = spare.min(self.config.limits.records / 2);

@@ -103,7 +103,6 @@ impl VnodeManager {
     /// Returns the measured free bytes, less as many as have been fetched into the reserve. Reads
     /// are judged by this number, so they use at most half of the space that they found. Each shard
     /// assumes that the others have fetched as much.
-    #[must_use]
     pub fn free_for_reads(&self) -> u64 {
         let shards = self.shard().count() as u64;
         let fetched = self.vnodes.fetched_bytes.saturating_mul(shards);

@@ -106,7 +106,6 @@ impl VnodeManager {
     /// `may_lack_writes` says that the last shutdown may have lost acknowledged writes, because the
     /// machine crashed. `seed` must be random, being the source of actor nonces and jitter. `past`
     /// is the time state that the previous process stored.
-    #[must_use]
     pub fn new(
         node: NodeId,
         config: VnodeManagerConfig,
@@ -219,7 +218,6 @@ impl VnodeManager {
     }
 
     /// Returns which writes the free disk space allows.
-    #[must_use]
     pub fn room(&self) -> Room {
         self.vnodes.conditions.room
     }

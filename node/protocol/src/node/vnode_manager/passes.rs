@@ -84,7 +84,6 @@ impl VnodeManager {
     }
 
     /// Returns, for each job, the longest time that any vnode has gone without a completed pass.
-    #[must_use]
     pub fn pass_ages(&self, now: Time) -> BTreeMap<&'static str, Duration> {
         let expiring = self.vnodes.values().filter(|vnode| vnode.may_expire());
         let expiry = expiring.map(|vnode| {

@@ -46,7 +46,6 @@ impl AddAssign for WatchCounts {
 }
 
 impl VnodeManager {
-    #[must_use]
     pub fn watch_counts(&self) -> WatchCounts {
         let journals = || {
             self.vnodes
@@ -63,7 +62,6 @@ impl VnodeManager {
     }
 
     /// Returns the progress of the vnodes that copy their data; `None` if there are none.
-    #[must_use]
     pub fn refill(&self, now: Time) -> Option<Refill> {
         self.pulls.refill.report(now, &self.vnodes)
     }
@@ -78,24 +76,20 @@ impl VnodeManager {
     }
 
     /// Returns how often a vnode has rebuilt a damaged index since the node started.
-    #[must_use]
     pub fn index_rebuilds(&self) -> u64 {
         self.vnodes.field_indexes.rebuilds
     }
 
     /// Returns how many records were forgotten because their operations were finished.
-    #[must_use]
     pub fn freed_records(&self) -> u64 {
         self.freed_records
     }
 
-    #[must_use]
     pub fn shard(&self) -> Shard {
         self.config.shard
     }
 
     /// Returns a vnode that serves.
-    #[must_use]
     pub fn vnode(&self, id: VnodeId) -> Option<&Vnode> {
         self.vnodes.get(&id)
     }
@@ -112,7 +106,6 @@ impl VnodeManager {
 
     /// Returns true if the vnode may hold strong keys but cannot vote yet. This includes a vnode
     /// waiting for events that another owner has truncated.
-    #[must_use]
     pub fn recovers_votes(&self, vnode: &Vnode) -> bool {
         let lacks_events = || !vnode.is_catching_up() && !vnode.may_be_compared();
         self.vnodes.recovers_votes(vnode)
@@ -120,13 +113,11 @@ impl VnodeManager {
     }
 
     /// Returns how often this node has become the proposer of a partition since it started.
-    #[must_use]
     pub fn takeovers(&self) -> u64 {
         self.strong.takeovers()
     }
 
     /// Returns how many vnodes this node owns, in use or not.
-    #[must_use]
     pub fn owned(&self) -> usize {
         self.vnodes.count()
     }
@@ -142,7 +133,6 @@ impl VnodeManager {
     }
 
     /// Returns how many vnodes have been put into quarantine since the node started.
-    #[must_use]
     pub fn quarantines(&self) -> u64 {
         self.vnodes.quarantines()
     }
@@ -153,20 +143,17 @@ impl VnodeManager {
     }
 
     /// Returns the hints that this node keeps as a stand-in.
-    #[must_use]
     pub fn hints(&self) -> &Hints {
         &self.hints
     }
 
     /// Returns how many inputs were refused because their deadline had passed.
-    #[must_use]
     pub fn expired(&self) -> u64 {
         self.expired
     }
 
     /// Returns the peers that may have writes from before this node started that it still lacks.
     /// Vnodes that a change of the ring is filling do not count.
-    #[must_use]
     pub fn peers_ahead(&self) -> BTreeSet<NodeId> {
         mutant!(ReadyWhileBehind => return BTreeSet::new());
         let owned = self
@@ -177,7 +164,6 @@ impl VnodeManager {
     }
 
     /// Returns the silent owners that vnodes need in order to recover lost data.
-    #[must_use]
     pub fn needed_owners(&self) -> BTreeSet<NodeId> {
         let is_refilled =
             |vnode: &&Vnode| vnode.has_lost_data() && !self.vnodes.topology.is_receiving(vnode);
@@ -191,7 +177,6 @@ impl VnodeManager {
     }
 
     /// Returns how many vnodes were refilled from too few intact owners.
-    #[must_use]
     pub fn possible_losses(&self) -> usize {
         self.vnodes()
             .filter(|vnode| vnode.owners().catch_up().may_have_lost_writes())
@@ -199,7 +184,6 @@ impl VnodeManager {
     }
 
     /// Returns how far each peer and this node are apart.
-    #[must_use]
     pub fn lags(&self, now: Time) -> BTreeMap<NodeId, Lag> {
         let peers = self.peers.iter().map(|(peer, _)| (peer, Lag::default()));
         let mut lags: BTreeMap<NodeId, Lag> = peers.collect();
@@ -215,7 +199,6 @@ impl VnodeManager {
 
     /// Returns how far each other region is behind this node: the age of the oldest event here that
     /// is not known to be at a majority of its owners there.
-    #[must_use]
     pub fn region_lags(&self, now: Time) -> BTreeMap<Region, Duration> {
         let topology = &self.vnodes.topology;
         let Some(ring) = topology.ring().filter(|ring| ring.has_regions()) else {
@@ -241,47 +224,40 @@ impl VnodeManager {
     }
 
     /// Returns the results of the scrub's comparisons with other owners.
-    #[must_use]
     pub fn scrub_counts(&self) -> ScrubCounts {
         self.scrub.counts()
     }
 
     /// Returns the start time of the last scrub in which the vnode matched all other owners. `None`
     /// if there was none since the node started.
-    #[must_use]
     pub fn agreed(&self, id: VnodeId) -> Option<Time> {
         self.scrub.agreed(id)
     }
 
     /// Returns how far this node's wall clock is ahead of most nodes, which is also the correction
     /// applied. 0 if the offset is within the allowed drift, or unknown.
-    #[must_use]
     pub fn wall_ahead_ms(&self) -> i64 {
         self.hlc.wall_ahead_ms()
     }
 
     /// Returns how far this node can rely on its corrected wall clock.
-    #[must_use]
     pub fn certainty(&self) -> Certainty {
         self.hlc.certainty()
     }
 
     /// Returns a peer whose wall clock disagrees with the local clock while nothing can break the
     /// tie, and the local clock's lead in milliseconds.
-    #[must_use]
     pub fn clock_dispute(&self) -> Option<(NodeId, i64)> {
         self.hlc.dispute()
     }
 
     /// Returns how many stamps of peers were too far ahead to be followed: some node's clock is
     /// wrong.
-    #[must_use]
     pub fn stamps_ahead(&self) -> u64 {
         self.hlc.rejected()
     }
 
     /// Returns the time state that is stored with the batches, for the next process.
-    #[must_use]
     pub fn past(&self) -> Past {
         let past = self.hlc.past();
         mutant!(LoneClockBelieved => return past);
@@ -297,7 +273,6 @@ impl VnodeManager {
 
     /// Returns true if this shard tells the time to the rest of its node. That is the first shard
     /// with a vnode, because only such a shard compares its clock with other nodes.
-    #[must_use]
     pub fn keeps_time(&self) -> bool {
         self.keeps_time
     }

@@ -107,7 +107,6 @@ impl VnodeManager {
     /// Handles the end of a background sync, and returns the acknowledgements that waited for it.
     /// `is_done` is true if all writes from before the sync are on disk; otherwise all waiting
     /// requests are refused. Call [`Self::poll_sync`] next.
-    #[must_use]
     pub fn handle_sync(&mut self, is_done: bool) -> Vec<Output> {
         self.syncs.end(is_done);
         self.ring_work.end_sync(is_done);
@@ -123,7 +122,6 @@ impl VnodeManager {
 
     /// Returns true if the driver has to begin a sync now, between two batches, because requests
     /// came during the last sync. [`Self::handle_sync`] ends it.
-    #[must_use]
     pub fn poll_sync(&mut self, now: Time) -> bool {
         let begins = self.syncs.may_begin() && !self.syncs.uncovered.is_empty();
         if begins {

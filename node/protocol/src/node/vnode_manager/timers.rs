@@ -10,7 +10,6 @@ use common::time::Time;
 
 impl VnodeManager {
     /// Returns when to hand in [`Input::Tick`](crate::node::vnode_manager::Input::Tick).
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let pulls = self.pulls.may_be_due() && self.vnodes.has_room_for_pulls();
         // Housekeeping runs on anti-entropy's ticks, so a node without peers needs its own timer.

@@ -74,7 +74,6 @@ impl Default for CommitQueue {
 
 impl CommitQueue {
     /// Creates a queue in which inputs with more than this much [work](Cost::work) are expensive.
-    #[must_use]
     pub fn new(max_cheap_work: usize) -> Self {
         Self {
             max_cheap_work,
@@ -89,20 +88,17 @@ impl CommitQueue {
     }
 
     /// Returns whether no input waits.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lanes.iter().all(VecDeque::is_empty)
     }
 
     /// Returns whether only cheap writes wait.
-    #[must_use]
     pub fn is_quick(&self) -> bool {
         let mut entries = self.lanes.iter().flatten();
         entries.all(|entry| entry.cost.is_cheap() && is_quick(&entry.input))
     }
 
     /// Returns when [`Self::take`] will have inputs.
-    #[must_use]
     pub fn poll_timeout(&self, now: Time) -> Option<Time> {
         match TURNS.into_iter().any(|lane| self.is_ready(now, lane)) {
             true => Some(now),

@@ -38,7 +38,6 @@ pub struct Health {
 
 impl Health {
     /// Returns the health of a node that has just started.
-    #[must_use]
     pub fn at_start() -> Self {
         Self {
             start_up: Some(Problem::AwaitsConnections(vec!["its peers".to_owned()])),
@@ -47,7 +46,6 @@ impl Health {
     }
 
     /// Returns whether the node is ready, with these problems of its certificates.
-    #[must_use]
     pub fn readiness(&self, statistics: &Statistics, certificates: &[Problem]) -> Readiness {
         let mut readiness = Readiness::of(self.state, statistics);
         let mut problems = readiness.problems.iter_mut();

@@ -91,7 +91,6 @@ enum Need<'a> {
 
 impl Requester {
     /// Returns a client without a certificate.
-    #[must_use]
     pub fn anonymous() -> Self {
         Self {
             role: Role::Client(ANONYMOUS.to_owned()),
@@ -102,7 +101,6 @@ impl Requester {
 
 impl Policy<'_> {
     /// Decides about a request.
-    #[must_use]
     pub fn decide<'a>(self, requester: &Requester, request: &'a Request) -> Decision<'a> {
         let (action, need) = demand(request);
         let verdict = match (self.exclusion(requester), self.lack(&requester.role, need)) {
@@ -137,7 +135,6 @@ impl Policy<'_> {
     }
 
     /// Returns whether the rules give a role a right on a bucket, enforced or not.
-    #[must_use]
     pub fn grants(self, role: &Role, right: Right, bucket: &str) -> bool {
         match role {
             Role::Client(name) => self.rules.grant_for(name, right, bucket).is_some(),
@@ -146,13 +143,11 @@ impl Policy<'_> {
     }
 
     /// Returns whether a role may do everything now.
-    #[must_use]
     pub fn is_unrestricted(self, role: &Role) -> bool {
         !self.rules.is_enforced() || self.is_admin(role)
     }
 
     /// Returns whether a role may do everything under enforced rules.
-    #[must_use]
     pub fn is_admin(self, role: &Role) -> bool {
         match role {
             Role::Admin(_) => true,

@@ -87,7 +87,6 @@ pub enum RuleError {
 
 impl AccessRules {
     /// Returns the rules of a new cluster that enforces them.
-    #[must_use]
     pub fn enforced() -> Self {
         Self {
             enforcement: 1,
@@ -96,19 +95,16 @@ impl AccessRules {
     }
 
     /// Returns whether requests that the rules do not allow are refused.
-    #[must_use]
     pub fn is_enforced(&self) -> bool {
         self.enforcement % 2 == 1
     }
 
     /// Returns a grant that gives a client a right on a bucket.
-    #[must_use]
     pub fn grant_for(&self, client: &str, right: Right, bucket: &str) -> Option<&BucketPattern> {
         self.grants.get(client)?.get(&right)?.matching(bucket)
     }
 
     /// Returns the quota of a client, if it limits anything.
-    #[must_use]
     pub fn quota(&self, client: &str) -> Option<Quota> {
         let of = |name: &str| self.quotas.get(name)?.quota;
         let quota = of(client).or_else(|| of(EVERY_CLIENT));
@@ -116,19 +112,16 @@ impl AccessRules {
     }
 
     /// Returns whether a key was revoked.
-    #[must_use]
     pub fn is_revoked(&self, key: &KeyId) -> bool {
         self.revoked_keys.contains_key(key)
     }
 
     /// Returns all revoked keys.
-    #[must_use]
     pub fn revoked_keys(&self) -> BTreeSet<KeyId> {
         self.revoked_keys.keys().copied().collect()
     }
 
     /// Returns the rules as admins see them.
-    #[must_use]
     pub fn list(&self) -> AccessList {
         let mut rights: BTreeMap<_, Vec<Right>> = BTreeMap::new();
         for (client, by_right) in &self.grants {

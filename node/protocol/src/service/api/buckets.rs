@@ -135,7 +135,6 @@ impl ClientApi {
     }
 
     /// Returns how much of their limits the buckets use.
-    #[must_use]
     pub fn limited_buckets(&self) -> Vec<LimitedBucket> {
         let buckets = self
             .cluster()

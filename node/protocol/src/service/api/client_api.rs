@@ -71,7 +71,6 @@ pub(super) struct ClusterView {
 
 impl ClientApi {
     /// Creates the API of a node that belongs to no cluster yet. It refuses everything.
-    #[must_use]
     pub fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -142,21 +141,18 @@ impl ClientApi {
     }
 
     /// Returns the name of a member, or the number of an unknown node.
-    #[must_use]
     pub fn name_of(&self, node: NodeId) -> String {
         let cluster = self.cluster.as_ref();
         cluster.map_or_else(|| node.to_string(), |cluster| cluster.name_of(node))
     }
 
     /// Returns whether a bucket exists.
-    #[must_use]
     pub fn has_bucket(&self, name: &str) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|cluster| cluster.buckets.of_name(name).is_some())
     }
 
     /// Returns what decides about requests. `None` before the node belongs to a cluster.
-    #[must_use]
     pub fn policy(&self) -> Option<Policy<'_>> {
         self.cluster.as_ref().map(|cluster| Policy {
             rules: &cluster.access,

@@ -17,7 +17,6 @@ use ring::BucketId;
 
 impl TokenKey {
     /// Returns the cursor for a position. `None` if the cipher fails.
-    #[must_use]
     pub fn seal_cursor(&self, bucket: BucketId, position: &[u8]) -> Option<Vec<u8>> {
         let mut text = [position, &[END]].concat();
         text.resize(text.len().next_multiple_of(PADDING), 0);

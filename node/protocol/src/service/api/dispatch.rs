@@ -20,7 +20,6 @@ use wire::{Failure, Request, Response, Right, Role};
 impl ClientApi {
     /// Decodes and checks a request. Any bytes are accepted: the result is an operation or a
     /// refusal.
-    #[must_use]
     pub fn accept(&self, now: Moment, requester: &Requester, bytes: &[u8]) -> Accepted {
         self.accept_with(now, requester, bytes, |_, _| Ok(()))
     }
@@ -125,7 +124,6 @@ impl ClientApi {
     }
 
     /// Makes the response to a client from the result of its operation.
-    #[must_use]
     pub fn respond(&self, format: &ResponseFormat, mut result: OperationResult) -> Response {
         if let Err(failure) = check_time(format, &mut result) {
             return Response::Failed(failure);

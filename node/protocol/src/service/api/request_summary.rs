@@ -32,7 +32,6 @@ pub struct Shortened {
 
 impl RequestSummary {
     /// Returns the summary of a request. `None` if the request concerns no keys.
-    #[must_use]
     pub fn of(request: &Request) -> Option<Self> {
         match request {
             Request::Read(read) => Some(Self::of_read(read)),
@@ -128,7 +127,6 @@ impl RequestSummary {
     }
 
     /// Returns the key as `starling` prints it: the sort key follows a slash.
-    #[must_use]
     pub fn key(&self) -> String {
         if self.sort.shown.is_empty() {
             self.partition.to_string()
@@ -140,7 +138,6 @@ impl RequestSummary {
 
 impl Shortened {
     /// Keeps the first bytes of a name.
-    #[must_use]
     pub fn new(bytes: &[u8]) -> Self {
         let shown = bytes.get(..MAX_SHOWN).unwrap_or(bytes);
         Self {
@@ -160,7 +157,6 @@ impl fmt::Display for Shortened {
 
 /// Returns the arguments of an administrative request, for the audit log. Other requests have none
 /// there, so no key or value can appear.
-#[must_use]
 pub fn describe_change(request: &Request) -> String {
     let text = match request {
         Request::CreateBucket(new) => {

@@ -11,7 +11,6 @@ use wire::{
 /// Encodes a response. If it has more than `limit` bytes, a smaller one takes its place: the
 /// response to a write loses the state of the key, a page of a watch or a backup names its largest
 /// key as unreadable, and any other response becomes a failure.
-#[must_use]
 pub fn encode_response(response: &Response, limit: usize) -> Bytes {
     let mut bytes = BytesMut::with_capacity(USUAL_BYTES);
     let Err(error) = wire::encode_within(response, limit, &mut bytes) else {

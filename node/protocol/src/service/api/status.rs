@@ -74,7 +74,6 @@ pub struct PeerStatus {
 
 impl ClientApi {
     /// Returns the response to a status request.
-    #[must_use]
     pub fn status(&self, input: &StatusInput) -> Response {
         let cluster = match self.cluster() {
             Ok(cluster) => cluster,

@@ -86,7 +86,6 @@ impl SealedDots {
 
 impl TokenKey {
     /// Creates the key of a cluster with this secret.
-    #[must_use]
     pub fn new(cluster: ClusterId, secret: &Secret) -> Self {
         Self {
             cluster,
@@ -95,7 +94,6 @@ impl TokenKey {
     }
 
     /// Returns the subject of a key, or of one element of it.
-    #[must_use]
     pub fn scope(&self, bucket: BucketId, key: &Key, element: Option<&[u8]>) -> Subject {
         let mut hasher = SipHasher24::new_with_key(&SUBJECTS);
         hasher.write(&self.cluster.0.to_be_bytes());
@@ -114,13 +112,11 @@ impl TokenKey {
     }
 
     /// Returns the token of a context. `None` if it would be larger than [`MAX_CONTEXT`].
-    #[must_use]
     pub fn seal(&self, subject: Subject, context: &Context) -> Option<Vec<u8>> {
         self.seal_dots(subject, &SealedDots::of(context.dots()))
     }
 
     /// Returns the token of these dots. `None` if it would be larger than [`MAX_CONTEXT`].
-    #[must_use]
     pub fn seal_dots(&self, subject: Subject, dots: &SealedDots) -> Option<Vec<u8>> {
         self.seal_with(subject, dots, None)
     }
@@ -157,7 +153,6 @@ impl TokenKey {
     /// thousands of times without an archive, only what the rows say of themselves stays. A write
     /// with that token replaces what was read, but an older version that only a lagging owner shows
     /// can survive it.
-    #[must_use]
     pub fn seal_read(
         &self,
         subject: Subject,
@@ -184,7 +179,6 @@ impl TokenKey {
     /// Returns the token after a write at `node`. If the context is too large for a token, only the
     /// last events of that node stay, with the write's own among them. To claim less is always
     /// safe: at worst the next write leaves a sibling, which a later read and write resolve.
-    #[must_use]
     pub fn seal_written(
         &self,
         subject: Subject,
@@ -256,7 +250,6 @@ impl TokenKey {
     /// Returns the id under which an operation on a bucket is recorded. The buckets of a vnode
     /// share its records, and anyone can compute the id of an idempotency key. The secret keeps the
     /// client of one bucket from choosing an id that an operation on another one will get.
-    #[must_use]
     pub fn operation_in(&self, bucket: BucketId, id: OpId) -> OpId {
         let mut hasher = sip128::SipHasher24::new_with_key(self.secret.as_bytes());
         hasher.write(&bucket.0.to_be_bytes());

@@ -36,7 +36,6 @@ impl Admitted {
     }
 
     /// Returns whether a process is admitted.
-    #[must_use]
     pub fn contains(&self, node: NodeId, run_id: u64) -> bool {
         let run_ids = self.0.get(&node);
         run_ids.is_some_and(|run_ids| run_ids.contains(&run_id))

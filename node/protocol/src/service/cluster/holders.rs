@@ -24,7 +24,6 @@ pub struct Holders {
 impl Holders {
     /// Waits for the `asked` among `members`, until each has answered or failed, or until the
     /// deadline.
-    #[must_use]
     pub fn new(
         members: BTreeSet<NodeId>,
         asked: impl IntoIterator<Item = NodeId>,
@@ -49,38 +48,32 @@ impl Holders {
     }
 
     /// Whether a member holds the record.
-    #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.holders.contains(&node)
     }
 
     /// How many members hold the record.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.holders.len()
     }
 
     /// How many are required.
-    #[must_use]
     pub fn required(&self) -> usize {
         self.members.len() / 2 + 1
     }
 
     /// Whether enough members hold it.
-    #[must_use]
     pub fn is_reached(&self) -> bool {
         self.count() >= self.required()
     }
 
     /// Whether the result can no longer change, or the time is up.
-    #[must_use]
     pub fn is_over(&self, now: Time) -> bool {
         let possible = self.count() + self.asked.len() >= self.required();
         self.is_reached() || !possible || now >= self.deadline
     }
 
     /// Whether every member that was asked has answered or failed, or the time is up.
-    #[must_use]
     pub fn has_all_answers(&self, now: Time) -> bool {
         self.asked.is_empty() || now >= self.deadline
     }
@@ -91,7 +84,6 @@ impl Holders {
     }
 
     /// When waiting ends.
-    #[must_use]
     pub fn deadline(&self) -> Time {
         self.deadline
     }

@@ -45,7 +45,6 @@ pub struct InitGate {
 
 impl InitGate {
     /// Returns a gate with the newest format of this version.
-    #[must_use]
     pub fn newest(enforces_access: bool) -> Self {
         Self {
             format: Gate::SUPPORTED,

@@ -73,7 +73,6 @@ struct Used {
 
 impl RingFollower {
     /// Begins with the progress that was on the disk.
-    #[must_use]
     pub fn new(node: NodeId, progress: Progress) -> Self {
         Self {
             node,
@@ -87,32 +86,27 @@ impl RingFollower {
     }
 
     /// Returns how far this node is. It is on the disk.
-    #[must_use]
     pub fn progress(&self) -> Progress {
         self.progress
     }
 
     /// Returns what has to be written to the disk with the agreed state.
-    #[must_use]
     pub fn to_store(&self) -> Progress {
         self.storing.unwrap_or(self.progress)
     }
 
     /// Returns whether something waits for the disk.
-    #[must_use]
     pub fn is_storing(&self) -> bool {
         self.storing.is_some()
     }
 
     /// Returns whether this node has followed every layout to the end. A node that is restored from
     /// an old copy has not, although the other nodes are at rest.
-    #[must_use]
     pub fn is_at_rest(&self) -> bool {
         self.storing.is_none() && self.waiting.is_none()
     }
 
     /// Returns what this node waits for.
-    #[must_use]
     pub fn waiting(&self) -> Option<&Waiting> {
         self.waiting.as_ref()
     }

@@ -91,7 +91,6 @@ impl RingPlan {
     }
 
     /// Returns when operators have accepted that writes to strong keys are lost.
-    #[must_use]
     pub fn accepted_loss(&self) -> AcceptedLoss {
         self.loss
     }
@@ -102,7 +101,6 @@ impl RingPlan {
     }
 
     /// Returns whether nobody has planned anything yet.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -124,7 +122,6 @@ impl RingPlan {
     }
 
     /// Returns the staged roles that differ from the wanted ones.
-    #[must_use]
     pub fn staged(&self, roles: &Roles) -> Roles {
         let pending = self.last_staged().filter(|(node, role)| {
             roles.role(*node).is_none_or(|known| {
@@ -141,7 +138,6 @@ impl RingPlan {
     }
 
     /// Returns the nodes that retire, each with the role that it gets in the end.
-    #[must_use]
     pub fn retiring(&self, roles: &Roles) -> Roles {
         let is_retiring = |(node, role): &(NodeId, NodeRole)| {
             let is_leaving = |wanted: &NodeRole| {
@@ -177,13 +173,11 @@ impl RingPlan {
     }
 
     /// Returns the last applied plans, newest first.
-    #[must_use]
     pub fn applied(&self) -> &[AppliedPlan] {
         &self.applied
     }
 
     /// Returns whether and how fast data moves.
-    #[must_use]
     pub fn transfers(&self) -> TransferSettings {
         self.transfers
     }

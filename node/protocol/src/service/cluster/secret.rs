@@ -15,19 +15,16 @@ pub struct Secret(#[serde(with = "serde_bytes")] [u8; 16]);
 
 impl Secret {
     /// The secret with these bytes, which the caller drew at random.
-    #[must_use]
     pub fn new(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
     /// The bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
 
     /// Returns the public id of the forming that drew this secret. It does not reveal the secret.
-    #[must_use]
     pub fn forming(&self) -> FormingId {
         let hash = digest(&SHA256, &[FORMING_LABEL, &self.0].concat());
         let first = hash.as_ref().first_chunk().copied().unwrap_or_default();

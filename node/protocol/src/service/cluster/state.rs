@@ -90,7 +90,6 @@ pub struct Changed {
 
 impl Changed {
     /// Whether nothing changed.
-    #[must_use]
     pub fn is_nothing(&self) -> bool {
         self.members.is_empty() && !self.ring && !self.buckets && !self.access && !self.decisions
     }
@@ -162,7 +161,6 @@ impl ClusterState {
     }
 
     /// Returns the voters on the next decision.
-    #[must_use]
     pub fn electorate(&self) -> Electorate {
         let ring = self.ring.as_ref();
         let owners = ring.map(RingState::participants).unwrap_or_default();
@@ -220,9 +218,6 @@ impl ClusterState {
     }
 
     /// Reads what [`ClusterState::encode`] wrote.
-    ///
-    /// # Errors
-    /// When the bytes are not a state, or one of a format before [`Gate::OLDEST`].
     pub fn decode(bytes: &[u8]) -> Result<Self, StateError> {
         within_limit(bytes.len())?;
         let mut rest = bytes;
@@ -240,9 +235,6 @@ impl ClusterState {
     }
 
     /// Reads a state of any format from the beginning of the bytes, and leaves the bytes after it.
-    ///
-    /// # Errors
-    /// When the bytes do not begin with a state.
     pub fn decode_first(bytes: &mut &[u8]) -> Result<Self, StateError> {
         let format = bytes
             .split_off_first()

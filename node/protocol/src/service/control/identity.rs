@@ -19,7 +19,6 @@ impl Control {
     }
 
     /// Returns whether a node is one of them.
-    #[must_use]
     pub fn is_foreign(&self, now: Time, node: NodeId) -> bool {
         self.foreign_nodes(now)
             .any(|foreign| foreign.node == node.0)

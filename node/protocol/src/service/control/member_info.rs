@@ -29,7 +29,6 @@ impl Control {
     }
 
     /// Returns the state of a member as this node sees it.
-    #[must_use]
     pub fn view_of(&self, now: Time, id: NodeId) -> MemberView {
         let Some(status) = self.status_of(now, id) else {
             return MemberView::default();

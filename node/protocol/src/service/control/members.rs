@@ -88,7 +88,6 @@ impl Control {
     }
 
     /// Returns whether this node does not know how others can reach it.
-    #[must_use]
     pub fn lacks_address(&self) -> bool {
         self.gossip.own().addresses.is_empty()
     }
@@ -150,7 +149,6 @@ impl Control {
     }
 
     /// Returns whether a peer has a connection and is not considered down.
-    #[must_use]
     pub fn is_reachable(&self, peer: NodeId) -> bool {
         self.peers.is_connected(peer) && self.peers.health.get(&peer) != Some(&PeerHealth::Down)
     }

@@ -211,7 +211,6 @@ impl Control {
     }
 
     /// Returns when to call [`Control::handle_timeout`].
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let timeouts = [
             self.exchange.poll_timeout(),
@@ -247,7 +246,6 @@ impl Control {
     }
 
     /// Returns the agreed state. `None` before the node belongs to a cluster.
-    #[must_use]
     pub fn state(&self) -> Option<&ClusterState> {
         self.exchange.state()
     }

@@ -54,7 +54,6 @@ pub struct MadeLayout {
 
 impl LayoutJob {
     /// Computes the layout.
-    #[must_use]
     pub fn run(self) -> MadeLayout {
         let layout = self.ring.next_layout(&self.counts, self.partitions);
         MadeLayout { job: self, layout }
@@ -94,7 +93,6 @@ impl RingChanges {
 impl Control {
     /// Returns the number of the last [`Update::Ring`], while operations that began before it may
     /// be in flight.
-    #[must_use]
     pub fn awaited_ring(&self) -> Option<u64> {
         (!self.ring.are_operations_current).then_some(self.ring.number)
     }
@@ -125,7 +123,6 @@ impl Control {
     }
 
     /// Returns what this node waits for in a change of the ring.
-    #[must_use]
     pub fn waiting_for(&self) -> Option<&Waiting> {
         self.ring.follower.waiting()
     }

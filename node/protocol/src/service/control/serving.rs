@@ -97,13 +97,11 @@ impl Control {
     }
 
     /// Returns whether the node has stopped. `is_idle` says that no request waits for an answer.
-    #[must_use]
     pub fn has_stopped(&self, now: Time, is_idle: bool) -> bool {
         self.serving.stop_by.is_some_and(|by| is_idle || by <= now)
     }
 
     /// Returns the condition of this node if its store has no problem.
-    #[must_use]
     pub fn condition(&self) -> Condition {
         let serving = self.serving.own.serving(self.here.node);
         Condition {

@@ -45,16 +45,12 @@ impl StoredState {
     }
 
     /// Returns whether the state must be raised before a node can use it.
-    #[must_use]
     pub fn has_retired_format(&self) -> bool {
         self.state.gate.format < Gate::OLDEST
     }
 
     /// Raises the state of the node `here` to [`Gate::OLDEST`], and returns the bytes to store
     /// then. All other data is read in the form in which it was written.
-    ///
-    /// # Errors
-    /// When the state is too large.
     pub fn raise(&mut self, here: NodeId) -> Result<Vec<u8>, StateError> {
         let state = &mut self.state;
         let ring = state.ring.as_ref();
@@ -75,9 +71,6 @@ impl StoredState {
 
     /// Forgets the votes, and returns the bytes to store then. A node does that before it starts
     /// from a backup, which lacks the votes that it has given since.
-    ///
-    /// # Errors
-    /// When the state is too large.
     pub fn forget_votes(&mut self) -> Result<Vec<u8>, StateError> {
         self.voter = None;
         self.encode()

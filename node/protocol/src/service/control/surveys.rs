@@ -135,7 +135,6 @@ impl Control {
 
     /// Counts the partitions by how many of their owners gossip considers up, each for the bucket
     /// that is worst off. It asks nobody, so it does not know the condition of those owners.
-    #[must_use]
     pub fn coverage(&self, now: Time) -> Coverage {
         let Some(layout) = self.ring.used.as_ref().map(|ring| ring.layout()) else {
             return Coverage::default();

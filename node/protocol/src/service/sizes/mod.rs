@@ -92,9 +92,6 @@ impl SizeSurvey {
 
 impl SizeGauge {
     /// Takes a step for each bucket, and returns the new estimates.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn measure(
         &mut self,
         survey: &SizeSurvey,

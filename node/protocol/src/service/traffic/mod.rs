@@ -47,7 +47,6 @@ pub struct Samples {
 
 impl Sampler {
     /// Returns a sampler that takes every request until there are many.
-    #[must_use]
     pub fn new(random: fastrand::Rng) -> Self {
         Self {
             random,
@@ -87,7 +86,6 @@ impl Sampler {
 
 impl SampledRequest {
     /// Describes a request of so many bytes. `None` if it does not concern the data of a bucket.
-    #[must_use]
     pub fn of(request: &Request, client: &Role, bytes: usize, weight: u64) -> Option<Self> {
         let (is_write, key) = access_of(request);
         let client = match client {
@@ -139,7 +137,6 @@ impl Samples {
     }
 
     /// Sums up the last ten seconds.
-    #[must_use]
     pub fn report(&self, now: Time) -> TrafficReport {
         let window = now.since(self.complete_since).min(WINDOW);
         let mut total = Usage::default();

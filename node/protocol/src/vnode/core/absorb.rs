@@ -24,9 +24,6 @@ impl Vnode {
     /// A row with neither a new event nor a new version is skipped. Rows travel with all of their
     /// events that this vnode may lack, so such a row has no new information. A join would only
     /// leave a context behind that no log entry settles.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn absorb(
         &mut self,
         hlc: Hlc,

@@ -13,7 +13,6 @@ use crdt::{Actor, Context, Hlc, Row, Version};
 
 impl Vnode {
     /// The clock archives that this vnode stores.
-    #[must_use]
     pub fn archives(&self) -> &Arc<Archives> {
         &self.state.rows.archives
     }

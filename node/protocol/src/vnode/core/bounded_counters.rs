@@ -27,7 +27,6 @@ impl Vnode {
 
     /// Returns true if the stored rows of some bounded counter may include a duplicate. Such rows
     /// must be read through [`Vnode::read`], which corrects the totals.
-    #[must_use]
     pub fn has_duplicate_rights(&self) -> bool {
         self.state.counters.may_count_twice()
     }
@@ -51,7 +50,6 @@ impl Vnode {
 
     /// Returns true if a delta changes a bounded counter, and its author is known to have restarted
     /// since. The node that delivered the delta does not matter.
-    #[must_use]
     pub fn are_outdated(&self, changes: &[Change]) -> bool {
         let rights = changes.iter().filter(|change| is_right(&change.event.row));
         let mut actors = rights.map(|change| change.event.dot.actor);
@@ -64,7 +62,6 @@ impl Vnode {
 
     /// Returns true if `bundle` has a row of a bounded counter, and the sender is known to have
     /// restarted since.
-    #[must_use]
     pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
         let mut rows = bundle.rows.iter();
         rows.any(|keyed| is_right(&keyed.key))
@@ -73,7 +70,6 @@ impl Vnode {
 
     /// Returns an owner that this vnode must sync with before changing a bounded counter; `None`
     /// once the vnode is fully synced.
-    #[must_use]
     pub fn awaited(&self) -> Option<NodeId> {
         self.state.awaited()
     }

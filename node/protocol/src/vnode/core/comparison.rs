@@ -50,7 +50,6 @@ impl Vnode {
 
     /// Starts a clock comparison, and returns the fingerprint to send; `None` if `peer` is not an
     /// owner.
-    #[must_use]
     pub fn fingerprint(&mut self, peer: NodeId) -> Option<Fingerprint> {
         let known_durable = hash(self.state.owners.begin_comparison(peer)?);
         self.state.counters.heard_as_first_owner.handle_asked(peer);
@@ -68,7 +67,6 @@ impl Vnode {
 
     /// Returns how this vnode differs from the fingerprint of another owner; `None` if the clocks
     /// are equal. A vnode that is not fully synced or is catching up always differs.
-    #[must_use]
     pub fn difference(&self, fingerprint: &Fingerprint) -> Option<Difference> {
         let whole = self.awaited().is_none();
         let is_equal = whole
@@ -246,7 +244,6 @@ impl Vnode {
 
     /// Returns true while the vnode may lack acknowledged writes, and so does not count towards
     /// `r`.
-    #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.state.owners.catch_up().is_under_way()
     }
@@ -295,7 +292,6 @@ impl Vnode {
 
     /// Returns the first owner that filling still waits for; `None` if filling is complete or not
     /// under way.
-    #[must_use]
     pub fn fills_from(&self) -> Option<NodeId> {
         mutant!(OldCopyCounts => return None);
         let filling = self.filling.as_ref()?;

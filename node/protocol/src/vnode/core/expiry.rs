@@ -188,7 +188,6 @@ impl ExpirySweep {
 
 impl Vnode {
     /// Returns true if the vnode may hold expiring versions, and so needs sweeping.
-    #[must_use]
     pub fn may_expire(&self) -> bool {
         self.state.rows.expiry.is_needed
     }

@@ -23,7 +23,6 @@ impl Vnode {
 
     /// Returns true if a full sync is needed to get the events that `peer` reported as `trimmed` in
     /// a pull.
-    #[must_use]
     pub fn needs_sync(&self, peer: NodeId, trimmed: &DotSet) -> bool {
         self.full_sync
             .is_needed(self.state.owners.peer(peer), trimmed, &self.state.clock)
@@ -46,13 +45,11 @@ impl Vnode {
 
     /// Returns true if `dot` is missing and the current full sync will bring the event. The event
     /// must then not be accepted by any other route.
-    #[must_use]
     pub fn sync_will_bring(&self, dot: Dot) -> bool {
         self.full_sync.will_bring(dot, &self.state.clock)
     }
 
     /// Returns the next page to ask for, and whom to ask; `None` if no full sync is under way.
-    #[must_use]
     pub fn next_page(&self) -> Option<(NodeId, Sync)> {
         let progress = self.full_sync.progress()?;
         let sync = Sync {
@@ -77,9 +74,6 @@ impl Vnode {
 
     /// Runs a step of the settle pass, which strips the contexts of rows that no log entry marks as
     /// unsettled. Returns the number of rows read.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn settle_rows(
         &mut self,
         limits: &Limits,
@@ -92,7 +86,6 @@ impl Vnode {
     }
 
     /// Returns the events that the clock lacks although local rows may show their effects.
-    #[must_use]
     pub fn missing_causes(&self) -> DotSet {
         self.missing_causes.missing(&self.state.clock)
     }
@@ -132,9 +125,6 @@ impl Vnode {
 
     /// Merges a page of a full sync, or ignores the page if it was not requested. Returns the
     /// follow-up events that this vnode creates to remove aliases and cancel duplicate increments.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn absorb_page(
         &mut self,
         hlc: Hlc,
@@ -153,9 +143,6 @@ impl Vnode {
     /// copied events. Then each copied row gets a context, and the clock gets the dots of the row's
     /// versions. A row that is sent to another owner in the meantime gets its context in the
     /// bundle.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn add_contexts(
         &mut self,
         limits: &Limits,

@@ -102,25 +102,21 @@ pub struct Vnode {
 
 impl Vnode {
     /// The partition and its replica count.
-    #[must_use]
     pub fn id(&self) -> VnodeId {
         self.state.id
     }
 
     /// The actor in the dots of this vnode's new events.
-    #[must_use]
     pub fn actor(&self) -> Actor {
         self.state.actor
     }
 
     /// The events that this vnode has seen.
-    #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.state.clock
     }
 
     /// The last known clocks of the other owners.
-    #[must_use]
     pub fn owners(&self) -> &Owners {
         &self.state.owners
     }
@@ -174,9 +170,6 @@ impl Vnode {
     }
 
     /// Returns the rows that the wanted events changed, as many as fit into a message.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn answer_pull(
         &self,
         pull: &Pull,
@@ -188,9 +181,6 @@ impl Vnode {
 
     /// Returns the rows and events of a single key that the requester lacks. If the log search or
     /// the message reaches its limit, the answer sets `more`, and the next pull brings the rest.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn answer_pull_key(
         &self,
         pull: &PullKey,
@@ -201,9 +191,6 @@ impl Vnode {
     }
 
     /// Returns the requested page of a full sync.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn answer_sync(
         &self,
         sync: &Sync,

@@ -24,7 +24,6 @@ use crdt::{Context, Dot, Hlc, OpId, Row};
 
 impl Vnode {
     /// Returns the number of operation records, both stored and deferred.
-    #[must_use]
     pub fn records(&self) -> u64 {
         self.state.records.count() + self.deferred_records() as u64
     }
@@ -34,7 +33,6 @@ impl Vnode {
     }
 
     /// Returns the number of records that only the event log holds.
-    #[must_use]
     pub fn deferred_records(&self) -> usize {
         self.state.records.deferred_count()
     }
@@ -52,9 +50,6 @@ impl Vnode {
     /// Takes back duplicates in bounded counters, and cancels duplicate increments that arrived
     /// without their events (*single effect*). Checks a bounded number of operations; the next call
     /// continues. Returns the new events.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn cancel_duplicates(
         &mut self,
         hlc: Hlc,
@@ -129,9 +124,6 @@ impl Vnode {
     /// truncated, this holds only for the records of retries and for
     /// [spare](Conditions::spare_records) records. Beyond half of the record limit, only the
     /// records of retries stay.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub fn sweep_records(
         &mut self,
         now: Time,

@@ -16,9 +16,6 @@ use crdt::{Dot, Hlc, OpId};
 impl Vnode {
     /// Applies the deltas whose events are new, and ignores the rest. Returns the follow-up events
     /// that this vnode creates to remove aliases and cancel duplicate increments.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn receive(
         &mut self,
         hlc: Hlc,
@@ -117,7 +114,6 @@ impl Vnode {
     /// include increments that have no record here. If the events were then lost with a disk,
     /// retries of the increments would count again. A proposal of a strong key has the same
     /// problem, because a proposal includes all writes that it builds on.
-    #[must_use]
     pub fn lacks_increments(&self, changes: &[Change]) -> Option<KeyPrefix> {
         self.lacks_increments_beside(DotSet::default(), changes)
     }

@@ -11,14 +11,12 @@ use crdt::{Dot, OpId};
 impl Vnode {
     /// Returns true if this vnode is known to remember every vote that its node has cast in the
     /// partition.
-    #[must_use]
     pub fn is_voter(&self) -> bool {
         self.voting == Voting::Voter
     }
 
     /// Returns true if this vnode waits for an operator, because too few owners remember their
     /// votes.
-    #[must_use]
     pub fn lacks_voters(&self) -> bool {
         self.lacks_voters
     }
@@ -86,9 +84,6 @@ impl StrongRows<'_> {
 
 /// Returns a batch that stops all vnodes of a store from voting until they have recovered. A node
 /// writes this batch before starting from a backup, which lacks the node's later votes.
-///
-/// # Errors
-/// If the store cannot be read.
 pub fn forget_votes(source: &dyn Source) -> Result<WriteBatch, SourceError> {
     let mut stage = Stage::new(source);
     let (from, to) = voter_range();

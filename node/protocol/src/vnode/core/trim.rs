@@ -35,7 +35,6 @@ pub(super) fn has_work_at_trim(event: &Event) -> bool {
 
 impl Vnode {
     /// How many entries the event log has.
-    #[must_use]
     pub fn logged_events(&self) -> u64 {
         self.state
             .clock
@@ -50,9 +49,6 @@ impl Vnode {
     /// own reset counter shares (`garbage_collection`). An entry stays while its row cannot be
     /// settled. This node's increment of a bounded counter also stays while an unknown duplicate
     /// may exist (`rights`).
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub fn trim(
         &mut self,
         hlc: Hlc,

@@ -200,17 +200,11 @@ impl CatchUp {
 /// A node that may have lost acknowledged writes must sync this batch *before* erasing the evidence
 /// of the loss. Otherwise, after a crash in between, the next process would take stale clocks as
 /// current and count for reads.
-///
-/// # Errors
-/// When the store cannot be read.
 pub fn mark_all_catching_up(source: &dyn Source) -> Result<WriteBatch, SourceError> {
     mark_all(source, &[])
 }
 
 /// Marks every vnode in a store that comes from an older copy of its disk.
-///
-/// # Errors
-/// When the store cannot be read.
 pub fn mark_all_restored(source: &dyn Source) -> Result<WriteBatch, SourceError> {
     mark_all(source, LOST_DATA)
 }

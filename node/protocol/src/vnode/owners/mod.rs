@@ -90,7 +90,6 @@ impl PeerView {
     }
 
     /// The peer's last reported clock.
-    #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.clock
     }
@@ -176,7 +175,6 @@ impl Owners {
     }
 
     /// Returns the last reported state of `node`; `None` unless the node is another owner.
-    #[must_use]
     pub fn peer(&self, node: NodeId) -> Option<&PeerView> {
         self.peers.get(&node)
     }

@@ -367,9 +367,6 @@ impl Record {
 }
 
 /// Decodes a record and encodes it again, for the fuzz targets.
-///
-/// # Errors
-/// When the bytes are not a record.
 #[cfg(feature = "fixtures")]
 pub fn reencode_record(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
     Record::decode(bytes).map(|record| record.encode())

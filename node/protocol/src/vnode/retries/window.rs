@@ -13,26 +13,22 @@ impl RetryWindow {
     pub const DEFAULT: Self = Self::of_milliseconds(15 * 60 * 1_000);
 
     /// A window of this many milliseconds.
-    #[must_use]
     pub const fn of_milliseconds(milliseconds: u64) -> Self {
         Self { milliseconds }
     }
 
     /// The window in milliseconds.
-    #[must_use]
     pub const fn milliseconds(self) -> u64 {
         self.milliseconds
     }
 
     /// Returns true if an operation first tried `age_ms` ago is too old to be retried.
-    #[must_use]
     pub const fn has_passed(self, age_ms: u64) -> bool {
         age_ms > self.milliseconds
     }
 
     /// Returns how long a record is kept: two windows, because a last-moment retry may itself take
     /// a while.
-    #[must_use]
     pub const fn record_life_ms(self) -> u64 {
         self.milliseconds.saturating_mul(2)
     }

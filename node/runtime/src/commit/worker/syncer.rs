@@ -27,9 +27,6 @@ pub(in crate::commit) struct Syncer {
 
 impl Syncer {
     /// Starts the thread, which calls `wake` after each sync.
-    ///
-    /// # Errors
-    /// When the operating system has no thread left.
     pub(in crate::commit) fn start(
         store: SharedStore,
         views: Arc<Views>,

@@ -139,7 +139,6 @@ impl Metrics {
 
 /// Returns the heading of each group of metrics, and its text in `/metrics`, for the reference.
 /// Each metric has at least one sample, because those without one are not in the text.
-#[must_use]
 pub fn metric_groups() -> Vec<(&'static str, String)> {
     let metrics = Metrics::new();
     let kind = ("kind", label_of(RequestKind::Read));

@@ -39,9 +39,6 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, MessageError> {
 }
 
 /// Encodes a message behind a header.
-///
-/// # Errors
-/// As for [`encode`].
 pub fn encode_after<T: Serialize>(header: &[u8], message: &T) -> Result<Vec<u8>, MessageError> {
     // Enough for the write of a small map, such as a Redis string.
     let mut bytes = Vec::with_capacity(1_024);
@@ -56,17 +53,11 @@ pub fn encode_after<T: Serialize>(header: &[u8], message: &T) -> Result<Vec<u8>,
 }
 
 /// Decodes a request.
-///
-/// # Errors
-/// When the bytes are not exactly one message.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MessageError> {
     decode_by(bytes, |deserializer| T::deserialize(deserializer))
 }
 
 /// Decodes a reply. Fields that a newer node has added are ignored.
-///
-/// # Errors
-/// As for [`decode`].
 pub fn decode_reply<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MessageError> {
     decode_by(bytes, |deserializer| T::deserialize(Lenient(deserializer)))
 }

@@ -37,7 +37,6 @@ impl Hints {
 
     /// Returns the error that may have hidden some hint stores during loading. Hints in a hidden
     /// store are not delivered until the store is found. All readable stores work as usual.
-    #[must_use]
     pub fn list_error(&self) -> Option<&str> {
         self.list_error.as_ref().map(|error| &*error.reason)
     }

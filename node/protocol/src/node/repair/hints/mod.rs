@@ -125,14 +125,12 @@ impl Hints {
 
     /// Returns true if the vnode's hint store has all `dots` in its event log. An event that the
     /// sender had already trimmed does not count: it may show in a row, but is never delivered.
-    #[must_use]
     pub fn holds(&self, id: VnodeId, mut dots: impl Iterator<Item = Dot>) -> bool {
         let store = self.stores.get(&id);
         store.is_some_and(|store| dots.all(|dot| store.vnode.is_logged(dot)))
     }
 
     /// Returns hint statistics for each owner that lacks events.
-    #[must_use]
     pub fn kept(&self) -> BTreeMap<NodeId, KeptFor> {
         let mut kept: BTreeMap<NodeId, KeptFor> = BTreeMap::new();
         for store in self.stores.values() {
@@ -150,7 +148,6 @@ impl Hints {
     }
 
     /// Returns the events and bytes that are kept for all owners together.
-    #[must_use]
     pub fn total(&self) -> (u64, u64) {
         let sizes = self.stores.values().map(|store| &store.size);
         sizes.fold((0, 0), |(events, bytes), size| {
@@ -159,13 +156,11 @@ impl Hints {
     }
 
     /// Returns how many events owners have acknowledged since the node started.
-    #[must_use]
     pub fn delivered(&self) -> u64 {
         self.delivered
     }
 
     /// Returns true if there is no hint to deliver.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.stores.values().next().is_none()
     }

@@ -40,9 +40,6 @@ impl<'a> Digests<'a> {
 
     /// Returns the range of the next `limit` rows or about 1 MiB, starting at `from` or else at the
     /// vnode's first row.
-    ///
-    /// # Errors
-    /// The store cannot be read.
     pub(super) fn next_rows(
         &self,
         from: Option<Vec<u8>>,
@@ -79,9 +76,6 @@ impl<'a> Digests<'a> {
 
     /// Returns the digest of each range between consecutive `bounds`, and a hash of the current
     /// clock.
-    ///
-    /// # Errors
-    /// The store cannot be read, or a row is damaged.
     pub(super) fn examine(
         &self,
         bounds: &[ByteBuf],
@@ -131,9 +125,6 @@ impl<'a> Digests<'a> {
 
     /// Returns up to `limit` non-empty rows of a range, in normalised form. `None` if the range has
     /// outgrown the read budget.
-    ///
-    /// # Errors
-    /// The store cannot be read, or a row is damaged.
     pub(super) fn comparable_rows(
         &self,
         from: &[u8],
@@ -187,9 +178,6 @@ pub(super) fn comparable(keyed: &KeyedRow, knows: impl Fn(Dot) -> bool) -> Optio
 
 /// Splits a range into up to `parts` subranges of about equal row count. Returns their bounds;
 /// `None` if the range has no more than `fewest` rows.
-///
-/// # Errors
-/// The store cannot be read.
 pub(super) fn split(
     from: &[u8],
     to: &[u8],

@@ -42,7 +42,6 @@ pub(crate) fn bucket_full(name: &str, size: u64, limit: u64) -> Failure {
 }
 
 /// Returns the failure for a client that has used up its quota at this node.
-#[must_use]
 pub fn over_quota(who: &Role, quota: Quota, wait: Duration) -> Failure {
     let limits = [
         (quota.requests_per_second, "requests"),

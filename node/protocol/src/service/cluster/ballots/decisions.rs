@@ -38,7 +38,6 @@ pub struct Electorate {
 
 impl Decisions {
     /// Returns how many decisions were made.
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
@@ -83,19 +82,16 @@ impl Decisions {
     }
 
     /// Returns whether the same nodes vote after both, with the same disks.
-    #[must_use]
     pub fn has_voters_of(&self, other: &Self) -> bool {
         self.voters == other.voters
     }
 
     /// Returns whether the last decision has named a voter that is not among the `owners`.
-    #[must_use]
     pub fn has_voter_beside(&self, owners: &BTreeSet<NodeId>) -> bool {
         self.voters.keys().any(|voter| !owners.contains(voter))
     }
 
     /// Returns the disk with which a node votes, if a decision has named it.
-    #[must_use]
     pub fn disk_of(&self, node: NodeId) -> Option<DiskId> {
         self.voters.get(&node).copied().flatten()
     }
@@ -108,7 +104,6 @@ impl Decisions {
     }
 
     /// Returns the n of the bucket that a request has changed. `None` if it has changed none.
-    #[must_use]
     pub fn changed_by(&self, request: u64) -> Option<ReplicaCount> {
         let mut requests = self.requests.iter();
         requests.find_map(|&(known, n)| (known == request).then_some(n))
@@ -129,7 +124,6 @@ impl Electorate {
     }
 
     /// Returns whether a node is a voter, and has all its votes on this disk.
-    #[must_use]
     pub fn remembers(&self, node: NodeId, disk: DiskId) -> bool {
         let known = self.remaining.get(&node);
         mutant!(EmptyDiskVotes => return known.is_some());

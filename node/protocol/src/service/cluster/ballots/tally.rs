@@ -22,7 +22,6 @@ pub struct Tally {
 
 impl Tally {
     /// Waits for the nodes that were `asked`. They need not be voters.
-    #[must_use]
     pub fn new(ballot: Ballot, electorate: Electorate, asked: BTreeSet<NodeId>) -> Self {
         Self {
             ballot,
@@ -55,37 +54,31 @@ impl Tally {
     }
 
     /// Returns the ballot.
-    #[must_use]
     pub fn ballot(&self) -> Ballot {
         self.ballot
     }
 
     /// Returns the voters.
-    #[must_use]
     pub fn electorate(&self) -> &Electorate {
         &self.electorate
     }
 
     /// Returns the nodes that have granted their votes, and their disks.
-    #[must_use]
     pub fn granted(&self) -> &BTreeMap<NodeId, DiskId> {
         &self.granted
     }
 
     /// Returns whether enough voters have granted their votes.
-    #[must_use]
     pub fn has_quorum(&self) -> bool {
         self.electorate.is_quorum(&self.granted, &BTreeSet::new())
     }
 
     /// Returns whether that can still happen.
-    #[must_use]
     pub fn may_reach_quorum(&self) -> bool {
         self.electorate.is_quorum(&self.granted, &self.awaited)
     }
 
     /// Returns whether every node that was asked has answered or failed.
-    #[must_use]
     pub fn has_all_answers(&self) -> bool {
         self.awaited.is_empty()
     }
@@ -102,14 +95,12 @@ impl Tally {
     }
 
     /// Returns the proposal that this ballot has to propose, because it may have been decided.
-    #[must_use]
     pub fn unfinished(&self) -> Option<&Proposal> {
         mutant!(AcceptedProposalIgnored => return None);
         self.latest.as_ref().map(|motion| &motion.proposal)
     }
 
     /// Returns a greater ballot for which a node has refused this one.
-    #[must_use]
     pub fn rival(&self) -> Option<Ballot> {
         self.rival
     }

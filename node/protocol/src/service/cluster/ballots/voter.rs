@@ -16,7 +16,6 @@ pub struct Voter {
 
 impl Voter {
     /// Returns a voter that remembers no vote. `disk` must not have been used before.
-    #[must_use]
     pub fn new(disk: DiskId) -> Self {
         Self {
             disk,
@@ -57,19 +56,16 @@ impl Voter {
     }
 
     /// Returns the disk that holds these votes.
-    #[must_use]
     pub fn disk(&self) -> DiskId {
         self.disk
     }
 
     /// Returns the greatest ballot that it has promised. `None` if it has never voted.
-    #[must_use]
     pub fn promised(&self) -> Option<Ballot> {
         Some(self.promised).filter(|ballot| *ballot != Ballot::default())
     }
 
     /// Returns whether it has accepted a proposal, and knows of no decision about it.
-    #[must_use]
     pub fn awaits_decision(&self) -> bool {
         self.accepted.is_some()
     }

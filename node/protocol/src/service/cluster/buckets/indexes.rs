@@ -22,7 +22,6 @@ pub(super) struct DeclaredIndexes {
 
 impl BucketRecord {
     /// Returns the plain indexes, ordered by their fields.
-    #[must_use]
     pub fn indexes(&self) -> &[Index] {
         &self.declared.indexes
     }

@@ -219,7 +219,6 @@ impl Buckets {
     }
 
     /// The bucket of a name.
-    #[must_use]
     pub fn of_name(&self, name: &str) -> Option<&BucketRecord> {
         self.record(name).filter(|record| !record.life.is_dropped)
     }
@@ -252,7 +251,6 @@ impl Buckets {
     }
 
     /// Returns the generations whose rows may be deleted.
-    #[must_use]
     pub fn dropped(&self) -> DroppedBuckets {
         let ids = || self.records.keys();
         let next_ids = ids().skip(1).chain(ids().take(1));
@@ -274,7 +272,6 @@ impl Buckets {
 
     /// Every replica count that is or was in use, ascending. The vnodes of a dropped bucket stay,
     /// so that all nodes have the same ones when the next bucket needs them.
-    #[must_use]
     pub fn counts(&self) -> Vec<ReplicaCount> {
         let records = self.records.values();
         let earlier = records
@@ -288,7 +285,6 @@ impl Buckets {
 
     /// Every replica count that a strong bucket has or had, ascending. The vnodes keep voting after
     /// a drop, so that a new bucket of that name continues their terms.
-    #[must_use]
     pub fn strong_counts(&self) -> Vec<ReplicaCount> {
         let counts = self
             .records
@@ -307,13 +303,11 @@ impl Buckets {
     }
 
     /// How many there are.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.iter().count()
     }
 
     /// Whether there are none.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }

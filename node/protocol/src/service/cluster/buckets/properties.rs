@@ -50,7 +50,6 @@ pub struct Defaults {
 
 impl BucketProperties {
     /// The defaults for a kind and a number of replicas.
-    #[must_use]
     pub fn new(kind: Kind, n: ReplicaCount) -> Self {
         Self {
             kind,
@@ -63,7 +62,6 @@ impl BucketProperties {
     }
 
     /// The properties of a strong bucket.
-    #[must_use]
     pub fn strong(n: ReplicaCount) -> Self {
         Self {
             siblings: Siblings::Latest,
@@ -170,7 +168,6 @@ impl BucketProperties {
 
 impl Defaults {
     /// Returns the durability of a write that asks for none.
-    #[must_use]
     pub fn durability(self) -> Durability {
         self.durability.unwrap_or(Durability::Wal)
     }

@@ -113,38 +113,32 @@ impl BucketRecord {
 
     /// Returns the id in its row keys, tokens, cursors and operation ids. Each generation has
     /// another one, so nothing of an earlier one can appear in it.
-    #[must_use]
     pub fn storage_id(&self) -> BucketId {
         mutant!(GenerationsShareRows => return self.id);
         BucketId(self.id.0.wrapping_add(self.life.generation.into()))
     }
 
     /// Returns whether it holds strong keys and leases.
-    #[must_use]
     pub fn is_strong(&self) -> bool {
         self.life.strong.is_some_and(|strong| strong.is_current)
     }
 
     /// Returns whether its keys expire as a whole.
-    #[must_use]
     pub fn has_key_expiry(&self) -> bool {
         self.life.defaults.key_expiry.is_some()
     }
 
     /// Returns the name of its kind, as operators write it.
-    #[must_use]
     pub fn kind_name(&self) -> &'static str {
         self.properties().kind_name()
     }
 
     /// Returns whether it is the first generation, with nothing that format 3 has added.
-    #[must_use]
     pub fn is_plain(&self) -> bool {
         self.life == Life::default()
     }
 
     /// Returns whether it is the first generation, and has no defaults but its durability.
-    #[must_use]
     pub fn is_ordinary(&self) -> bool {
         let mut life = Life::default();
         life.defaults.durability = self.life.defaults.durability;
@@ -153,7 +147,6 @@ impl BucketRecord {
 
     /// Describes each of the `wanted` properties that this bucket does not have. Defaults that an
     /// operator has changed do not count: a program that creates its bucket must still start.
-    #[must_use]
     pub fn differences(&self, wanted: BucketProperties) -> Vec<String> {
         let BucketProperties {
             n,
@@ -188,7 +181,6 @@ impl BucketRecord {
     }
 
     /// Returns all its properties.
-    #[must_use]
     pub fn properties(&self) -> BucketProperties {
         BucketProperties {
             kind: self.kind,

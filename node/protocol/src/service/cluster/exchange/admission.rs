@@ -13,7 +13,6 @@ use wire::ForeignNode;
 
 impl Exchange {
     /// Returns whether a process of a peer has shown that it belongs to this forming.
-    #[must_use]
     pub fn is_admitted(&self, peer: NodeId, run_id: u64) -> bool {
         self.admitted.contains(peer, run_id)
     }

@@ -133,7 +133,6 @@ impl Exchange {
     }
 
     /// Returns whether a node was removed for good.
-    #[must_use]
     pub fn is_removed(&self, node: NodeId) -> bool {
         let ring = self.state().and_then(|state| state.ring.as_ref());
         ring.is_some_and(|ring| ring.roles().is_removed(node))

@@ -142,9 +142,6 @@ struct Peer {
 
 impl Exchange {
     /// Starts with the state from the data directory, if there is one.
-    ///
-    /// # Errors
-    /// When the state belongs to another cluster or is too large.
     pub fn new(
         now: Moment,
         here: Hello,
@@ -303,33 +300,28 @@ impl Exchange {
 
     /// When to call [`Exchange::handle_timeout`]. Without a reachable peer there are no rounds,
     /// only the end of an alarm.
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let round = (!self.peers.is_empty()).then_some(self.next_round);
         round.into_iter().chain(self.alarm_until).min()
     }
 
     /// The state; `None` before this node belongs to a cluster.
-    #[must_use]
     pub fn state(&self) -> Option<&ClusterState> {
         self.state.as_ref().map(|known| &known.state)
     }
 
     /// The digest of the state. It is 0 before there is one, so a peer that has a state sends it.
-    #[must_use]
     pub fn digest(&self) -> u64 {
         self.state.as_ref().map_or(0, |known| known.digest)
     }
 
     /// The state's canonical bytes, for the data directory.
-    #[must_use]
     pub fn encoded_state(&self) -> Option<&[u8]> {
         self.state.as_ref().map(|known| &known.bytes[..])
     }
 
     /// Whether this node must not coordinate because another live process has its id. The alarm
     /// ends three seconds after a peer has last reported it.
-    #[must_use]
     pub fn alarm(&self, now: Moment) -> Option<Alarm> {
         let node = self.here.node;
         let until = self.alarm_until.filter(|&until| now.time < until);

@@ -11,7 +11,6 @@ use ring::NodeId;
 
 impl Exchange {
     /// Returns the votes of this node.
-    #[must_use]
     pub fn voter(&self) -> &Voter {
         &self.voter
     }

@@ -86,13 +86,11 @@ impl Clears {
     }
 
     /// The number of clears in effect.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.by_key.len()
     }
 
     /// Returns true if no clear is in effect.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }

@@ -48,7 +48,6 @@ struct PurgedRows {
 
 impl Vnode {
     /// The clears in effect. Any reader of this vnode's rows must hide the cleared versions.
-    #[must_use]
     pub fn clears(&self) -> &Arc<Clears> {
         &self.state.rows.clears
     }
@@ -63,9 +62,6 @@ pub(crate) struct Purger<'a> {
 impl Purger<'_> {
     /// Purges the next rows of a cleared range. When no range is left, forgets the clears that
     /// every owner is done with.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
     pub(crate) fn purge_cleared(
         &mut self,
         hlc: Hlc,

@@ -75,7 +75,6 @@ fn source_of<'a>(stage: &'a Stage<'_>) -> &'a dyn Source {
 
 impl Selected {
     /// Builds the answer to a read. `clock` must come from the same state as the rows.
-    #[must_use]
     pub fn answer(mut self, read: &ReadRows, clock: Clock, catching_up: bool) -> RowsRead {
         if let Some(most) = read.bodies_up_to {
             // Owners may send different rights for one version, if only some know of a duplicate.
@@ -135,9 +134,6 @@ fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
 
 /// Reads the selection of a request like [`read_rows`], but refuses a dropped bucket. If all bodies
 /// of a row would be left out of the answer, the store's outline of the row saves the read.
-///
-/// # Errors
-/// As for [`read_rows`].
 pub fn select(
     source: &dyn Source,
     read: &ReadRows,
