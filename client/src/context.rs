@@ -79,8 +79,7 @@ impl Context {
     }
 
     /// Returns a hash of what the read has shown, which changes with every write, removal and
-    /// expiry. It is 0 for a key that does not exist. Only the read of a whole key has one, and
-    /// only in a cluster whose upgrade is finished.
+    /// expiry. It is 0 for a key that does not exist. Only the read of a whole key has one.
     pub fn fingerprint(&self) -> Option<u64> {
         wire::fingerprint_in(&self.token)
     }

@@ -293,32 +293,6 @@ pub use wire::{
     Siblings, State, Status, ValueOrder, parse_duration,
 };
 
-/// Earlier names, which existing programs use.
-#[doc(hidden)]
-pub use self::{
-    AdminRequest as Ask, FailedAttempt as Tried, MAX_SESSION_BYTES as MOST_SESSION_BYTES,
-    MultiGetItem as OneOfMany, OperationEnd as End,
-};
-
-#[cfg(test)]
-mod tests {
-    use super::{AdminRequest, Ask, End, FailedAttempt, OneOfMany, OperationEnd, Tried};
-
-    /// Converts between names of the same types. It only has to compile.
-    type Same = (
-        fn(Ask<()>) -> AdminRequest<()>,
-        fn(Tried) -> FailedAttempt,
-        fn(End<'static>) -> OperationEnd<'static>,
-        fn(OneOfMany<()>) -> super::MultiGetItem<()>,
-    );
-
-    #[test]
-    fn earlier_names_are_still_there() {
-        let _same: Same = (|x| x, |x| x, |x| x, |x| x);
-        assert_eq!(super::MOST_SESSION_BYTES, super::MAX_SESSION_BYTES);
-    }
-}
-
 /// Compiles the example of the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

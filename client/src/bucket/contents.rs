@@ -8,12 +8,10 @@ use serde_bytes::ByteBuf;
 
 use super::handle::Bucket;
 use crate::call::{CallOptions, Route};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::key_target::KeyTarget;
 use crate::operations::{Draft, Plain, Write, read_options};
-use wire::{
-    Content, ContentsRequest, Edit, FailureCode, Key, Kind, Mutation, Outcome, Request, Response,
-};
+use wire::{Content, ContentsRequest, Edit, Key, Kind, Mutation, Outcome, Request, Response};
 
 /// The contents of a key, page by page. Call [`next_page`](Contents::next_page) until it returns
 /// `None`.
@@ -43,8 +41,7 @@ pub struct Contents {
 }
 
 impl Bucket {
-    /// Reads the full contents of a key, in a form that can be written to another bucket. Nodes
-    /// that are older than this request cause an error that says so.
+    /// Reads the full contents of a key, in a form that can be written to another bucket.
     pub fn contents(&self, key: impl Into<Key>, kind: Kind) -> Contents {
         let target = self.target(key);
         let r = target.client.profile().default_r();
@@ -128,15 +125,9 @@ impl Contents {
             scope: self.target.scope,
             timeout_ms: 0,
         });
-        let response = match self.target.client.call(options, request).await {
-            Ok(reply) => match reply.response {
-                Response::Contents(response) => response,
-                _ => return Err(Error::unexpected(reply.node, Outcome::NotApplied)),
-            },
-            Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
-                return Err(Error::local(ErrorKind::Protocol, TOO_OLD));
-            }
-            Err(error) => return Err(error),
+        let reply = self.target.client.call(options, request).await?;
+        let Response::Contents(response) = reply.response else {
+            return Err(Error::unexpected(reply.node, Outcome::NotApplied));
         };
         self.is_finished = response.next.is_none();
         self.cursor = response.next;
@@ -154,6 +145,3 @@ impl fmt::Debug for Contents {
             .finish_non_exhaustive()
     }
 }
-
-const TOO_OLD: &str = "the nodes are older than this client and cannot send the full contents of a \
-                       key; nothing was read: upgrade the nodes first";

@@ -127,8 +127,7 @@ impl Keys {
     }
 
     /// Skips the keys of the first partition whose [token](crate::ClusterMap::token) is below this
-    /// one. Within a partition, keys are listed in the order of their tokens. Nodes before 0.4.0
-    /// refuse this if they enforce access rules.
+    /// one. Within a partition, keys are listed in the order of their tokens.
     pub fn starting_at(mut self, token: u64) -> Self {
         let n = self
             .target

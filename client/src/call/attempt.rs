@@ -19,7 +19,7 @@ use wire::call::{
     stamp,
 };
 use wire::trace::{Envelope, take_explanation};
-use wire::{FailureKind, Markers, Outcome, Request, Response};
+use wire::{Markers, Outcome, Request, Response};
 
 impl ClientCore {
     /// Sends a request to a node, and records the node's health, latency and load. The first
@@ -150,32 +150,14 @@ impl ClientCore {
         timing: AttemptTiming,
     ) -> Result<Response, AttemptError> {
         let timeout = stamp(request, timing, self.clock.now());
-        let mut envelope = self.envelope(node, request);
+        let envelope = self.envelope(request);
         let markers = Markers {
             insists: timing.insists,
             // A restore must renew its claims in time.
-            is_background: self.is_background()
-                && !matches!(request, Request::Restore(_))
-                && self.connections.accepts_background(node),
+            is_background: self.is_background() && !matches!(request, Request::Restore(_)),
         };
-        let mut was_refused = false;
-        loop {
-            let result = self
-                .transmit(node, connection, request, envelope, markers, timeout)
-                .await;
-            let is_refused = result.as_ref().is_err_and(|error| {
-                error.report.cause == Cause::Failed(FailureKind::BadRequest)
-                    && error.report.outcome == Outcome::NotApplied
-            });
-            if was_refused && !is_refused {
-                self.pause_tracing(node);
-            }
-            // A node of an earlier release refuses the envelope, and has done nothing.
-            was_refused = is_refused && !std::mem::take(&mut envelope).is_empty();
-            if !was_refused {
-                return result;
-            }
-        }
+        self.transmit(node, connection, request, envelope, markers, timeout)
+            .await
     }
 
     /// Sends a request as it is, and decodes the response.

@@ -20,13 +20,13 @@ use tokio::task::JoinSet;
 use super::cause::cause_of;
 use crate::lock::lock;
 use crate::routing::ClusterMap;
-use ring::{ClusterId, FormingId, NodeId};
+use ring::{ClusterId, NodeId};
 use transport::{
     Alpn, CloseCode, ConnectError, Connection, Connector, EndpointConfig, Expect, TransportError,
     is_port_closed,
 };
 use wire::call::{Cause, Link, LinkState};
-use wire::{FailureKind, Forming, Request, Response};
+use wire::{Forming, Request, Response};
 
 /// The connections of one client.
 #[derive(Debug)]
@@ -43,8 +43,7 @@ pub(super) struct Connections {
 #[derive(Debug, Clone)]
 pub(super) struct NodeConnection {
     pub(super) connection: Connection,
-    /// `None` if the node is too old to tell.
-    pub(super) forming: Option<Forming>,
+    pub(super) forming: Forming,
 }
 
 #[derive(Debug, Clone)]
@@ -85,7 +84,7 @@ impl Connections {
         wait: Duration,
     ) -> Result<Connection, NodeError> {
         let found = self.connection_in_any_forming(map, node, wait).await?;
-        if map.is_foreign(found.forming_id()) {
+        if map.is_foreign(Some(found.forming.id)) {
             return Err(NodeError::other_forming(&map.name_of(node)));
         }
         Ok(found.connection)
@@ -94,7 +93,7 @@ impl Connections {
     /// Returns the connection to a node of the map's forming, if it is open.
     pub(super) fn open(&self, map: &ClusterMap, node: NodeId) -> Option<Connection> {
         let last = self.last(node)?;
-        let is_usable = !last.connection.is_closed() && !map.is_foreign(last.forming_id());
+        let is_usable = !last.connection.is_closed() && !map.is_foreign(Some(last.forming.id));
         is_usable.then_some(last.connection)
     }
 
@@ -124,12 +123,6 @@ impl Connections {
         }
         let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
         self.connector.are_ports_closed(addresses).await
-    }
-
-    /// Returns whether the node at the other end of the open connection knows background work.
-    pub(super) fn accepts_background(&self, node: NodeId) -> bool {
-        let forming = self.last(node).and_then(|last| last.forming);
-        forming.is_some_and(|forming| forming.accepts_background)
     }
 
     /// Works like [`Self::connection`], whichever forming the node belongs to.
@@ -296,11 +289,9 @@ impl NodeConnection {
     /// Asks the node at the other end of a new connection for its forming.
     async fn open(connection: Connection) -> Result<Self, NodeError> {
         let forming = match fetch(&connection, &Request::Forming).await {
-            Ok(Response::Forming(forming)) => Some(forming),
+            Ok(Response::Forming(forming)) => forming,
             Ok(_) => return Err(NodeError::new(Cause::Unreadable, BAD_FORMING)),
             Err(error) => match error.cause {
-                // An older node does not know this request.
-                Cause::Failed(FailureKind::BadRequest) => None,
                 // No operation was sent, so the next owner is as good as this one.
                 Cause::ConnectionLost | Cause::NoAnswer => {
                     return Err(NodeError::new(Cause::Unreachable, error.message));
@@ -312,10 +303,6 @@ impl NodeConnection {
             connection,
             forming,
         })
-    }
-
-    pub(super) fn forming_id(&self) -> Option<FormingId> {
-        self.forming.map(|forming| forming.id)
     }
 }
 

@@ -21,7 +21,7 @@ use crate::admission::CallPermit;
 use crate::error::{Error, ErrorKind};
 use ring::{NodeId, NodeRole};
 use wire::call::{AttemptTiming, StopReason};
-use wire::{FailureCode, FindExtension, FindRound, Outcome, Request, Response};
+use wire::{FailureCode, FindRound, Outcome, Response};
 
 impl ClientCore {
     pub(super) async fn collect_candidates(
@@ -52,8 +52,10 @@ impl ClientCore {
                 if has_rested && round.needs_reply(node) && awaited.insert(node) {
                     attempts.fetch_add(1, Ordering::Relaxed);
                     let timing = AttemptTiming::of_read(self.clock.now(), left);
-                    replies
-                        .push(async move { (node, self.search_at(node, request, timing).await) });
+                    let mut request = request.clone();
+                    replies.push(async move {
+                        (node, self.attempt(node, &mut request, timing, None).await)
+                    });
                 }
             }
             let until = self.clock.now().saturating_add(pause.min(left));
@@ -112,28 +114,6 @@ impl ClientCore {
                 .too_few_owners(&round)
                 .with(|details| details.attempts = attempts.load(Ordering::Relaxed)),
         })
-    }
-
-    /// Asks one node. A node before 0.6.0 is asked again without the extension, if that is empty.
-    async fn search_at(
-        self: &Arc<Self>,
-        node: NodeId,
-        request: &Request,
-        timing: AttemptTiming,
-    ) -> Result<Response, AttemptError> {
-        let mut request = request.clone();
-        loop {
-            let reply = self.attempt(node, &mut request, timing, None).await;
-            match (&reply, &mut request) {
-                (Err(error), Request::Find(find))
-                    if error.code == Some(FailureCode::UNKNOWN_REQUEST)
-                        && find.extension == Some(FindExtension::default()) =>
-                {
-                    find.extension = None;
-                }
-                _ => return reply,
-            }
-        }
     }
 
     /// Returns the owners in the client's region. Once a find `is_late`, adds the nodes that may

@@ -284,23 +284,7 @@ pub(super) async fn fetch_map(node: &NodeConnection) -> Result<ClusterMap, NodeE
             );
             Err(NodeError::new(Cause::Denied, message))
         }
-        _ if accepts_finished(node).await => {
-            Ok(map.of_forming(node.forming_id()).accepting_finished())
-        }
-        _ => Ok(map.of_forming(node.forming_id())),
-    }
-}
-
-/// Returns whether the node's cluster accepts reports of finished operations.
-async fn accepts_finished(node: &NodeConnection) -> bool {
-    match node.forming {
-        None => false,
-        Some(forming) if forming.accepts_finished => true,
-        // The upgrade may have been finished since the connection was made.
-        Some(_) => matches!(
-            fetch(&node.connection, &Request::Forming).await,
-            Ok(Response::Forming(forming)) if forming.accepts_finished
-        ),
+        _ => Ok(map.of_forming(node.forming.id)),
     }
 }
 

@@ -50,7 +50,7 @@ use connections::Connections;
 use lifecycle::Phase;
 use own_operations::OwnOperations;
 use poll::PollPools;
-use ring::{NodeId, Region, Zone};
+use ring::{Region, Zone};
 use transport::{EndpointConfig, Identity, TransportError, TrustRoots};
 use wire::call::{Budget, Ranking};
 use wire::{Finished, OperationId};
@@ -93,8 +93,6 @@ pub(crate) struct SharedCore {
     pub(crate) listener: NoticeListener,
     /// The types of documents that were checked, each with the problems that were reported.
     pub(crate) document_types: Mutex<ReportedProblems>,
-    /// The nodes that cannot trace, and when to try again.
-    untraced: Mutex<BTreeMap<NodeId, Duration>>,
     app_name: String,
     place: Place,
     seeds: Vec<String>,
@@ -167,7 +165,6 @@ impl ClientCore {
             observer,
             listener,
             document_types: Mutex::default(),
-            untraced: Mutex::default(),
             app_name,
             place,
             seeds,
@@ -261,12 +258,9 @@ impl ClientCore {
         self.own_operations.begin()
     }
 
-    /// Returns which writes without a program's id are finished, if the cluster accepts such
-    /// reports.
-    pub(crate) fn finished(&self) -> Option<Finished> {
-        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
-        map.accepts_finished()
-            .then(|| self.own_operations.finished())
+    /// Returns which writes without a program's id are finished.
+    pub(crate) fn finished(&self) -> Finished {
+        self.own_operations.finished()
     }
 
     /// Returns whether it turns to other regions when its own one fails.

@@ -11,9 +11,8 @@ use super::ClientCore;
 use super::request::{Location, location};
 use super::run::{CallOptions, CallReply, OutgoingCall};
 use crate::error::Error;
-use crate::lock::lock;
 use crate::observer::{Observation, OperationEnd};
-use ring::{BucketId, NodeId, Token};
+use ring::{BucketId, Token};
 use wire::trace::Envelope;
 use wire::{Part, ReadRequest, Request, SessionWork};
 
@@ -63,34 +62,16 @@ impl ClientCore {
     }
 
     /// Returns what the observer wants traced of a request.
-    pub(super) fn envelope(&self, node: NodeId, request: &Request) -> Envelope {
+    pub(super) fn envelope(&self, request: &Request) -> Envelope {
         let observer = self
             .observer
             .0
             .as_ref()
             .filter(|_| location(request).is_some());
-        let envelope = observer.map_or_else(Envelope::default, |observer| Envelope {
+        observer.map_or_else(Envelope::default, |observer| Envelope {
             parent: observer.trace_parent(),
             explains: observer.wants_explanations(),
-        });
-        let is_paused = || {
-            lock(&self.untraced)
-                .get(&node)
-                .is_some_and(|&until| self.clock.now() < until)
-        };
-        if envelope.is_empty() || is_paused() {
-            Envelope::default()
-        } else {
-            envelope
-        }
-    }
-
-    /// Sends a node no envelope for a while, after which it may have been upgraded.
-    pub(super) fn pause_tracing(&self, node: NodeId) {
-        let now = self.clock.now();
-        let mut untraced = lock(&self.untraced);
-        untraced.retain(|_, until| now < *until);
-        untraced.insert(node, now.saturating_add(Duration::from_secs(60)));
+        })
     }
 
     /// Returns the bucket of a request, and the token of its partition key.

@@ -128,7 +128,7 @@ impl ClientCore {
         };
         let result = match fetch(&connection, &Request::Knock { node: node.0 }).await {
             Ok(Response::Knocked(result)) => result,
-            // An older node cannot knock, so the client's own refusal has to do.
+            // A node of 0.6.0 cannot knock, so the client's own refusal has to do.
             Err(error) if error.cause == Cause::Failed(FailureKind::BadRequest) => {
                 KnockResult::Refused
             }
@@ -145,7 +145,7 @@ impl ClientCore {
         let Ok(connection) = connections.connection(&self.map(), node, longest).await else {
             return false;
         };
-        // Nodes answer this request from memory. An older node refuses it, which is an answer too.
+        // Nodes answer this request from memory.
         match fetch_within(&connection, &Request::Forming, longest).await {
             Ok(_) => true,
             Err(error) => matches!(error.cause, Cause::Failed(_) | Cause::Unreadable),

@@ -192,8 +192,7 @@ impl ClientCore {
                     Envelope::default(),
                     wire::Markers {
                         insists,
-                        is_background: self.is_background()
-                            && pool.connections.accepts_background(node),
+                        is_background: self.is_background(),
                     },
                     timeout,
                 );

@@ -328,7 +328,7 @@ fn all_nodes(map: &ClusterMap) -> Vec<NodeId> {
     let mut nodes: Vec<_> = map.nodes().map(|info| info.node).collect();
     let first = clock::random_below(nodes.len());
     nodes.rotate_left(first);
-    // A node without a role may run an older release, or be switched off for good.
+    // A node without a role may be switched off for good.
     let owns_in = |ring: &Ring, node| {
         ring.layout()
             .roles()

@@ -145,14 +145,11 @@ async fn ask<'a>(connections: &Connections, seed: &'a str) -> Result<SeedAnswer<
         node,
         map: map?,
         unreachable,
-        has_met_another_forming: connection
-            .forming
-            .is_some_and(|forming| forming.has_met_another),
+        has_met_another_forming: connection.forming.has_met_another,
     })
 }
 
-/// Asks which members the node at the other end cannot reach. An older node does not know this
-/// request; the list is then empty.
+/// Asks which members the node at the other end cannot reach.
 async fn fetch_unreachable(node: &NodeConnection) -> Vec<NodeId> {
     match fetch(&node.connection, &Request::Unreachable).await {
         Ok(Response::Unreachable(nodes)) => nodes.into_iter().map(NodeId).collect(),

@@ -30,8 +30,7 @@ impl Client {
 
     /// Asks a node for its own state: its health, its problems and how it reaches the others. The
     /// node answers at once, even if other nodes are down. [`AdminRequest::on_node`] chooses the
-    /// node. A node older than this request reports a
-    /// [bad request](crate::ErrorKind::BadRequest).
+    /// node.
     pub fn node_status(&self) -> AdminRequest<NodeStatus> {
         self.ask_for_node_status(Request::NodeStatus)
     }
@@ -241,9 +240,9 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
             finish,
         } = self;
         Box::pin(async move {
-            let options = || CallOptions {
+            let options = CallOptions {
                 access,
-                ..CallOptions::read(route.clone(), timeout)
+                ..CallOptions::read(route, timeout)
             };
             let request = request?;
             if let Request::ChangeBucket { name, change } = &request
@@ -256,19 +255,7 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 Request::ChangeBucket { name, change } if change.is_drop() => Some(name.clone()),
                 _ => None,
             };
-            // A node that does not know this request has only plain indexes.
-            let older_form = match &request {
-                Request::IndexDefinitions { name } => Some(Request::Indexes { name: name.clone() }),
-                _ => None,
-            };
-            let reply = match (client.core.call(options(), request).await, older_form) {
-                (Err(error), Some(request))
-                    if error.code() == Some(&wire::FailureCode::UNKNOWN_REQUEST) =>
-                {
-                    client.core.call(options(), request).await?
-                }
-                (reply, _) => reply?,
-            };
+            let reply = client.core.call(options, request).await?;
             if let Some(name) = dropped {
                 client.core.forget_bucket(&name);
             }

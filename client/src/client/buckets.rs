@@ -251,7 +251,7 @@ impl NewBucket {
     /// Sets a default for its requests: r, w, the durability or the time to live.
     pub fn setting(mut self, setting: BucketSetting) -> Self {
         match setting {
-            // Older nodes know these two, but not as settings.
+            // The request has fields of its own for these two.
             BucketSetting::Sloppy(sloppy) => self.bucket.sloppy = sloppy,
             BucketSetting::Siblings(siblings) => self.bucket.siblings = siblings,
             other => self.bucket.settings.push(other),

@@ -71,7 +71,6 @@ impl Client {
         let name = bucket.to_owned();
         let finish = |response| match response {
             Response::IndexDefinitions(indexes) => Some(indexes),
-            Response::Indexes(indexes) => Some(indexes.iter().map(Into::into).collect()),
             _ => None,
         };
         AdminRequest::new(self, Request::IndexDefinitions { name }, Route::Any, finish)

@@ -67,8 +67,7 @@ impl Client {
     }
 
     /// Returns a clone whose operations are background work. Nodes give them the time that live
-    /// traffic leaves, and always a small share. Their guarantees are the same. Nodes before 0.5.0
-    /// treat them as live traffic.
+    /// traffic leaves, and always a small share. Their guarantees are the same.
     ///
     /// ```no_run
     /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {

@@ -1,7 +1,7 @@
 //! Shows the names of nodes in errors.
 //!
-//! Messages identify a node by its id: the transport and most parts of a node know no names, and
-//! earlier releases send ids too. The client's map has the names.
+//! Messages identify a node by its id: the transport and most parts of a node know no names. The
+//! client's map has the names.
 
 use std::collections::BTreeMap;
 

@@ -137,8 +137,7 @@ impl<T> Query<T> {
     }
 
     /// Says that a removal depends on this read. An owner with a full disk may then fetch the key
-    /// into the space that it keeps for deletes. Nodes before 0.6.0 refuse such a read with
-    /// [`BadRequest`](crate::ErrorKind::BadRequest).
+    /// into the space that it keeps for deletes.
     pub fn before_removal(mut self) -> Self {
         self.precedes_removal = true;
         self

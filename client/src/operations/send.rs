@@ -191,7 +191,7 @@ pub(crate) async fn send(
     let own = (options.operation.is_none()).then(|| target.client.begin_own_operation());
     if let Some(own) = &own {
         request.operation = own.id();
-        request.finished = target.client.finished();
+        request.finished = Some(target.client.finished());
     }
     let call_options = CallOptions {
         route: options.node.map_or(Route::Owners, Route::Node),
@@ -312,4 +312,4 @@ const TWO_TTLS: &str = "the write changes the time to live of its key twice; not
                         leave out one of the changes";
 
 const NO_FINGERPRINT: &str = "the context does not record what was read; nothing was sent: pass \
-    the context of a read of the whole key, from a cluster whose upgrade is finished";
+    the context of a read of the whole key";

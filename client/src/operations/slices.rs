@@ -9,7 +9,7 @@ use crate::call::{CallOptions, CallReply, Route};
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use ring::NodeId;
-use wire::{FailureCode, Outcome, Part, ReadRequest, ReadResponse, Request, Response, State};
+use wire::{Outcome, Part, ReadRequest, ReadResponse, Request, Response, State};
 
 /// Sends the read of a whole map. The timeout covers all slices.
 pub(super) async fn read_map(
@@ -42,10 +42,7 @@ pub(super) async fn read_map(
     let mut state = State::Map(Vec::new());
     let mut ttl_ms = None;
     while state.size() <= MAX_BYTES {
-        let (node, slice) = match send(Part::Slice { cursor, context }).await {
-            Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => break,
-            reply => response_of(reply?)?,
-        };
+        let (node, slice) = response_of(send(Part::Slice { cursor, context }).await?)?;
         append(&mut state, slice.state);
         ttl_ms = slice.ttl_ms.or(ttl_ms);
         match slice.next {

@@ -21,7 +21,7 @@ type EncodedTtl = (Option<u64>, Option<Expiry>);
 
 impl Ttl {
     /// Returns the time to live of the request, and the change that each of its keys needs beside
-    /// that. Requests without such a change are those that older nodes understand.
+    /// that.
     pub(super) fn encode(self, of_elements: Option<Duration>) -> Result<EncodedTtl, Error> {
         let of_elements = of_elements.map(ttl_ms).transpose()?;
         let expiry = match self {

@@ -32,12 +32,10 @@ pub struct ClusterMap {
     all_regions: Option<Ring>,
     /// The region that was named, or else that of the first seed that answered.
     home: Region,
-    /// `None` while only older nodes have answered.
+    /// `None` until the client has connected.
     forming: Option<FormingId>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     buckets: BTreeMap<String, BucketProperties>,
-    /// Whether writes may report finished operations.
-    accepts_finished: bool,
 }
 
 impl ClusterMap {
@@ -79,7 +77,6 @@ impl ClusterMap {
             buckets: buckets
                 .map(|bucket| (bucket.name.clone(), bucket))
                 .collect(),
-            accepts_finished: false,
         })
     }
 
@@ -99,7 +96,6 @@ impl ClusterMap {
             forming: None,
             nodes: BTreeMap::new(),
             buckets: BTreeMap::new(),
-            accepts_finished: false,
         })
     }
 
@@ -108,8 +104,11 @@ impl ClusterMap {
     }
 
     /// Returns this map as that of a forming.
-    pub(crate) fn of_forming(self, forming: Option<FormingId>) -> Self {
-        Self { forming, ..self }
+    pub(crate) fn of_forming(self, forming: FormingId) -> Self {
+        Self {
+            forming: Some(forming),
+            ..self
+        }
     }
 
     /// Returns this map for a client in another region.
@@ -144,21 +143,7 @@ impl ClusterMap {
             forming: self.forming.or(other.forming),
             nodes,
             buckets,
-            accepts_finished: self.accepts_finished || other.accepts_finished,
         }
-    }
-
-    /// Returns this map as that of a cluster in which writes may report finished operations.
-    pub(crate) fn accepting_finished(self) -> Self {
-        Self {
-            accepts_finished: true,
-            ..self
-        }
-    }
-
-    /// Returns whether writes may report finished operations.
-    pub(crate) fn accepts_finished(&self) -> bool {
-        self.accepts_finished
     }
 
     /// Returns this map with one more bucket.
@@ -181,8 +166,8 @@ impl ClusterMap {
     }
 
     /// The id of the cluster's forming. A cluster that forms again, after its nodes have lost their
-    /// disks, keeps its [id](Self::cluster) and gets another forming. `None` while only nodes of
-    /// version 0.1.0 have answered.
+    /// disks, keeps its [id](Self::cluster) and gets another forming. `None` until the client has
+    /// connected.
     pub fn forming(&self) -> Option<FormingId> {
         self.forming
     }

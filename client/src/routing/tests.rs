@@ -122,12 +122,9 @@ fn a_bucket_is_not_forgotten_when_a_node_does_not_know_it_yet() {
 fn nothing_is_taken_from_the_map_of_another_forming() {
     let old = layout(3);
     let new = old.next(&roles(4, 2)).unwrap();
-    let own = map(&old, &[]).of_forming(Some(FormingId(1)));
-    let other = map(&new, &[bucket("b", 3)]).of_forming(Some(FormingId(2)));
+    let own = map(&old, &[]).of_forming(FormingId(1));
+    let other = map(&new, &[bucket("b", 3)]).of_forming(FormingId(2));
     assert_eq!(own.joined(other), own);
-    let of_older_node = map(&new, &[]);
-    assert_eq!(own.joined(of_older_node.clone()).layout(), new.id());
-    assert_eq!(of_older_node.joined(own.clone()).forming(), own.forming());
 }
 
 #[test]

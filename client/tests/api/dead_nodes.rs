@@ -222,10 +222,9 @@ async fn a_conflict_beside_an_unanswered_attempt_may_be_applied() {
 }
 
 #[tokio::test]
-async fn slow_answers_cause_no_hedge_on_any_link_or_at_an_older_node() {
+async fn slow_answers_cause_no_hedge_on_any_link() {
     for round_trip in [0, 150].map(Duration::from_millis) {
         let scene = Scene::new(round_trip).await;
-        scene.fake.nodes[1].set_unreachable(None);
         for node in &scene.fake.nodes {
             node.respond(|request| answer_after(Duration::from_millis(300), request));
         }

@@ -59,7 +59,6 @@ pub(crate) struct FakeNode {
 }
 
 struct FakeState {
-    accepts_finished: bool,
     requests: Vec<Request>,
     background_requests: usize,
     script: Script,
@@ -68,9 +67,8 @@ struct FakeState {
     topology_requests: usize,
     /// How many requests for the forming have arrived, which serve as pings.
     pings: usize,
-    /// The nodes that this one reports as unreachable. `None` for an older node, which knows
-    /// neither this request nor that for its forming.
-    unreachable: Option<Vec<u64>>,
+    /// The nodes that this one reports as unreachable.
+    unreachable: Vec<u64>,
     /// What this node finds when it knocks. `None` for a node that does not know the request.
     knock: Option<KnockResult>,
 }
@@ -119,13 +117,6 @@ impl FakeCluster {
     pub(crate) fn add_bucket(&self, name: &str, kind: Kind) {
         for node in &self.nodes {
             node.lock().topology.buckets.push(bucket(name, kind));
-        }
-    }
-
-    /// Makes all nodes accept reports of finished operations from now on.
-    pub(crate) fn accept_finished(&self) {
-        for node in &self.nodes {
-            node.lock().accepts_finished = true;
         }
     }
 
@@ -242,14 +233,13 @@ impl FakeNode {
         };
         let requests = Vec::new();
         let state = FakeState {
-            accepts_finished: false,
             background_requests: 0,
             requests,
             script,
             topology,
             topology_requests: 0,
             pings: 0,
-            unreachable: Some(Vec::new()),
+            unreachable: Vec::new(),
             knock: Some(KnockResult::Refused),
         };
         let state = Arc::new(Mutex::new(state));
@@ -280,10 +270,9 @@ impl FakeNode {
         self.lock().pings
     }
 
-    /// Sets the nodes that this one reports as unreachable. `None` makes it an older node without
-    /// this request.
-    pub(crate) fn set_unreachable(&self, nodes: Option<&[NodeId]>) {
-        self.lock().unreachable = nodes.map(|nodes| nodes.iter().map(|node| node.0).collect());
+    /// Sets the nodes that this one reports as unreachable.
+    pub(crate) fn set_unreachable(&self, nodes: &[NodeId]) {
+        self.lock().unreachable = nodes.iter().map(|node| node.0).collect();
     }
 
     pub(crate) fn set_knock(&self, result: Option<KnockResult>) {
@@ -327,26 +316,20 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             state.topology_requests += 1;
             Action::Reply(Response::Topology(state.topology.clone()))
         }
-        Request::Unreachable => match &state.unreachable {
-            Some(nodes) => Action::Reply(Response::Unreachable(nodes.clone())),
-            None => failed(FailureKind::BadRequest, Outcome::NotApplied),
-        },
+        Request::Unreachable => Action::Reply(Response::Unreachable(state.unreachable.clone())),
         Request::Knock { .. } => match state.knock {
             Some(result) => Action::Reply(Response::Knocked(result)),
             None => failed(FailureKind::BadRequest, Outcome::NotApplied),
         },
-        Request::Forming => match &state.unreachable {
-            Some(_) => Action::Reply(Response::Forming(Forming {
-                map_digest: Some(
-                    BuildHasherDefault::<DefaultHasher>::new().hash_one(&state.topology.layout),
-                ),
-                id: FormingId(1),
-                has_met_another: false,
-                accepts_finished: state.accepts_finished,
-                accepts_background: true,
-            })),
-            None => failed(FailureKind::BadRequest, Outcome::NotApplied),
-        },
+        Request::Forming => Action::Reply(Response::Forming(Forming {
+            map_digest: Some(
+                BuildHasherDefault::<DefaultHasher>::new().hash_one(&state.topology.layout),
+            ),
+            id: FormingId(1),
+            has_met_another: false,
+            accepts_finished: true,
+            accepts_background: true,
+        })),
         request => {
             let (request, is_in_session) = without_session(request);
             let action = (state.script)(&request);

@@ -18,7 +18,6 @@ fn last_write(fake: &FakeCluster) -> Option<WriteRequest> {
 #[tokio::test]
 async fn a_write_that_was_sent_twice_is_never_reported() {
     let fake = troubled(1, |_| Action::Hangup);
-    fake.accept_finished();
     let client = fake.client().await;
     for _ in 1..=4 {
         increment(&client).await.unwrap();
@@ -31,7 +30,6 @@ async fn a_write_that_was_sent_twice_is_never_reported() {
 #[tokio::test]
 async fn a_cancelled_write_is_never_reported() {
     let fake = troubled(1, |_| Action::Silence);
-    fake.accept_finished();
     let client = fake.client().await;
     let has_arrived = async {
         while fake.writes().is_empty() {
@@ -51,7 +49,6 @@ async fn a_cancelled_write_is_never_reported() {
 #[tokio::test]
 async fn no_report_concerns_an_id_that_a_program_knows() {
     let fake = FakeCluster::start(1, |_, _| written(b""));
-    fake.accept_finished();
     let client = fake.client().await;
     let counter = client.bucket("counters").counter("home");
     increment(&client).await.unwrap();
@@ -62,16 +59,4 @@ async fn no_report_concerns_an_id_that_a_program_knows() {
     let reports = writes.iter().map(|(_, write)| write.finished.is_some());
     assert_eq!(reports.collect::<Vec<_>>(), [true, false, false]);
     assert_ne!(writes[0].1.operation.client, given.client);
-}
-
-#[tokio::test]
-async fn nodes_get_no_report_until_they_accept_it() {
-    let fake = FakeCluster::start(1, |_, _| written(b""));
-    let client = fake.client().await;
-    increment(&client).await.unwrap();
-    assert_eq!(last_write(&fake).unwrap().finished, None);
-    fake.accept_finished();
-    client.refresh().await.unwrap();
-    increment(&client).await.unwrap();
-    assert!(last_write(&fake).unwrap().finished.is_some());
 }

@@ -13,7 +13,6 @@ mod into_bytes;
 mod keys;
 mod kinds;
 mod observer;
-mod old_names;
 mod operation_age;
 mod relay;
 mod retries;

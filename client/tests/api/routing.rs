@@ -221,14 +221,10 @@ async fn a_new_client_learns_which_nodes_are_down() {
     let key = keys
         .next()
         .expect("every node is the first owner of some keys");
-    fake.nodes[0].set_unreachable(Some(&[down.id]));
+    fake.nodes[0].set_unreachable(&[down.id]);
     let informed = fake.client().await;
     informed.bucket("values").put(&key, "x").await.unwrap();
     assert_eq!(down.requests(), []);
-    // An older node does not know this request.
-    fake.nodes[0].set_unreachable(None);
-    let uninformed = fake.client().await;
-    uninformed.bucket("values").put(&key, "x").await.unwrap();
 }
 
 #[tokio::test]
@@ -334,15 +330,12 @@ async fn a_call_insists_only_after_every_owner_has_sent_it_away() {
 }
 
 #[tokio::test]
-async fn only_background_work_is_marked_and_only_for_nodes_that_know_the_marker() {
-    for (unreachable, marked) in [(Some(&[][..]), 1), (None, 0)] {
-        let fake = cluster(1);
-        fake.node(NodeId(1)).set_unreachable(unreachable);
-        let client = fake.client().await;
-        let job = client.background();
-        client.bucket("values").put("ada", "x").await.unwrap();
-        drop(client);
-        job.bucket("values").put("ada", "y").await.unwrap();
-        assert_eq!(fake.background_requests(), marked);
-    }
+async fn only_background_work_is_marked() {
+    let fake = cluster(1);
+    let client = fake.client().await;
+    let job = client.background();
+    client.bucket("values").put("ada", "x").await.unwrap();
+    drop(client);
+    job.bucket("values").put("ada", "y").await.unwrap();
+    assert_eq!(fake.background_requests(), 1);
 }

@@ -32,7 +32,7 @@ pub enum Right {
 #[serde(try_from = "String")]
 pub struct BucketPattern(String);
 
-/// A request about the access rules. Older nodes do not know this request.
+/// A request about the access rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessRequest {
     /// Returns the rules, as [`AccessList`].

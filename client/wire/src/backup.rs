@@ -1,8 +1,7 @@
 //! Messages for backups. The client follows all buckets of a partition, as a watch would, and later
 //! restores the keys in bulk loads.
 
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{
@@ -17,9 +16,9 @@ pub enum BackupRequest {
     Buckets,
     /// Returns the next page of a partition.
     Read(BackupRead),
-    /// Returns all buckets with all indexes. Nodes before 0.6.0 do not know this request.
+    /// Returns all buckets with all indexes.
     BucketsWithDefinitions,
-    /// Returns the revoked keys. Nodes up to 0.6.0 do not know this request.
+    /// Returns the revoked keys. Nodes of 0.6.0 do not know this request.
     RevokedKeys,
 }
 
@@ -57,7 +56,7 @@ pub enum BackupResponse {
 }
 
 /// Everything that is needed to create a bucket again.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupBucket {
     /// The id by which entries refer to the bucket. Emptying the bucket advances the id.
     pub id: u64,
@@ -87,36 +86,6 @@ impl BackupBucket {
     pub fn all_indexes(&self) -> impl Iterator<Item = IndexDefinition> {
         let plain = self.indexes.iter().map(IndexDefinition::from);
         plain.chain(self.definitions.iter().cloned())
-    }
-}
-
-/// Leaves out only the empty fields at the end, because a message identifies fields by position.
-/// A manifest identifies them by name.
-impl Serialize for BackupBucket {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.key_expiry {
-            _ if !self.definitions.is_empty() => 9,
-            _ if !self.indexes.is_empty() => 8,
-            Some(_) => 7,
-            None => 6,
-        };
-        let mut fields = serializer.serialize_struct("BackupBucket", length)?;
-        fields.serialize_field("id", &self.id)?;
-        fields.serialize_field("name", &self.name)?;
-        fields.serialize_field("kind", &self.kind)?;
-        fields.serialize_field("n", &self.n)?;
-        fields.serialize_field("is_strong", &self.is_strong)?;
-        fields.serialize_field("settings", &self.settings)?;
-        if length > 6 {
-            fields.serialize_field("key_expiry", &self.key_expiry)?;
-        }
-        if length > 7 {
-            fields.serialize_field("indexes", &self.indexes)?;
-        }
-        if length > 8 {
-            fields.serialize_field("definitions", &self.definitions)?;
-        }
-        fields.end()
     }
 }
 
@@ -175,7 +144,7 @@ pub struct LoadRequest {
     /// The other keys with their changes.
     pub others: Vec<(Key, Vec<Edit>)>,
     /// The time to live of each key in `others`, in milliseconds, provided that `first` also has a
-    /// time to live. If empty, all keys use that of `first`. Older nodes refuse this field.
+    /// time to live. If empty, all keys use that of `first`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ttls_ms: Vec<u64>,
 }
@@ -191,42 +160,13 @@ impl BackupEntry {
 
 #[cfg(test)]
 mod tests {
-    use rmp_serde::{from_slice, to_vec, to_vec_named};
-
-    use super::{BackupBucket, Index, KeyExpiry};
-    use crate::IndexOrder;
-
-    const WITHOUT_INDEXES: &[u8] =
-        b"\x86\xa2id\x01\xa4name\xa1b\xa4kind\xa3Map\xa1n\x03\xa9is_strong\xc2\xa8settings\x90";
+    use super::BackupBucket;
 
     #[test]
-    fn a_bucket_without_indexes_keeps_its_bytes_in_a_manifest() {
-        let bucket: BackupBucket = from_slice(WITHOUT_INDEXES).unwrap();
-        assert_eq!(to_vec_named(&bucket).unwrap(), WITHOUT_INDEXES);
-    }
-
-    #[test]
-    fn the_optional_fields_of_a_bucket_survive_in_messages_and_manifests() {
-        let index = Index {
-            field: "a.b".parse().unwrap(),
-            order: IndexOrder::Numbers,
-        };
-        for key_expiry in [None, Some(KeyExpiry::Fixed)] {
-            for (indexes, definitions) in [
-                (Vec::new(), Vec::new()),
-                (vec![index.clone()], Vec::new()),
-                (Vec::new(), vec![(&index).into()]),
-            ] {
-                let bucket = BackupBucket {
-                    key_expiry,
-                    indexes,
-                    definitions,
-                    ..from_slice(WITHOUT_INDEXES).unwrap()
-                };
-                for bytes in [to_vec(&bucket), to_vec_named(&bucket)] {
-                    assert_eq!(from_slice::<BackupBucket>(&bytes.unwrap()).unwrap(), bucket);
-                }
-            }
-        }
+    fn a_bucket_in_a_manifest_may_lack_its_optional_fields() {
+        let stored =
+            b"\x86\xa2id\x01\xa4name\xa1b\xa4kind\xa3Map\xa1n\x03\xa9is_strong\xc2\xa8settings\x90";
+        let bucket: BackupBucket = rmp_serde::from_slice(stored).unwrap();
+        assert_eq!((bucket.key_expiry, bucket.all_indexes().count()), (None, 0));
     }
 }

@@ -29,7 +29,7 @@ pub enum BucketSetting {
     /// The policy for concurrently written values.
     Siblings(Siblings),
     /// The approximate size in bytes, at each replica and before compression, above which writes
-    /// that add data fail. `None` for no limit. Older nodes refuse this variant.
+    /// that add data fail. `None` for no limit.
     MaxSize(Option<u64>),
 }
 
@@ -45,17 +45,15 @@ pub enum BucketChange {
     /// Makes future versions and fencing tokens of a strong bucket greater than any issued in the
     /// given term, and than any that a cluster can have reached by now.
     RaiseTerm(u32),
-    /// Like `Empty`, although owners that do not answer may go on serving the keys. Older nodes do
-    /// not know this change.
+    /// Like `Empty`, although owners that do not answer may go on serving the keys.
     EmptyAcceptingMissingOwners(OperationId),
-    /// Like `Drop`, although owners that do not answer may go on serving the keys. Older nodes do
-    /// not know this change.
+    /// Like `Drop`, although owners that do not answer may go on serving the keys.
     DropAcceptingMissingOwners(OperationId),
-    /// Declares a plain index, or confirms an equal index. Older nodes do not know this change.
+    /// Declares a plain index, or confirms an equal index.
     CreateIndex(Index),
-    /// Removes the index of this name, if there is one. Older nodes do not know this change.
+    /// Removes the index of this name, if there is one.
     DropIndex(FieldPath),
-    /// Like `CreateIndex`, for any index. Nodes before 0.6.0 do not know this change.
+    /// Like `CreateIndex`, for any index.
     DefineIndex(IndexDefinition),
 }
 

@@ -25,7 +25,7 @@ pub struct ContentsRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
-    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    /// The regions in which the quorum is needed.
     #[serde(default, skip_serializing_if = "Scope::is_local")]
     pub scope: Scope,
 }

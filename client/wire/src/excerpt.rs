@@ -1,6 +1,4 @@
 //! Reads and write conditions on selected fields of a map of any size.
-//!
-//! These features require a cluster whose upgrade is finished.
 
 use std::ops::RangeInclusive;
 
@@ -40,10 +38,9 @@ pub enum Requirement {
         bytes: u32,
     },
     /// The map is not empty. Otherwise the failure has the code
-    /// [`KEY_MISSING`](crate::FailureCode::KEY_MISSING). Needs format 7.
+    /// [`KEY_MISSING`](crate::FailureCode::KEY_MISSING).
     Exists,
     /// The register's value has this [hash](hash_of_value). With `None`, the register has no value.
-    /// Needs format 7.
     Register(Vec<ByteBuf>, Option<u64>),
     /// The counter's value is in this range. Nodes of 0.6.0 refuse this.
     Counter(Vec<ByteBuf>, RangeInclusive<i64>),

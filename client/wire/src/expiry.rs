@@ -1,4 +1,4 @@
-//! Expiry of whole keys. Older nodes do not support this feature.
+//! Expiry of whole keys.
 
 use std::fmt;
 use std::str::FromStr;

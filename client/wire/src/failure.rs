@@ -3,13 +3,12 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use serde::ser::SerializeMap;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Key;
 
 /// A failed request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Failure {
     /// The category of the failure.
     pub kind: FailureKind,
@@ -152,11 +151,8 @@ pub enum FailureKind {
     Denied,
 }
 
-/// The wire representation of a [`Failure`].
-///
-/// The first release rejects new kinds and longer arrays, but skips unknown map entries. So a
-/// failure with a code is encoded as a map, and [`FailureKind::Denied`] as a bad request, which no
-/// client retries.
+/// A [`Failure`] as it arrives. Nodes of 0.6.0 send [`FailureKind::Denied`] as a bad request with
+/// the code [`FailureCode::DENIED`].
 #[derive(Deserialize)]
 struct FailureRecord {
     kind: FailureKind,
@@ -169,163 +165,35 @@ struct FailureRecord {
     key: Option<Box<Key>>,
 }
 
-impl Serialize for Failure {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (kind, code) = match self.kind {
-            FailureKind::Denied => (FailureKind::BadRequest, Some(FailureCode::DENIED)),
-            kind => (kind, self.code.clone()),
-        };
-        let Some(code) = code else {
-            return (kind, self.outcome, &self.message, self.retry_after_ms).serialize(serializer);
-        };
-        let prefix = match &code {
-            code if *code == FailureCode::DENIED => DENIED,
-            code if *code == FailureCode::DROPPED_BUCKET => DROPPED_BUCKET,
-            _ => "",
-        };
-        let message = self.message.strip_prefix(prefix).unwrap_or(&self.message);
-        let mut map = serializer.serialize_map(Some(if self.key.is_some() { 6 } else { 5 }))?;
-        map.serialize_entry("kind", &kind)?;
-        map.serialize_entry("outcome", &self.outcome)?;
-        map.serialize_entry("message", &format!("{prefix}{message}"))?;
-        map.serialize_entry("retry_after_ms", &self.retry_after_ms)?;
-        map.serialize_entry("code", &code)?;
-        if let Some(key) = &self.key {
-            map.serialize_entry("key", key)?;
-        }
-        map.end()
-    }
-}
-
 impl<'de> Deserialize<'de> for Failure {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let record = FailureRecord::deserialize(deserializer)?;
-        let code = record
-            .code
-            .or_else(|| code_of_earlier_release(record.kind, &record.message));
-        let kind = match code == Some(FailureCode::DENIED) {
-            true => FailureKind::Denied,
-            false => record.kind,
-        };
         Ok(Self {
-            kind,
+            kind: match record.code == Some(FailureCode::DENIED) {
+                true => FailureKind::Denied,
+                false => record.kind,
+            },
             outcome: record.outcome,
             message: record.message,
             retry_after_ms: record.retry_after_ms,
-            code,
+            code: record.code,
             key: record.key,
         })
     }
 }
 
-/// Infers the code from the message prefix, since nodes of 0.1.0 send no codes.
-fn code_of_earlier_release(kind: FailureKind, message: &str) -> Option<FailureCode> {
-    match kind {
-        FailureKind::BadRequest if message.starts_with(DENIED) => Some(FailureCode::DENIED),
-        FailureKind::BadRequest if message.starts_with(MALFORMED) => {
-            Some(FailureCode::UNKNOWN_REQUEST)
-        }
-        FailureKind::UnknownBucket if message.starts_with(DROPPED_BUCKET) => {
-            Some(FailureCode::DROPPED_BUCKET)
-        }
-        _ => None,
-    }
-}
-
-/// The message prefix by which clients of 0.1.0 recognise [`FailureCode::DROPPED_BUCKET`].
-pub const DROPPED_BUCKET: &str = "dropped bucket: ";
-
-/// The message prefix that means [`FailureCode::DENIED`] in 0.1.0.
-const DENIED: &str = "access denied: ";
-
-/// The message prefix that means [`FailureCode::UNKNOWN_REQUEST`] in 0.1.0. Must match the text of
-/// `WireError::Malformed`.
-const MALFORMED: &str = "the message is malformed";
-
 #[cfg(test)]
 mod tests {
-    use bytes::BytesMut;
-    use serde::{Deserialize, Serialize};
-
-    use super::{Failure, FailureCode, FailureKind, MALFORMED, Outcome};
-    use crate::{WireError, decode, decode_response, encode};
-
-    /// A failure as all builds of 0.1.0 encode and decode it.
-    #[derive(Debug, Serialize, Deserialize)]
-    struct Released {
-        kind: FailureKind,
-        outcome: Outcome,
-        message: String,
-        retry_after_ms: u32,
-    }
-
-    fn encoded(message: &impl Serialize) -> BytesMut {
-        let mut bytes = BytesMut::new();
-        encode(message, &mut bytes).unwrap();
-        bytes
-    }
-
-    fn failure(kind: FailureKind, code: FailureCode) -> Failure {
-        Failure {
-            kind,
-            outcome: Outcome::NotApplied,
-            message: "no".to_owned(),
-            retry_after_ms: 7,
-            code: Some(code),
-            key: None,
-        }
-    }
+    use super::{Failure, FailureCode, FailureKind};
 
     #[test]
-    fn earlier_releases_get_the_kinds_and_prefixes_that_they_know() {
-        use FailureKind::{BadRequest, Denied, Overloaded, UnknownBucket};
-        let dropped = (UnknownBucket, FailureCode::DROPPED_BUCKET);
-        let later = (Overloaded, FailureCode::of("of_a_later_version"));
-        for ((kind, code), known, message) in [
-            (
-                (Denied, FailureCode::DENIED),
-                BadRequest,
-                "access denied: no",
-            ),
-            (dropped, UnknownBucket, "dropped bucket: no"),
-            (later, Overloaded, "no"),
-        ] {
-            let bytes = encoded(&failure(kind, code.clone()));
-            for earlier in [decode::<Released>(&bytes), decode_response(&bytes)] {
-                let earlier = earlier.unwrap();
-                assert_eq!((earlier.kind, earlier.retry_after_ms), (known, 7));
-                assert_eq!(earlier.message, message);
-            }
-            let present: Failure = decode_response(&bytes).unwrap();
-            assert_eq!(encoded(&present), bytes, "it can be passed on");
-            assert_eq!((present.kind, present.code), (kind, Some(code)));
-        }
-    }
-
-    #[test]
-    fn failures_of_earlier_releases_get_their_codes() {
-        use FailureKind::{BadRequest, UnknownBucket};
-        let reason = "unknown variant".to_owned();
-        let unknown = WireError::Malformed { reason }.to_string();
-        assert!(unknown.starts_with(MALFORMED));
-        for (kind, message, code) in [
-            (BadRequest, "access denied: no", Some(FailureCode::DENIED)),
-            (BadRequest, &unknown, Some(FailureCode::UNKNOWN_REQUEST)),
-            (BadRequest, "bucket malformed has n = 3", None),
-            (UnknownBucket, "there is no bucket b", None),
-            (
-                UnknownBucket,
-                "dropped bucket: no",
-                Some(FailureCode::DROPPED_BUCKET),
-            ),
-        ] {
-            let bytes = encoded(&Released {
-                kind,
-                outcome: Outcome::NotApplied,
-                message: message.to_owned(),
-                retry_after_ms: 0,
-            });
-            assert_eq!(decode_response::<Failure>(&bytes).unwrap().code, code);
-        }
+    fn a_denial_by_a_node_of_0_6_0_is_recognised() {
+        let sent = b"\x01\x85\xa4kind\xaaBadRequest\xa7outcome\xaaNotApplied\xa7message\xa2no\
+                     \xaeretry_after_ms\x00\xa4code\xa6denied";
+        let Failure { kind, code, .. } = crate::decode_response(sent).unwrap();
+        assert_eq!(
+            (kind, code),
+            (FailureKind::Denied, Some(FailureCode::DENIED))
+        );
     }
 }

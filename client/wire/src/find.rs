@@ -58,8 +58,7 @@ pub struct FindRequest {
     pub field: FieldPath,
     /// The wanted values. In a compound index, those of the member behind the leading ones.
     pub condition: Condition,
-    /// Whether the condition is a range of numbers, which an index of text must refuse. Only
-    /// clients before 0.6.0 leave that check to the node.
+    /// Whether the condition is a range of numbers, which an index of text must refuse.
     pub needs_numbers: bool,
     /// Where to continue. `None` for the beginning.
     pub cursor: Option<FindCursor>,
@@ -69,7 +68,7 @@ pub struct FindRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
-    /// `None` if the client knows only plain indexes. Nodes before 0.6.0 refuse this field.
+    /// `None` if the client knows only plain indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extension: Option<FindExtension>,
 }

@@ -12,13 +12,13 @@ pub struct Forming {
     /// Whether the node has recently met a node of another forming. A client's seeds may then lead
     /// to both formings.
     pub has_met_another: bool,
-    /// Whether all nodes accept [`WriteRequest::finished`](crate::WriteRequest::finished).
+    /// Always true. Otherwise clients of 0.6.0 report no [finished](crate::Finished) operations.
     #[serde(default)]
     pub accepts_finished: bool,
-    /// A hash that changes whenever the map of some client does. `None` from older nodes.
+    /// A hash that changes whenever the map of some client does.
     #[serde(default)]
     pub map_digest: Option<u64>,
-    /// Whether this node accepts [`Markers::is_background`](crate::Markers::is_background).
+    /// Always true. Otherwise clients of 0.6.0 do not [mark](crate::Markers) background work.
     #[serde(default)]
     pub accepts_background: bool,
 }

@@ -67,7 +67,7 @@ impl IndexDefinition {
         Self { name, field, value }
     }
 
-    /// Returns the index as releases before 0.6.0 know it, if they can express it.
+    /// Returns the index in its [plain](Index) form, if it has one.
     #[must_use]
     pub fn to_plain(&self) -> Option<Index> {
         Some(Index {

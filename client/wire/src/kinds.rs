@@ -256,7 +256,6 @@ pub enum Mutation {
     /// to the added elements.
     Expire(Expiry),
     /// `register`: stores a default. Every assignment and every earlier default wins against it.
-    /// Needs format 7.
     PutDefault(ByteBuf),
 }
 

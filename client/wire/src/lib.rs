@@ -6,9 +6,10 @@
 //! ```
 //!
 //! New fields are added at the end with `#[serde(default)]`, so that a new reader accepts old
-//! messages. A new field of a request is left out while it has its default (`skip_serializing_if`),
-//! so that old nodes accept the request. Old clients ignore new fields of a response. Decoding
-//! accepts any bytes without a panic, and refuses trailing bytes.
+//! messages. A field that a request has gained since the previous release is left out while it has
+//! its default (`skip_serializing_if`), so that nodes of that release accept the request. Clients
+//! ignore unknown fields of a response. Decoding accepts any bytes without a panic, and refuses
+//! trailing bytes.
 //!
 //! A node refuses requests with unknown fields. A client ignores unknown failure codes.
 
@@ -85,7 +86,7 @@ pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, format_duration, parse_duration};
 pub use excerpt::{Pick, Requirement, hash_of_value};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
-pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
+pub use failure::{Failure, FailureCode, FailureKind, Outcome};
 pub use field_path::{BadFieldPath, FieldPath};
 pub use find::{
     Candidate, CandidatePage, FindBasis, FindCursor, FindExtension, FindRequest, FindResponse,
@@ -93,7 +94,7 @@ pub use find::{
     Partitions,
 };
 pub use find_round::FindRound;
-pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in, has_format_7};
+pub use fingerprint::{FINGERPRINTED, HAS_FORMAT_7, NOTHING_SHOWN, fingerprint_in};
 pub use finished::{Finished, FinishedTracker, OperationEnding};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};

@@ -4,7 +4,7 @@
 //!   0xfd if it insists | 0xfc if it is background work | the message
 //! ```
 //!
-//! No message begins with either byte. Markers are never sent to earlier releases.
+//! No message begins with either byte.
 
 /// How a node should schedule a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -12,8 +12,7 @@ pub struct Markers {
     /// The node serves the request even if the node lags, because the other owners lag too. Only
     /// for a node that has answered with [`FailureCode::LAGGING`](crate::FailureCode::LAGGING).
     pub insists: bool,
-    /// The request gives way to live traffic. Only for a node that
-    /// [accepts this marker](crate::Forming::accepts_background).
+    /// The request gives way to live traffic.
     pub is_background: bool,
 }
 

@@ -18,7 +18,7 @@ pub struct NodeStatus {
     pub reasons: Vec<Reason>,
     /// The members that have been missing this node's events for many seconds.
     pub overdue: Vec<Overdue>,
-    /// The node's formats. `None` from older nodes.
+    /// The node's formats. `None` while it has no cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formats: Option<Formats>,
     /// The node's version, certificates and traffic. Must be present whenever `formats` is: fields
@@ -59,7 +59,7 @@ pub struct Vitals {
     /// node's lead over that clock in milliseconds.
     #[serde(default)]
     pub clock_dispute: Option<(String, i64)>,
-    /// The resource usage of the process. `None` from older nodes.
+    /// The resource usage of the process.
     #[serde(default)]
     pub process: Option<Box<ProcessUsage>>,
     /// Holders of certificates that are not from the newest trusted authority: possibly the node
@@ -69,7 +69,7 @@ pub struct Vitals {
     /// The progress of any vnodes being copied from other owners.
     #[serde(default)]
     pub refill: Option<Box<Refill>>,
-    /// A breakdown of memory usage. `None` from older nodes.
+    /// A breakdown of memory usage.
     #[serde(default)]
     pub memory: Option<Box<MemoryUsage>>,
     /// The indexes that the node has not finished building.
@@ -166,14 +166,6 @@ pub struct Formats {
     pub in_use: u8,
     /// The newest format that the node's binary supports.
     pub supported: u8,
-}
-
-impl Formats {
-    /// The formats assumed for a node that reports none.
-    pub const UNREPORTED: Self = Self {
-        in_use: 2,
-        supported: 2,
-    };
 }
 
 /// A problem of a node.

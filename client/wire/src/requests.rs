@@ -1,7 +1,6 @@
 //! The requests that clients send to nodes.
 
-use serde::ser::SerializeTuple;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::access::AccessRequest;
@@ -20,8 +19,7 @@ use super::strong::StrongRequest;
 use super::watch::WatchRequest;
 use crate::finished::Finished;
 
-/// The time to live of a write that must not expire, whatever the default of its bucket. Older
-/// nodes refuse this value.
+/// The time to live of a write that must not expire, whatever the default of its bucket.
 pub const NO_TTL: u64 = u64::MAX;
 
 /// How durable a write must be at each replica that acknowledges it.
@@ -115,81 +113,79 @@ pub enum Request {
     },
     /// Runs a read, scan or write in a session.
     InSession(Box<SessionRequest>),
-    /// Returns the members that this node cannot reach or considers down. Older nodes do not know
-    /// this request and report it as malformed.
+    /// Returns the members that this node cannot reach or considers down.
     Unreachable,
     /// Returns this node's local status. No peer is contacted, so the answer is immediate even
     /// during an outage.
     NodeStatus,
     /// Reads the full contents of a key, to write them elsewhere.
     Contents(ContentsRequest),
-    /// Shows or changes which nodes own data. Older nodes do not know this request.
+    /// Shows or changes which nodes own data.
     Ring(RingRequest),
     /// Sets whether the node refuses to coordinate, so that clients use the others. A drained node
     /// still serves its peers. Answered by [`Response::NodeStatus`](super::Response::NodeStatus).
     /// The node refuses to drain if no other owner would be left to serve some keys.
     Drain(bool),
-    /// Drains the node even if requests fail then. Older nodes do not know this request.
+    /// Drains the node even if requests fail then.
     DrainAcceptingOutage,
-    /// Shows or changes the access rules. Older nodes do not know this request.
+    /// Shows or changes the access rules.
     Access(AccessRequest),
     /// Turns on the newest format that all nodes with a role support. Answered by
-    /// [`Response::Confirmed`](super::Response::Confirmed). Older nodes do not know this request.
+    /// [`Response::Confirmed`](super::Response::Confirmed).
     FinishUpgrade,
-    /// Returns the details of a bucket. Older nodes do not know this request.
+    /// Returns the details of a bucket.
     ShowBucket {
         /// The bucket's name.
         name: String,
     },
     /// Changes, empties or drops a bucket. Answered by
-    /// [`Response::Confirmed`](super::Response::Confirmed). Older nodes do not know this request.
+    /// [`Response::Confirmed`](super::Response::Confirmed).
     ChangeBucket {
         /// The bucket's name.
         name: String,
         /// The change.
         change: BucketChange,
     },
-    /// Counts some keys of a bucket. Older nodes do not know this request.
+    /// Counts some keys of a bucket.
     Sample(SampleRequest),
-    /// Creates a bucket of strong keys and leases. Older nodes do not know this request.
+    /// Creates a bucket of strong keys and leases.
     CreateStrongBucket {
         /// The bucket's name.
         name: String,
         /// The number of replicas of each key.
         n: u8,
     },
-    /// Works on a strong key or a lease. Older nodes do not know this request.
+    /// Works on a strong key or a lease.
     Strong(StrongRequest),
-    /// Lists the leases of a strong bucket that may be held. Older nodes do not know this request.
+    /// Lists the leases of a strong bucket that may be held.
     Leases(KeysRequest),
-    /// Polls for changes. Older nodes do not know this request.
+    /// Polls for changes.
     Watch(WatchRequest),
-    /// Reads for a backup. Older nodes do not know this request.
+    /// Reads for a backup.
     Backup(BackupRequest),
-    /// Writes many keys at once. Older nodes do not know this request.
+    /// Writes many keys at once.
     Load(LoadRequest),
-    /// Returns the forming that this node belongs to. Older nodes do not know this request.
+    /// Returns the forming that this node belongs to.
     Forming,
-    /// Returns the cluster's time. Older nodes do not know this request.
+    /// Returns the cluster's time.
     Time,
-    /// Surveys a key or accesses a bucket's notes, for a restore. Older nodes do not know this
-    /// request.
+    /// Surveys a key or accesses a bucket's notes, for a restore.
     Restore(RestoreRequest),
-    /// Returns this node's recent traffic. Older nodes do not know this request.
+    /// Returns this node's recent traffic.
     Traffic,
-    /// Returns this node's candidates for a find. Older nodes do not know this request.
+    /// Returns this node's candidates for a find.
     Find(Box<FindRequest>),
-    /// Returns the plain indexes of a bucket. Older nodes do not know this request.
+    /// Returns the plain indexes of a bucket.
     Indexes {
         /// The bucket's name.
         name: String,
     },
-    /// Returns all indexes of a bucket. Nodes before 0.6.0 do not know this request.
+    /// Returns all indexes of a bucket.
     IndexDefinitions {
         /// The bucket's name.
         name: String,
     },
-    /// Finds out whether another member still runs. Nodes up to 0.6.0 do not know this request.
+    /// Finds out whether another member still runs. Nodes of 0.6.0 do not know this request.
     Knock {
         /// The member's node id.
         node: u64,
@@ -241,7 +237,7 @@ impl Request {
 }
 
 /// Reads a key, or a part of it.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRequest {
     /// The bucket's name.
     pub bucket: String,
@@ -267,50 +263,17 @@ pub struct ReadRequest {
     /// estimates.
     #[serde(default)]
     pub monotonic: bool,
-    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    /// The regions in which the quorum is needed.
     #[serde(default)]
     pub scope: Scope,
     /// Whether a removal depends on this read. An owner with a full disk may then fetch the key
-    /// into the space that is kept for deletes. Older nodes refuse this field.
+    /// into the space that is kept for deletes.
     #[serde(default)]
     pub precedes_removal: bool,
     /// How durable the state that a monotonic read returns must be. `None` for the bucket's
-    /// default. Older nodes refuse this field.
-    #[serde(default)]
+    /// default. Nodes of 0.6.0 refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
-}
-
-/// Omits empty trailing fields, which older nodes would reject.
-impl Serialize for ReadRequest {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.precedes_removal {
-            _ if self.durability.is_some() => 13,
-            true => 12,
-            false if self.scope.is_local() => 10,
-            false => 11,
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.bucket)?;
-        fields.serialize_element(&self.key)?;
-        fields.serialize_element(&self.path)?;
-        fields.serialize_element(&self.kind)?;
-        fields.serialize_element(&self.part)?;
-        fields.serialize_element(&self.r)?;
-        fields.serialize_element(&self.local)?;
-        fields.serialize_element(&self.timeout_ms)?;
-        fields.serialize_element(&self.pr)?;
-        fields.serialize_element(&self.monotonic)?;
-        if length > 10 {
-            fields.serialize_element(&self.scope)?;
-        }
-        if length > 11 {
-            fields.serialize_element(&self.precedes_removal)?;
-        }
-        if length > 12 {
-            fields.serialize_element(&self.durability)?;
-        }
-        fields.end()
-    }
 }
 
 /// The part of a key or field to read.
@@ -327,12 +290,11 @@ pub enum Part {
     /// The estimated number of elements in a set, items in a list or field names in a map.
     Estimate,
     /// Selected parts of a map. The returned context holds only the fingerprint of these parts, and
-    /// is empty if the owners could not cheaply determine the map's other contents. Older nodes
-    /// refuse this variant.
+    /// is empty if the owners could not cheaply determine the map's other contents.
     Excerpt(Vec<Pick>),
     /// The next rows of a map that is too large for one message. A slice may end within a nested
     /// map, a set or a list. Only the context of the last slice may be used for a write, and stands
-    /// for all slices. Older nodes refuse this variant.
+    /// for all slices.
     Slice {
         /// The cursor of the previous slice. Empty for the first.
         cursor: ByteBuf,
@@ -371,7 +333,7 @@ pub struct ScanRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
-    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    /// The regions in which the quorum is needed.
     #[serde(default, skip_serializing_if = "Scope::is_local")]
     pub scope: Scope,
 }
@@ -390,13 +352,13 @@ pub struct KeysRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
-    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    /// The regions in which the quorum is needed.
     #[serde(default, skip_serializing_if = "Scope::is_local")]
     pub scope: Scope,
 }
 
 /// Changes keys with the same partition key, as one atomic batch.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteRequest {
     /// The bucket's name.
     pub bucket: String,
@@ -425,48 +387,16 @@ pub struct WriteRequest {
     /// How many of the replicas that have the write must be owners.
     #[serde(default)]
     pub pw: Option<u8>,
-    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    /// The regions in which the quorum is needed.
     #[serde(default)]
     pub scope: Scope,
-    /// The client's finished operations. Set only if this write's id is private to the client, and
-    /// the [`Forming`](crate::Forming) announces support: older nodes refuse this field.
+    /// The client's finished operations. Set only if this write's id is private to the client.
     #[serde(default)]
     pub finished: Option<Finished>,
 }
 
-/// Omits empty trailing fields, which older nodes would reject.
-impl Serialize for WriteRequest {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.finished {
-            Some(_) => 14,
-            None if self.scope.is_local() => 12,
-            None => 13,
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.bucket)?;
-        fields.serialize_element(&self.partition)?;
-        fields.serialize_element(&self.items)?;
-        fields.serialize_element(&self.operation)?;
-        fields.serialize_element(&self.age_ms)?;
-        fields.serialize_element(&self.ttl_ms)?;
-        fields.serialize_element(&self.w)?;
-        fields.serialize_element(&self.durability)?;
-        fields.serialize_element(&self.return_value)?;
-        fields.serialize_element(&self.timeout_ms)?;
-        fields.serialize_element(&self.sloppy)?;
-        fields.serialize_element(&self.pw)?;
-        if length > 12 {
-            fields.serialize_element(&self.scope)?;
-        }
-        if length > 13 {
-            fields.serialize_element(&self.finished)?;
-        }
-        fields.end()
-    }
-}
-
 /// The changes of one key.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteItem {
     /// The sort key.
     pub sort: ByteBuf,
@@ -477,44 +407,20 @@ pub struct WriteItem {
     /// Whether to write only if the context covers everything that the coordinator has of the key.
     pub only_if_current: bool,
     /// With `only_if_current`: the condition is instead that the key still has this
-    /// [fingerprint](super::fingerprint_in). Older nodes refuse this field.
+    /// [fingerprint](super::fingerprint_in).
     #[serde(default)]
     pub fingerprint: Option<u64>,
     /// If not empty, restricts the fingerprint and the returned state to this
-    /// [excerpt](Part::Excerpt). Older nodes refuse this field.
+    /// [excerpt](Part::Excerpt).
     #[serde(default)]
     pub excerpt: Vec<Pick>,
-    /// Further preconditions. Older nodes refuse this field.
+    /// Further preconditions.
     #[serde(default)]
     pub requirements: Vec<Requirement>,
 }
 
-/// Omits empty trailing fields, which older nodes would reject.
-impl Serialize for WriteItem {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.fingerprint {
-            _ if !(self.excerpt.is_empty() && self.requirements.is_empty()) => 7,
-            Some(_) => 5,
-            None => 4,
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.sort)?;
-        fields.serialize_element(&self.edits)?;
-        fields.serialize_element(&self.context)?;
-        fields.serialize_element(&self.only_if_current)?;
-        if length > 4 {
-            fields.serialize_element(&self.fingerprint)?;
-        }
-        if length > 5 {
-            fields.serialize_element(&self.excerpt)?;
-            fields.serialize_element(&self.requirements)?;
-        }
-        fields.end()
-    }
-}
-
 /// Creates a bucket. Also succeeds if the bucket exists with the same properties.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateBucket {
     /// 1 to 255 letters, digits, `.`, `_` and `-`.
     pub name: String,
@@ -527,36 +433,12 @@ pub struct CreateBucket {
     /// Whether stand-ins may replace owners that are down, unless a write says otherwise.
     #[serde(default)]
     pub sloppy: bool,
-    /// Further default settings. Older nodes refuse the request unless this is empty.
+    /// Further default settings.
     #[serde(default)]
     pub settings: Vec<BucketSetting>,
-    /// Makes keys expire as a whole. Cannot be changed later. Older nodes refuse this field.
+    /// Makes keys expire as a whole. Cannot be changed later.
     #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
-}
-
-/// Omits empty trailing fields, which older nodes would reject.
-impl Serialize for CreateBucket {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let length = match self.key_expiry {
-            Some(_) => 7,
-            None if self.settings.is_empty() => 5,
-            None => 6,
-        };
-        let mut fields = serializer.serialize_tuple(length)?;
-        fields.serialize_element(&self.name)?;
-        fields.serialize_element(&self.kind)?;
-        fields.serialize_element(&self.n)?;
-        fields.serialize_element(&self.siblings)?;
-        fields.serialize_element(&self.sloppy)?;
-        if length > 5 {
-            fields.serialize_element(&self.settings)?;
-        }
-        if length > 6 {
-            fields.serialize_element(&self.key_expiry)?;
-        }
-        fields.end()
-    }
 }
 
 /// Requests the rows of a key from every replica.

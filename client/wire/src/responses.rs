@@ -1,7 +1,6 @@
 //! The responses of nodes.
 
-use serde::ser::SerializeMap;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::backup::BackupResponse;
@@ -14,26 +13,6 @@ use super::{
     Forming, Key, KeyExpiry, Kind, KnockResult, MemberInfo, MemberView, NodeStatus,
     RestoreResponse, RingReport, SessionResponse, Siblings, StrongResponse, WatchResponse,
 };
-
-/// Implements `Serialize` for a struct with these fields and `is_default`. The first release
-/// refuses a longer array, but skips unknown entries of a map. So a default travels as a map.
-macro_rules! serialize_with_default_mark {
-    ($type:ident { $($field:ident),* }) => {
-        impl Serialize for $type {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                if !self.is_default {
-                    return ($(&self.$field),*).serialize(serializer);
-                }
-                // serde accepts the index of a field in place of its name.
-                let mut indexes = 0_u8..;
-                let mut map = serializer.serialize_map(None)?;
-                $(map.serialize_entry(&indexes.next(), &self.$field)?;)*
-                map.serialize_entry(&indexes.next(), &true)?;
-                map.end()
-            }
-        }
-    };
-}
 
 /// The answer to a [`Request`](super::Request).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +177,7 @@ pub struct Item {
 }
 
 /// A field of a map. A name can have one field of each kind.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
     /// The field's name.
     pub name: ByteBuf,
@@ -207,7 +186,7 @@ pub struct Field {
     /// The field's state.
     pub state: State,
     /// Whether the field is a register that shows a [default](crate::Mutation::PutDefault).
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_default: bool,
 }
 
@@ -223,8 +202,6 @@ impl Field {
         }
     }
 }
-
-serialize_with_default_mark!(Field { name, kind, state });
 
 /// The keys with one partition key, in order of their sort keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -328,8 +305,7 @@ pub struct Topology {
     pub members: Vec<MemberAddress>,
     /// All buckets.
     pub buckets: Vec<Bucket>,
-    /// The rest of a multi-region cluster. The fields above describe a single region, so that older
-    /// clients stay in that region.
+    /// The rest of a multi-region cluster. The fields above describe a single region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regions: Option<AllRegions>,
 }
@@ -534,7 +510,7 @@ pub struct RowState {
 }
 
 /// One version of a row.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionState {
     /// The version's dot as text.
     pub dot: String,
@@ -547,49 +523,6 @@ pub struct VersionState {
     /// The bytes of a value, register or item. For everything else its meaning as text.
     pub body: ByteBuf,
     /// Whether a [default write](crate::Mutation::PutDefault) has made the version.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_default: bool,
-}
-
-serialize_with_default_mark!(VersionState {
-    dot,
-    hlc_ms,
-    operation,
-    expires_ms,
-    body
-});
-
-#[cfg(test)]
-mod tests {
-    use bytes::BytesMut;
-
-    use super::{ByteBuf, Deserialize, Field, Kind, State};
-    use crate::{decode, decode_response, encode};
-
-    #[test]
-    fn clients_of_all_releases_read_a_default() {
-        #[derive(Deserialize)]
-        struct Released {
-            name: ByteBuf,
-            kind: Kind,
-            state: State,
-        }
-
-        let plain = Field::new(
-            ByteBuf::from("a"),
-            Kind::Register,
-            State::Register(Some(ByteBuf::from("b"))),
-        );
-        let default = Field {
-            is_default: true,
-            ..plain.clone()
-        };
-        let mut bytes = BytesMut::new();
-        encode(&default, &mut bytes).unwrap();
-        assert_eq!(decode_response::<Field>(&bytes).unwrap(), default);
-        for released in [decode(&bytes), decode_response(&bytes)] {
-            let Released { name, kind, state } = released.unwrap();
-            assert_eq!(Field::new(name, kind, state), plain);
-        }
-    }
 }

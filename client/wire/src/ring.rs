@@ -25,10 +25,10 @@ pub enum RingRequest {
         /// limit, and `None` keeps the current setting.
         bytes_per_second: Option<u64>,
     },
-    /// Applies the plan despite the accepted harm. Older nodes do not know this request.
+    /// Applies the plan despite the accepted harm.
     ApplyAccepting(AcceptedHarm),
     /// Lets strong keys continue in the partitions in which most owners have lost their data.
-    /// Acknowledged writes may be lost there. Older nodes do not know this request.
+    /// Acknowledged writes may be lost there.
     AcceptLoss,
 }
 
@@ -106,7 +106,7 @@ pub struct RingReport {
     pub is_paused: bool,
     /// The maximum rate at which a node receives new vnodes, in bytes per second. 0 for no limit.
     pub bytes_per_second: u64,
-    /// All buckets. `None` from older nodes, which apply a plan without checking it against them.
+    /// All buckets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub buckets: Option<Vec<Bucket>>,
     /// The nodes that hand over their data, and are removed afterwards.

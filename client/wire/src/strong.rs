@@ -1,4 +1,4 @@
-//! Requests for strong keys and leases. Older nodes do not know them.
+//! Requests for strong keys and leases.
 
 use std::time::Duration;
 
@@ -48,11 +48,10 @@ pub enum StrongAction {
         value: Option<ByteBuf>,
         /// The condition.
         condition: Precondition,
-        /// The time to live of the value, in milliseconds. Older nodes refuse this field.
+        /// The time to live of the value, in milliseconds.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl_ms: Option<u32>,
-        /// An expiry that `ttl_ms` cannot express. If set, `ttl_ms` is only a placeholder. Older
-        /// nodes refuse this field.
+        /// An expiry that `ttl_ms` cannot express. If set, `ttl_ms` is only a placeholder.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         extended_ttl: Option<StrongTtl>,
     },

@@ -1,5 +1,4 @@
-//! A node's traffic in the last seconds, by bucket, client and key. Older nodes do not report
-//! traffic.
+//! A node's traffic in the last seconds, by bucket, client and key.
 
 use std::ops::AddAssign;
 

@@ -46,7 +46,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     /// is sent twice. [`Save`] says which concurrent changes make it fail.
     pub fn save(self) -> Save {
         // The changed fields alone would be a document that nobody has written.
-        let must_exist = self.exists() && wire::has_format_7(self.context().token());
+        let must_exist = self.exists();
         let mut save = self.into_save(Difference::guards_of_save).0;
         save.require(must_exist.then_some(Requirement::Exists));
         save
@@ -55,11 +55,6 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
     /// Returns the write of the changes, with the requirements that `guards` chooses for its edits.
     pub(super) fn into_save(self, guards: Guards) -> (Save, T) {
         let context = self.context().clone();
-        let rules = if wire::has_format_7(context.token()) {
-            Rules::Edit
-        } else {
-            Rules::Format6
-        };
         let Self {
             value,
             target,
@@ -73,7 +68,7 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
                 after,
                 read: reader::<T>(),
             };
-            Ok((difference.edits(rules)?, difference))
+            Ok((difference.edits(Rules::Edit)?, difference))
         });
         let (edits, difference) = match planned {
             Ok(planned) => planned,
@@ -92,10 +87,6 @@ impl<T: Serialize + DeserializeOwned> Document<T> {
                 .ok_or(error),
         };
         let mut save = Save::new(target, edits, Some(context));
-        // Nodes take no guards before format 7.
-        if rules == Rules::Format6 && !guards.is_empty() {
-            save = save.only_if_unchanged();
-        }
         save.require(guards);
         save.difference = Some(Arc::new(difference));
         (save, value)

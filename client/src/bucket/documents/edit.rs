@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::Document;
 use super::mapping::Difference;
-use super::refusals::{not_found, require_format_7};
+use super::refusals::not_found;
 use super::rounds::Rounds;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
@@ -114,11 +114,8 @@ impl<'a, T: Serialize + DeserializeOwned + Send + 'static, O: 'a> IntoFuture
             }
             loop {
                 let mut document = rounds.read(self.r, Document::<T>::new).await?;
-                if self.must_exist {
-                    require_format_7("update", document.context())?;
-                    if !document.exists() {
-                        return Err(not_found(&self.target));
-                    }
+                if self.must_exist && !document.exists() {
+                    return Err(not_found(&self.target));
                 }
                 if let ControlFlow::Break(refusal) = (self.change)(&mut document) {
                     return Ok(refusal);

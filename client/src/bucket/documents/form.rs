@@ -9,7 +9,6 @@
 use std::time::Duration;
 
 use super::mapping::{Difference, check_size};
-use super::refusals::require_format_7;
 use super::rounds::Rounds;
 use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
@@ -35,7 +34,6 @@ impl Form<'_> {
         edits: Vec<Edit>,
     ) -> Result<Written, Error> {
         let current = self.rounds.read(None, ReadAnswer::map).await?;
-        require_format_7("save_changes", current.context())?;
         let fitted = difference
             .fit_form(edits.clone(), current.value())
             .map_err(|mismatch| mismatch.into_error(self.target, "read"))?;

@@ -1,6 +1,5 @@
-//! The errors for documents that are missing, exist already, are in doubt, or need a newer cluster.
+//! The errors for documents that are missing, exist already, or are in doubt.
 
-use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
 use wire::{FailureCode, Outcome};
@@ -32,17 +31,4 @@ pub(super) fn unsettled(KeyTarget { bucket, key, .. }: &KeyTarget, error: Error)
             details.kind
         );
     })
-}
-
-/// Fails unless the read with this context has met a cluster in format 7.
-pub(super) fn require_format_7(method: &str, context: &Context) -> Result<(), Error> {
-    if wire::has_format_7(context.token()) {
-        return Ok(());
-    }
-    let message = format!(
-        "`{method}` needs format 7, and the cluster still uses that of an earlier release; \
-         nothing was written: upgrade all nodes, and run `starling upgrade finish`"
-    );
-    Err(Error::local(ErrorKind::BadRequest, message)
-        .with(|details| details.code = Some(FailureCode::UPGRADE_NOT_FINISHED)))
 }

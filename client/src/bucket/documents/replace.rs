@@ -3,7 +3,6 @@
 use std::fmt;
 
 use super::mapping::{Fields, Mismatch, Reader, check_size, replacement};
-use super::refusals::require_format_7;
 use super::rounds::Rounds;
 use super::save::Save;
 use crate::answers::{ReadAnswer, Written};
@@ -47,7 +46,6 @@ impl IntoFuture for Replace {
             rounds.take_turn().await?;
             loop {
                 let stored = rounds.read(None, ReadAnswer::map).await?;
-                require_format_7("replace", stored.context())?;
                 let edits = replacement(stored.value(), &wanted, self.read).map_err(unsavable)?;
                 check_size(target, stored.value(), &edits)?;
                 let save = Save::new(target.clone(), Ok(edits), Some(stored.context().clone()));

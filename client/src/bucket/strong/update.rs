@@ -290,7 +290,7 @@ fn expiring_key(KeyTarget { bucket, key, .. }: &KeyTarget) -> Error {
 fn with_id(error: Error, id: OperationId) -> Error {
     error.with(|details| {
         details.operation = Some(id);
-        // Nodes before 0.4.0 refuse a round with another value, and do not say how it ended.
+        // A round with this id may have been applied before it became too old.
         if details.kind == ErrorKind::BadOperation {
             details.outcome = Outcome::MaybeApplied;
         }

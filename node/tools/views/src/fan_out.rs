@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use tokio::task::JoinSet;
 
-use starling::{Ask, Client, Error};
+use starling::{AdminRequest, Client, Error};
 
 /// A node's name, and its answer or the error.
 pub type NodeAnswer<T> = (String, Result<T, Error>);
@@ -14,7 +14,7 @@ pub type NodeAnswer<T> = (String, Result<T, Error>);
 /// Sends a request to all nodes at once, and returns their answers in the order of their names.
 pub async fn ask_all_nodes<T: Send + 'static>(
     client: &Client,
-    request: impl Fn(&Client) -> Ask<T>,
+    request: impl Fn(&Client) -> AdminRequest<T>,
 ) -> Vec<NodeAnswer<T>> {
     let mut requests = JoinSet::new();
     for node in client.topology().nodes() {

@@ -157,7 +157,7 @@ impl<T: 'static> Find<T> {
         self.and(Criterion::Stored(condition))
     }
 
-    /// Returns the greatest values first. Nodes before 0.6.0 refuse this.
+    /// Returns the greatest values first.
     pub fn descending(mut self) -> Self {
         if self.search.is_some() {
             return self.failing(refusal(HAS_BEGUN));

@@ -142,9 +142,6 @@ impl<T: 'static> Find<T> {
 
     /// Replaces the refusal of a node where the client knows the cause better.
     fn explain(&self, error: Error) -> Error {
-        if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) {
-            return error.reworded_as(refusal(OLDER_NODES));
-        }
         // Creating the missing index would not help if no index can hold the field.
         let problem = match (self.document_type, &self.name) {
             (Some((_, typer)), Ok(name)) if error.code() == Some(&FailureCode::UNKNOWN_INDEX) => {
@@ -272,8 +269,6 @@ fn timed_out(timeout: Duration, rejected: usize) -> Error {
     Error::local(ErrorKind::Timeout, message)
 }
 
-const OLDER_NODES: &str = "nodes before 0.6.0 know neither descending finds nor several \
-    conditions; upgrade the nodes that `starling upgrade status` names";
 const READS_AT_ONCE: usize = 32;
 /// A few stale candidates then cost no second request, and the last page is known as such.
 const SPARE_CANDIDATES: usize = 4;

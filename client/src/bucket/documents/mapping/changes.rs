@@ -14,9 +14,9 @@ pub(crate) enum Rules {
     Edit,
     /// Only the defaults of new entries, because a form does not know what is stored.
     Form,
-    /// The nodes have no default writes. Defaults that may be generated are assigned, which can
-    /// overwrite the values of a concurrent creation.
-    Format6,
+    /// Only the defaults that may be generated, as 0.4.0 stored them. A save falls back on these
+    /// if all defaults would make the document too large.
+    FewerDefaults,
 }
 
 /// One map in a walk over the fields.
@@ -48,7 +48,7 @@ impl Comparison<'_> {
     fn compare_field(self, name: &[u8], new: &Field, list: &mut EditList) -> Result<(), Mismatch> {
         let old = self.before.and_then(|before| before.get(name));
         let default = self.defaults.and_then(|defaults| defaults.get(name));
-        let assigns_defaults = self.rules == Rules::Format6 && self.stored.is_none();
+        let assigns_defaults = self.rules == Rules::FewerDefaults && self.stored.is_none();
         match (old, new) {
             _ if old == Some(new) && !assigns_defaults => {}
             (_, Field::Register(leaf))
@@ -101,7 +101,7 @@ impl Comparison<'_> {
             }
             (_, Field::Map(fields, _)) => {
                 // The defaults of a new entry are what its type makes of an empty map.
-                let is_new = old.or(default).is_none() && self.rules != Rules::Format6;
+                let is_new = old.or(default).is_none() && self.rules != Rules::FewerDefaults;
                 let blank = is_new
                     .then(|| (self.read)(&MapState::with_empty_map(&list.path)).ok())
                     .flatten();

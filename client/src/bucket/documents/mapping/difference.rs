@@ -95,11 +95,11 @@ impl Difference {
         }
     }
 
-    /// Returns the edits with only those defaults that a save in format 6 stores. So a save that
-    /// fitted into one write before the upgrade still fits. `None` if no default would go.
+    /// Returns the edits with only those defaults that 0.4.0 stored. So a large document of that
+    /// release can still be saved. `None` if no default would go.
     pub(crate) fn with_fewer_defaults(&self, edits: &[Edit]) -> Option<Vec<Edit>> {
         let needed: BTreeSet<Path> = self
-            .edits(Rules::Format6)
+            .edits(Rules::FewerDefaults)
             .ok()?
             .into_iter()
             .map(|edit| edit.path)
@@ -246,8 +246,8 @@ impl Difference {
     }
 }
 
-/// Writes the unstored counters that would not read back as zero. In format 6, does the same for
-/// registers.
+/// Writes the unstored counters that would not read back as zero. With fewer defaults, does the
+/// same for registers.
 fn store_missing(
     stored: Option<&MapState>,
     read_back: Option<&Fields>,
@@ -267,7 +267,7 @@ fn store_missing(
                 list,
             ),
             _ if stored.is_some_and(|stored| stored.contains(name)) => Ok(()),
-            Field::Register(leaf) if rules == Rules::Format6 => list.assign(leaf),
+            Field::Register(leaf) if rules == Rules::FewerDefaults => list.assign(leaf),
             Field::Counter(0) => list.count(0, 0),
             _ => Ok(()),
         })

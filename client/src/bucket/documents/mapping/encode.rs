@@ -215,7 +215,8 @@ impl Leaf {
         self.hides_merging_type() || has_struct(&self.0, is_counter, |_| true)
     }
 
-    /// Returns whether the value looks like a derived default. Only saves in format 6 ask this.
+    /// Returns whether the value looks like a derived default. Only a save with fewer defaults asks
+    /// this.
     pub(crate) fn is_blank(&self) -> bool {
         is_blank(&self.0)
     }

@@ -1,5 +1,5 @@
 //! Keeps a save from growing its document beyond the limit of one read. This client could still
-//! read such a document in slices, but the gateway, the command line and older clients could not.
+//! read such a document in slices, but the gateway and the command line could not.
 
 use super::mismatch::dotted;
 use crate::answers::{FieldState, MapState};

@@ -138,7 +138,7 @@ fn tree() -> impl Strategy<Value = Tree> {
 proptest! {
     #[test]
     fn random_documents_replace_each_other(trees in vec(tree(), 1..4)) {
-        for rules in [Rules::Edit, Rules::Format6] {
+        for rules in [Rules::Edit, Rules::FewerDefaults] {
             let map = &mut MapState::default();
             for tree in &trees {
                 edit_by(rules, map, |old: &mut Tree| old.clone_from(tree)).unwrap();

@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow};
 use tempfile::NamedTempFile;
 
 use crate::exit::Exit;
-use starling::{Client, MOST_SESSION_BYTES, Session};
+use starling::{Client, MAX_SESSION_BYTES, Session};
 
 /// A session, and the file that stores it between commands.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ fn write(path: &Path, token: &str) -> io::Result<()> {
 }
 
 /// More than the hexadecimal digits of the longest session that a client resumes.
-const MAX_TEXT: u64 = 8 * MOST_SESSION_BYTES as u64;
+const MAX_TEXT: u64 = 8 * MAX_SESSION_BYTES as u64;
 
 #[cfg(test)]
 mod tests {

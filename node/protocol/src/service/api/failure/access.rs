@@ -23,7 +23,7 @@ pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
                 .to_owned()
         }
     };
-    let message = format!("{who} {lack}; nothing was done: {advice}");
+    let message = format!("access denied: {who} {lack}; nothing was done: {advice}");
     with_code(FailureCode::DENIED, refused(FailureKind::Denied, message))
 }
 
