@@ -32,8 +32,8 @@ impl Client {
     /// The nodes index the existing documents in the background. Until they have finished, a find
     /// waits, and fails with the code `index_building` when its timeout ends.
     ///
-    /// An index has only stored values. A document that was last saved by 0.4.0, or before its
-    /// struct had the field, may have no value there until its next edit.
+    /// An index has only stored values. A document that was last saved before its struct had the
+    /// field may have no value there until its next edit.
     pub fn create_index(&self, bucket: &str, field: &str) -> NewIndex {
         NewIndex {
             client: self.clone(),

@@ -1,20 +1,11 @@
-//! The crate's only access to the system clocks.
+//! The crate's only access to the system clock.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 pub(crate) fn now() -> Instant {
     Instant::now()
-}
-
-/// Returns the milliseconds since the Unix epoch.
-pub(crate) fn wall_ms() -> u64 {
-    millis(
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default(),
-    )
 }
 
 pub(crate) fn millis(duration: Duration) -> u64 {

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use crate::clock::{self, millis};
-use crate::error::{Error, is_of_older_node, persist};
+use crate::error::{Error, persist};
 use starling::Client;
 
 /// The cluster's time, sampled once and then advanced by the local monotonic clock.
@@ -14,13 +14,9 @@ pub(crate) struct ClusterTime {
 }
 
 impl ClusterTime {
-    /// Fetches the time from a node. Falls back to the local wall clock for nodes of 0.1.0, which
-    /// do not support the request.
+    /// Fetches the time from a node.
     pub(crate) async fn ask(client: &Client) -> Result<Self, Error> {
-        let set_ms = match persist(|_| client.cluster_time()).await {
-            Err(Error::Cluster(error)) if is_of_older_node(&error) => clock::wall_ms(),
-            time => millis(time?),
-        };
+        let set_ms = millis(persist(|_| client.cluster_time()).await?);
         let set_at = clock::now();
         Ok(Self { set_at, set_ms })
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use starling::wire::FailureCode;
 use starling::{ErrorKind, Outcome, OuterRetries};
 
 /// A failure. No message contains a credential.
@@ -55,11 +54,6 @@ impl Error {
     pub(crate) fn is(&self, kind: ErrorKind) -> bool {
         matches!(self, Self::Cluster(error) if error.kind() == kind)
     }
-}
-
-/// Returns whether a request failed because the node is too old to support it.
-pub(crate) fn is_of_older_node(error: &starling::Error) -> bool {
-    error.code() == Some(&FailureCode::UNKNOWN_REQUEST)
 }
 
 /// Retries a request for as long as a cluster may need to recover. `attempt` receives the

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::output::Output;
 use ring::NodeId;
-use starling::{AdminRequest, Client, Confirmation, Error, FailureCode};
+use starling::{AdminRequest, Client, Confirmation, Error};
 
 /// Sends a change, and repeats it a few times while some nodes have not confirmed it. A node waits
 /// only a second for the others, which a busy disk can exceed.
@@ -52,19 +52,6 @@ pub(crate) fn report_change(
         ));
     }
     Ok(())
-}
-
-/// Explains the error with which an earlier release answers a request that it does not know.
-pub(crate) fn explain_older_node(error: anyhow::Error) -> anyhow::Error {
-    let code = error.downcast_ref::<Error>().and_then(Error::code);
-    if code == Some(&FailureCode::UNKNOWN_REQUEST) {
-        anyhow::anyhow!(
-            "the node that was asked runs an older release; nothing was changed: upgrade the nodes \
-             that `starling upgrade status` names, and run `starling upgrade finish`"
-        )
-    } else {
-        error
-    }
 }
 
 const REPETITIONS: usize = 2;

@@ -14,8 +14,8 @@ use super::exit::Exit;
 use super::output::{Output, Style, TableCell};
 use crdt::Hlc;
 use ring::{MemberState, NodeId};
+use starling::Client;
 use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
-use starling::{Client, ErrorKind};
 use views::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use views::report::{ClusterReport, phi, phi_text, state_name};
 use views::text::format_age;
@@ -129,13 +129,11 @@ async fn drain(
     accepts_outage: bool,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    match client.drain(true).on_node(node).await {
-        // Only after a refusal, because older nodes refuse no drain and do not know this request.
-        Err(error) if accepts_outage && error.kind() == ErrorKind::BadRequest => {
-            client.drain_accepting_outage().on_node(node).await
-        }
-        answer => answer,
-    }?;
+    let request = match accepts_outage {
+        true => client.drain_accepting_outage(),
+        false => client.drain(true),
+    };
+    request.on_node(node).await?;
     let failing = ClusterReport::collect(client).await?.failing_without(node);
     let failing: Vec<String> = failing.iter().map(ToString::to_string).collect();
     if failing.is_empty() {

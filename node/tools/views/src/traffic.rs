@@ -10,7 +10,7 @@ use crate::bytes::JsonBytes;
 use crate::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use crate::text::{excerpt, group_digits};
 use starling::wire::{TrafficReport, Usage};
-use starling::{Client, FailureCode, Key};
+use starling::{Client, Key};
 
 /// The requests of the last ten seconds, estimated from samples. The busiest entries come first.
 #[derive(Debug, Default, Serialize)]
@@ -107,12 +107,7 @@ impl Traffic {
             let report = match answer {
                 Ok(report) => report,
                 Err(error) => {
-                    let is_older = error.code() == Some(&FailureCode::UNKNOWN_REQUEST);
-                    let error = if is_older {
-                        TOO_OLD.to_owned()
-                    } else {
-                        error.to_string()
-                    };
+                    let error = error.to_string();
                     traffic.missing.push(MissingNode { name, error });
                     continue;
                 }
@@ -235,4 +230,3 @@ impl Rates {
 }
 
 const KEY_WIDTH: usize = 60;
-const TOO_OLD: &str = "its version does not sample requests: upgrade it";

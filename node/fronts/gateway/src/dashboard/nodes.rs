@@ -68,7 +68,7 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
                         }
                     }
                     dt { "Version" }
-                    dd { (member.vitals.as_ref().map_or("older", |vitals| &vitals.version)) }
+                    dd { (member.vitals.as_ref().map_or("unknown", |vitals| &vitals.version)) }
                 }
                 // An authority matters only when it expires before the node's own certificate.
                 @let certificates = member.vitals.iter().flat_map(|it| &it.certificates);

@@ -13,12 +13,12 @@ use tokio::time::{Instant, timeout};
 use super::feed::{Feed, FeedError, FeedMap, FeedStep};
 use super::survey::{Silent, Survey, TIMEOUT, note_result};
 use crate::clock;
-use crate::error::{Error, is_of_older_node};
+use crate::error::Error;
 use ring::{NodeId, Region};
 use starling::wire::{
     BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, RevokedKey, WatchStart,
 };
-use starling::{Client, ClusterMap, NodeInfo};
+use starling::{Client, ClusterMap, FailureCode, NodeInfo};
 
 /// A run's access to the cluster, which remembers unresponsive nodes.
 pub(super) struct Nodes<'a> {
@@ -46,12 +46,7 @@ impl<'a> Nodes<'a> {
     pub(super) async fn buckets(&self) -> Result<Vec<BackupBucket>, Error> {
         let ask = async |node| {
             let request = BackupRequest::BucketsWithDefinitions;
-            match self.ask(0, node, request, TIMEOUT).await {
-                (_, Err(error)) if is_of_older_node(&error) => {
-                    self.ask(0, node, BackupRequest::Buckets, TIMEOUT).await
-                }
-                asked => asked,
-            }
+            self.ask(0, node, request, TIMEOUT).await
         };
         let mut all = Vec::new();
         for answer in self.ask_all(ask).await? {
@@ -66,11 +61,11 @@ impl<'a> Nodes<'a> {
         Ok(all)
     }
 
-    /// Unites the nodes' lists of revoked keys. Returns `None` if no node shows its list: nodes up
-    /// to 0.6.0 show it only to clients that may read all access rules.
+    /// Unites the nodes' lists of revoked keys. Returns `None` if no node shows its list: nodes of
+    /// 0.6.0 show it only to clients that may read all access rules.
     pub(super) async fn revoked_keys(&self) -> Result<Option<Vec<RevokedKey>>, Error> {
         let ask = async |node| match self.ask(0, node, BackupRequest::RevokedKeys, TIMEOUT).await {
-            (asked, Err(error)) if is_of_older_node(&error) => {
+            (asked, Err(error)) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
                 let list = self.client.access_list().on_node(node).timeout(TIMEOUT);
                 let answer = match list.await {
                     Ok(list) => Ok(Some(BackupResponse::RevokedKeys(list.revoked))),

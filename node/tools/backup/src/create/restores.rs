@@ -10,7 +10,7 @@ use super::Progress;
 use crate::repository::BackupId;
 use crate::restore::RestoreState;
 use starling::wire::BackupBucket;
-use starling::{Client, ErrorKind};
+use starling::Client;
 
 /// The state of restores by the id of each bucket, which emptying changes.
 pub(super) struct Restores(BTreeMap<u64, Result<RestoreState, starling::Error>>);
@@ -39,28 +39,20 @@ impl Restores {
     ) -> BTreeMap<String, BTreeSet<BackupId>> {
         let nothing = RestoreState::default();
         let mut restoring = BTreeMap::new();
-        let mut is_denied = false;
         for bucket in buckets {
             let states = [self, earlier].map(|restores| restores.0.get(&bucket.id));
             let [now, before] = states.map(|state| state.and_then(|state| state.as_ref().ok()));
             let before = before.unwrap_or(&nothing);
             let mut backups = now.unwrap_or(&nothing).restored_since(before);
-            match states.iter().find_map(|&state| state?.as_ref().err()) {
-                Some(error) if error.kind() == ErrorKind::Denied => is_denied = true,
-                Some(error) => {
-                    report(Progress::Warning(format!(
-                        "bucket {} counts as incomplete, because it is unknown whether a restore \
+            if let Some(error) = states.iter().find_map(|&state| state?.as_ref().err()) {
+                report(Progress::Warning(format!(
+                    "bucket {} counts as incomplete, because it is unknown whether a restore \
                          is writing it: {error}",
-                        bucket.name
-                    )));
-                    backups.get_or_insert_default();
-                }
-                None => {}
+                    bucket.name
+                )));
+                backups.get_or_insert_default();
             }
             restoring.extend(backups.map(|backups| (bucket.name.clone(), backups)));
-        }
-        if is_denied {
-            report(Progress::Warning(OLDER_NODES.to_owned()));
         }
         restoring
     }
@@ -69,6 +61,3 @@ impl Restores {
 const BUCKETS_AT_ONCE: usize = 64;
 const ATTEMPTS: u32 = 3;
 const TIMEOUT: Duration = Duration::from_secs(5);
-const OLDER_NODES: &str = "this backup would not notice an unfinished restore, because nodes of \
-                           version 0.5.0 and earlier show restores only with the right `read`: \
-                           upgrade the nodes, or grant that right";

@@ -282,19 +282,18 @@ async fn incomplete_backups_displace_no_complete_one_and_keep_what_was_being_res
 }
 
 #[tokio::test]
-async fn a_release_that_ignores_restores_in_manifests_keeps_the_restored_backup() {
+async fn the_placeholders_in_a_manifest_of_0_6_0_are_ignored() {
     let repository = Repository::of(InMemory::new());
     let mut manifest = Manifest::new(BackupId(2), ring::ClusterId(1), 0);
     manifest.restoring = [("b".to_owned(), [BackupId(1)].into())].into();
-    let folder = Folder::Backups;
-    repository.put_manifest(folder, &manifest).await.unwrap();
+    let mut stored = manifest.clone();
+    stored.omitted_regions = ["(all, because a restore was unfinished)".to_owned()].into();
+    stored.larger.push((BackupId(1), 0));
+    repository
+        .put_manifest(Folder::Backups, &stored)
+        .await
+        .unwrap();
     assert_eq!(repository.backup(manifest.id).await.unwrap(), manifest);
-
-    let stored = repository.get(&folder.name_of(manifest.id)).await.unwrap();
-    let mut seen: Manifest = rmp_serde::from_slice(&stored).unwrap();
-    seen.restoring.clear();
-    assert!(!seen.is_complete());
-    assert!(seen.larger_backups().eq([BackupId(1)]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -198,20 +198,7 @@ impl Manifest {
         self.restoring.values().flatten().copied().collect()
     }
 
-    /// Returns the manifest as it is stored. Version 0.5.0 ignores `restoring`, so two fields that
-    /// it knows make it treat the backup as incomplete, and keep the restored backups.
-    pub(super) fn to_stored(&self) -> Self {
-        let mut stored = self.clone();
-        if !self.restoring.is_empty() {
-            stored.omitted_regions.insert(RESTORING_REGION.to_owned());
-            // A protection that has ended counts in its own manifest, and is not inherited.
-            let restored = self.restored_backups().into_iter();
-            stored.larger.extend(restored.map(|id| (id, 0)));
-        }
-        stored
-    }
-
-    /// Undoes [`to_stored`](Self::to_stored).
+    /// Removes the placeholders by which 0.6.0 marked an unfinished restore for its predecessor.
     pub(super) fn of_stored(mut stored: Self) -> Self {
         if !stored.restoring.is_empty() {
             stored.omitted_regions.remove(RESTORING_REGION);

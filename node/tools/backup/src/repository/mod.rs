@@ -156,8 +156,8 @@ impl Repository {
         folder: Folder,
         manifest: &Manifest,
     ) -> Result<(), Error> {
-        let bytes = rmp_serde::to_vec_named(&manifest.to_stored())
-            .map_err(|error| self.storage.failed(&error))?;
+        let bytes =
+            rmp_serde::to_vec_named(manifest).map_err(|error| self.storage.failed(&error))?;
         self.put(&folder.name_of(manifest.id), &bytes)
             .await
             .map(drop)

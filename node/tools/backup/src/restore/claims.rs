@@ -164,11 +164,7 @@ impl Claim {
             .await?;
         // A takeover removes our previous note and then looks for a newer note. We write and then
         // read too, so at least one side sees the conflict.
-        if notes
-            .read(&self.bucket)
-            .await?
-            .is_some_and(|all| !all.contains(&note(count)))
-        {
+        if !notes.read(&self.bucket).await?.contains(&note(count)) {
             // The new note stays, because writes may be in flight to the emptied bucket.
             return Err(Error::Refused(format!(
                 "bucket {} was emptied, or another restore has taken it over; this restore has \
@@ -195,7 +191,7 @@ async fn read<'a>(
     scope: ClaimScope,
 ) -> Result<Others<'a>, Error> {
     let all = each(buckets, async |bucket| {
-        let all = notes.read(bucket).await?.into_iter().flatten();
+        let all = notes.read(bucket).await?.into_iter();
         let claims =
             all.filter(|note| matches!(*note, Note::Claim(holder, _) if scope.excludes(holder)));
         Ok(Vec::from_iter(claims.map(|claim| (bucket, claim))))

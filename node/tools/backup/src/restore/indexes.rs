@@ -3,7 +3,7 @@
 
 use super::targets::Target;
 use super::{Event, Restore, RestoreOptions};
-use crate::error::{Error, is_of_older_node, persist};
+use crate::error::{Error, persist};
 use starling::{Client, ErrorKind, IndexDefinition};
 
 /// The saved indexes that a live bucket lacks.
@@ -23,10 +23,7 @@ impl MissingIndexes {
         let mut wanted = Vec::from_iter(target.saved.all_indexes());
         let mut live = Vec::new();
         if target.exists() && !wanted.is_empty() {
-            live = match persist(|_| client.index_definitions(&target.name)).await {
-                Err(Error::Cluster(error)) if is_of_older_node(&error) => Vec::new(),
-                live => live?,
-            };
+            live = persist(|_| client.index_definitions(&target.name)).await?;
             let other = options
                 .mode
                 .other()
@@ -66,14 +63,11 @@ impl Restore<'_> {
     }
 
     /// The keys matter more than an index, which can be built later. So the restore continues if
-    /// the cluster has an earlier format, or has reached a limit on indexes.
+    /// the cluster has reached a limit on indexes.
     pub(super) async fn declare_indexes(&self, target: &Target) -> Result<(), Error> {
         let name = &target.name;
         for index in &target.indexes.to_declare {
             match persist(|_| self.client.define_index(name, index.clone())).await {
-                Err(Error::Cluster(error)) if is_of_older_node(&error) => {
-                    self.mention_omitted_index(name, index, "a node runs an earlier release");
-                }
                 Err(Error::Cluster(error)) if error.kind() == ErrorKind::BadRequest => {
                     self.mention_omitted_index(name, index, &error.to_string());
                 }

@@ -9,7 +9,7 @@ use super::notes::Note;
 use super::targets::TargetIndex;
 use super::{Event, Outcome, Reason, Restore};
 use crate::clock::millis;
-use crate::error::{Error, is_of_older_node, persist};
+use crate::error::{Error, persist};
 use starling::wire::{
     Content, Edit, KeySurvey, Mutation, Part, ReadRequest, RestoreAction, RestoreResponse,
     WriteItem,
@@ -97,9 +97,6 @@ impl Job<'_> {
                 read => match self.read(&read, &mut seen).await {
                     Err(error) if error.is(ErrorKind::TooLarge) => {
                         self.machine.handle_too_large(&read);
-                    }
-                    Err(Error::Cluster(error)) if is_of_older_node(&error) => {
-                        self.machine.handle_no_survey();
                     }
                     result => result?,
                 },

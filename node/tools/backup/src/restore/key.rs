@@ -184,9 +184,9 @@ impl KeyRestore {
         }
     }
 
-    /// Handles a survey that is unsupported or too large. A bounded counter is then assumed to be
-    /// sold out, which is the safe choice.
-    pub fn handle_no_survey(&mut self) {
+    /// Handles a survey that is too large. A bounded counter is then assumed to be sold out, which
+    /// is the safe choice.
+    fn handle_no_survey(&mut self) {
         let may_be_sold_out = self.bucket.kind == Kind::BoundedCounter;
         self.has_context = Some(false);
         self.has_remains = Some(may_be_sold_out);

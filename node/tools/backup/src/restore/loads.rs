@@ -12,7 +12,7 @@ use super::plan::Step;
 use super::targets::TargetIndex;
 use super::{Event, Outcome, Restore, in_flight};
 use crate::clock::millis;
-use crate::error::{Error, is_of_older_node, persist};
+use crate::error::{Error, persist};
 use starling::wire::{Edit, LoadRequest, NO_TTL, WriteItem, WriteRequest};
 use starling::{ErrorKind, Key, Scope};
 
@@ -102,8 +102,7 @@ impl Load<'_> {
         jobs.buffer_unordered(KEYS_AT_ONCE).try_collect().await
     }
 
-    /// Writes all keys or none. Returns false if a key exists, or if the node is too old for a time
-    /// to live for each key.
+    /// Writes all keys or none. Returns false if a key exists.
     async fn write(&self) -> Result<bool, Error> {
         let mut keys = self.jobs.iter().zip(self.edits.iter().cloned());
         let Some((
@@ -133,11 +132,7 @@ impl Load<'_> {
             .load(*index, key, item, others, &self.expires_ms)
             .await
         {
-            Err(Error::Cluster(error))
-                if error.kind() == ErrorKind::NotCurrent || is_of_older_node(&error) =>
-            {
-                return Ok(false);
-            }
+            Err(error) if error.is(ErrorKind::NotCurrent) => return Ok(false),
             written => written?,
         }
         for job in &self.jobs {

@@ -205,7 +205,7 @@ impl Restore<'_> {
             .try_collect::<()>()
             .await?;
         for target in &self.targets {
-            let notes = self.notes.read(&target.name).await?.unwrap_or_default();
+            let notes = self.notes.read(&target.name).await?;
             self.conclude(target, &notes).await?;
         }
         self.release(|_| false).await
@@ -242,7 +242,7 @@ impl Restore<'_> {
     /// Releases the claims, and removes the notes that are obsolete.
     async fn release(&self, is_obsolete: impl Fn(&Note) -> bool) -> Result<(), Error> {
         let release = async |claim: &Claim, name| {
-            let notes = self.notes.read(name).await?.into_iter().flatten();
+            let notes = self.notes.read(name).await?.into_iter();
             let obsolete = Vec::from_iter(notes.filter(&is_obsolete));
             claim.release(&self.notes, &obsolete).await
         };

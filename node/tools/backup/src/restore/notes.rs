@@ -9,7 +9,7 @@ use serde_bytes::ByteBuf;
 
 use super::Event;
 use super::marks::Mark;
-use crate::error::{Error, is_of_older_node, persist};
+use crate::error::{Error, persist};
 use starling::wire::{NotesChange, RestoreAction, RestoreResponse};
 use starling::{AdminRequest, Client, Scope};
 
@@ -53,8 +53,6 @@ pub(super) enum Note {
 pub(super) struct Notes<'a> {
     client: &'a Client,
     observer: &'a dyn Fn(Event<'_>),
-    /// False after meeting a node of version 0.1.0, which does not support notes.
-    are_kept: Cell<bool>,
     scope: Cell<Scope>,
 }
 
@@ -137,7 +135,6 @@ impl<'a> Notes<'a> {
         Self {
             client,
             observer,
-            are_kept: Cell::new(true),
             scope: Cell::new(if has_regions {
                 Scope::Each
             } else {
@@ -146,14 +143,10 @@ impl<'a> Notes<'a> {
         }
     }
 
-    pub(super) fn are_kept(&self) -> bool {
-        self.are_kept.get()
-    }
-
-    /// Returns the notes of a bucket. `None` if the nodes keep none.
-    pub(super) async fn read(&self, bucket: &str) -> Result<Option<BTreeSet<Note>>, Error> {
+    /// Returns the notes of a bucket.
+    pub(super) async fn read(&self, bucket: &str) -> Result<BTreeSet<Note>, Error> {
         let read = persist(|_| request(self.client, bucket));
-        Ok(self.unless_older(read).await?.as_ref().map(decode_all))
+        Ok(decode_all(&read.await?))
     }
 
     /// Atomically adds and removes notes. Requires a majority in every region until the first
@@ -189,25 +182,7 @@ impl<'a> Notes<'a> {
             }
             written
         };
-        self.unless_older(persist(write)).await.map(drop)
-    }
-
-    async fn unless_older<T>(
-        &self,
-        request: impl Future<Output = Result<T, Error>>,
-    ) -> Result<Option<T>, Error> {
-        if !self.are_kept.get() {
-            return Ok(None);
-        }
-        match request.await {
-            Err(Error::Cluster(error)) if is_of_older_node(&error) => {
-                if self.are_kept.replace(false) {
-                    (self.observer)(Event::Notice(OLDER_NODES));
-                }
-                Ok(None)
-            }
-            answer => answer.map(Some),
-        }
+        persist(write).await.map(drop)
     }
 }
 
@@ -225,7 +200,5 @@ pub(super) fn decode_all(response: &RestoreResponse) -> BTreeSet<Note> {
 
 /// For how long an interrupted restore can be continued.
 pub(super) const TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
-const OLDER_NODES: &str = "a node runs version 0.1.0, which keeps no track of restores: run only \
-                           one at a time, and continue an interrupted one with --replace";
 const WITHOUT_REGION: &str = "a region cannot be reached, so a restore that runs there would not \
                               be noticed";

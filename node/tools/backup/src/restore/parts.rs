@@ -89,12 +89,11 @@ impl Restore<'_> {
             .is_some_and(|(id, number)| target.notes.contains(&Note::PartDone(id, number)))
     }
 
-    /// Refuses `--part` if the mode or the nodes do not support parts, and refuses buckets that
-    /// belong to a different unfinished restore in parts.
+    /// Refuses `--part` if the mode does not support parts, and refuses buckets that belong to a
+    /// different unfinished restore in parts.
     pub(super) fn check_parts(&self) -> Result<(), Error> {
         let options = self.options;
-        let may_split =
-            matches!(options.mode, Mode::Empty | Mode::Missing) && self.notes.are_kept();
+        let may_split = matches!(options.mode, Mode::Empty | Mode::Missing);
         if options.part.is_some() && !may_split {
             return Err(Error::Refused(CANNOT_SPLIT.to_owned()));
         } else if options.forgets_parts {
@@ -166,7 +165,7 @@ impl Restore<'_> {
         };
         let mut report = PartsReport::default();
         for target in &self.targets {
-            let notes = self.notes.read(&target.name).await?.unwrap_or_default();
+            let notes = self.notes.read(&target.name).await?;
             let is_done = |number| notes.contains(&Note::PartDone(id, number));
             let is_incomplete = |&number: &u32| notes.contains(&Note::PartIncomplete(id, number));
             report
@@ -183,8 +182,8 @@ impl Restore<'_> {
 }
 
 pub(super) const MAX_PARTS: u32 = 256;
-const CANNOT_SPLIT: &str = "only a plain restore or one with --missing has parts, and no node may \
-                            run version 0.1.0; nothing was written: omit --part";
+const CANNOT_SPLIT: &str = "only a plain restore or one with --missing has parts; nothing was \
+                            written: omit --part";
 
 #[cfg(test)]
 mod tests {

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{Event, Restore};
-use crate::error::{Error, is_of_older_node, persist};
+use crate::error::{Error, persist};
 use crate::repository::Folder;
-use starling::ErrorKind;
 use starling::wire::{BackupRequest, BackupResponse, CertifiedKey, RevokedKey};
+use starling::{ErrorKind, FailureCode};
 
 impl Restore<'_> {
     /// Returns the saved revocations that the cluster is not known to have. Only a restore of all
@@ -105,8 +105,9 @@ impl Restore<'_> {
     }
 }
 
+/// A node of 0.6.0 refuses the request as unknown, whatever the key.
 fn concerns_one_key(error: &starling::Error) -> bool {
-    error.kind() == ErrorKind::BadRequest && !is_of_older_node(error)
+    error.kind() == ErrorKind::BadRequest && error.code() != Some(&FailureCode::UNKNOWN_REQUEST)
 }
 
 const MANIFESTS_AT_ONCE: usize = 8;

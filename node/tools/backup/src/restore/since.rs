@@ -48,8 +48,7 @@ impl Restore<'_> {
             && self.backup.cluster == map.cluster()
             && formings.is_none_or(|(saved, live)| saved == live)
             && since_ms <= self.backup.ended_ms;
-        let would_have_notes =
-            self.notes.are_kept() && self.time.now_ms().saturating_sub(since_ms) < notes::TTL_MS;
+        let would_have_notes = self.time.now_ms().saturating_sub(since_ms) < notes::TTL_MS;
         let own = self.mark(target);
         let shows_restore = |note: &Note| match *note {
             Note::Ended(mark) => mark.fills_bucket(),

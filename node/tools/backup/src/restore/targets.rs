@@ -194,7 +194,7 @@ impl Target {
     }
 
     pub(super) async fn read_notes(&mut self, notes: &Notes<'_>) -> Result<(), Error> {
-        self.notes = notes.read(&self.name).await?.unwrap_or_default();
+        self.notes = notes.read(&self.name).await?;
         Ok(())
     }
 
@@ -225,7 +225,7 @@ impl Target {
         self.is_empty = !self.has_front_settings;
         if self.is_empty && !is_filling && !keys.is_empty() {
             // Another part may have begun since the notes were read.
-            let mut latest = notes.read(&self.name).await?.into_iter().flatten();
+            let mut latest = notes.read(&self.name).await?.into_iter();
             if shared_id.is_some() && latest.any(|note| note.shared_id() == shared_id) {
                 return Ok(());
             }

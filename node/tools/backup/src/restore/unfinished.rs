@@ -13,7 +13,7 @@ use super::parts::MAX_PARTS;
 use super::targets::Target;
 use super::{Event, Restore, claims, hash_of};
 use crate::clock;
-use crate::error::{Error, is_of_older_node};
+use crate::error::Error;
 use crate::repository::BackupId;
 use starling::{Client, ErrorKind};
 
@@ -91,7 +91,7 @@ pub async fn abandon(
 ) -> Result<Vec<UnfinishedRestore>, Error> {
     let notes = Notes::new(client, observer);
     claims::await_idle(&notes, bucket, observer).await?;
-    let state = RestoreState(notes.read(bucket).await?.unwrap_or_default());
+    let state = RestoreState(notes.read(bucket).await?);
     let abandoned = state.unfinished();
     if !abandoned.is_empty() {
         // The claims stay, so that the next restore still waits for the writes in flight.
@@ -108,16 +108,14 @@ pub async fn abandon(
 }
 
 impl RestoreState {
-    /// Reads the state. A dropped bucket has no notes, and neither has a cluster of version 0.1.0.
+    /// Reads the state. A dropped bucket has no notes.
     pub(crate) async fn read(
         client: &Client,
         bucket: &str,
         timeout: Duration,
     ) -> Result<Self, starling::Error> {
         match notes::request(client, bucket).timeout(timeout).await {
-            Err(error) if error.kind() == ErrorKind::UnknownBucket || is_of_older_node(&error) => {
-                Ok(Self::default())
-            }
+            Err(error) if error.kind() == ErrorKind::UnknownBucket => Ok(Self::default()),
             response => Ok(Self(notes::decode_all(&response?))),
         }
     }

@@ -69,7 +69,7 @@ impl Walk<'_> {
 }
 
 impl Checkpoint {
-    /// Returns the notes of this checkpoint. Releases up to 0.5.0 know only the first.
+    /// Returns the notes of this checkpoint.
     fn notes(self, id: u128) -> Vec<Note> {
         vec![
             Note::Finished(id, self.partitions),

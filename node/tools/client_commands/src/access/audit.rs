@@ -30,8 +30,7 @@ pub(super) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         return Ok(Exit::Done);
     }
     output.note(format_args!(
-        "warning: the requests to {} are missing, because they did not answer or run an older \
-         release",
+        "warning: the requests to {} are missing, because they did not answer",
         audit.silent.join(", ")
     ));
     Ok(Exit::Degraded)

@@ -11,7 +11,7 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
-use super::confirmation::{explain_older_node, report_change};
+use super::confirmation::report_change;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
 pub use revoke_key::RevokeOptions;
@@ -105,7 +105,7 @@ enum Rights {
 impl AccessCommand {
     /// Runs the command.
     pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
-        let done = match self {
+        match self {
             Self::Grant(args) => args.grant(client, output).await,
             Self::Revoke(args) => args.revoke(client, output).await,
             Self::List => list::run(client, output).await,
@@ -128,8 +128,7 @@ impl AccessCommand {
                 };
                 limit(client, &name, (!remove).then_some(quota), output).await
             }
-        };
-        done.map_err(explain_older_node)
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::confirmation::{confirmed_by_all, explain_older_node, report_change};
+use crate::confirmation::{confirmed_by_all, report_change};
 use crate::exit::Exit;
 use crate::output::Output;
 use starling::Client;
@@ -29,8 +29,7 @@ impl RevokeOptions {
             true => client.revoke_key_accepting_outage(&pem),
             false => client.revoke_key(&pem),
         };
-        let done = confirmed_by_all(revoke).await;
-        let done = done.map_err(|error| explain_older_node(error.into()))?;
+        let done = confirmed_by_all(revoke).await?;
         let key = certified_key(&pem)?;
         let when = if done.is_new {
             "is revoked now"

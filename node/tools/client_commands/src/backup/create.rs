@@ -8,7 +8,6 @@ use clap::Args;
 
 use super::repository::RepositoryOptions;
 use super::{manifest_json, size};
-use crate::confirmation::explain_older_node;
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
 use crate::progress_bar;
@@ -85,7 +84,7 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
         without_regions: options.without_region.iter().cloned().collect(),
     };
     let result = match backup::create(&repository, client, &wanted, &report).await {
-        Err(backup::Error::Cluster(error)) => Err(explain_older_node(error.into())),
+        Err(backup::Error::Cluster(error)) => Err(error.into()),
         Err(refused @ backup::Error::Refused(_)) => Err(refused.into()),
         Err(full @ backup::Error::Full(_)) => Err(anyhow!(
             "{full}; no backup was made, and the earlier ones are unharmed: make space, for \

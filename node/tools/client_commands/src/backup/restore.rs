@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -82,9 +81,6 @@ pub struct Options {
     /// Print what would change, and write nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Has no effect: the cluster keeps the progress.
-    #[arg(long, value_name = "FILE")]
-    progress: Option<PathBuf>,
 }
 
 impl Options {

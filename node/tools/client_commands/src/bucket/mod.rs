@@ -9,7 +9,7 @@ use anyhow::ensure;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
-use super::confirmation::{explain_older_node, report_change};
+use super::confirmation::report_change;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
 use defaults::DefaultOptions;
@@ -89,8 +89,8 @@ pub struct Deletion {
 impl BucketCommand {
     /// Runs the command.
     pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
-        let done = self.carry_out(client, output).await;
-        done.map(|()| Exit::Done).map_err(explain_older_node)
+        self.carry_out(client, output).await?;
+        Ok(Exit::Done)
     }
 
     async fn carry_out(self, client: &Client, output: Output) -> anyhow::Result<()> {

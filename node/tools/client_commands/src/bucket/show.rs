@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use serde_json::json;
 
-use crate::index::indexes_of;
 use crate::output::{Output, TableCell};
 use starling::{BucketSize, Client, IndexDefinition};
 use views::bucket::BucketView;
@@ -21,7 +20,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
     });
     let bucket = BucketView::of(&details.properties, client.bucket_ttl(name).await?);
     let bucket = &bucket.with_limit(&details);
-    let indexes = indexes_of(client, name).await?;
+    let indexes = client.index_definitions(name).await?;
     if output.is_json() {
         let size = size.as_ref().ok();
         let mut value = json!(bucket);

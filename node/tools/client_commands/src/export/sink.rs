@@ -72,15 +72,12 @@ struct ExportProgress {
     cursor: Option<String>,
     /// Length of the output with all keys up to the cursor.
     bytes: u64,
-    /// Digest of the last of these bytes. Earlier releases saved none.
-    #[serde(default)]
-    digest: Option<u64>,
+    /// Digest of the last of these bytes.
+    digest: u64,
     /// Cells in these bytes that a spreadsheet would run as formulas.
-    #[serde(default)]
     formulas: u64,
-    /// The generation of the bucket that these bytes are from. Versions before 0.6.0 saved none.
-    #[serde(default)]
-    generation: Option<Generation>,
+    /// The generation of the bucket that these bytes are from.
+    generation: Generation,
     /// The columns of a table of plain records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     columns: Vec<String>,
@@ -125,8 +122,7 @@ impl Sink {
         let mut file = options.open(path).with_context(|| name.to_string())?;
         let is_empty = file.metadata()?.len() == 0;
         // Records without their keys look like any other file, so the digest must recognise them.
-        let has_digest = |saved: &ExportProgress| saved.bytes > 0 && saved.digest.is_some();
-        let is_checked = progress.as_ref().is_some_and(has_digest);
+        let is_checked = progress.as_ref().is_some_and(|saved| saved.bytes > 0);
         ensure!(
             is_empty || existing == Existing::OverwriteAny || is_checked || is_export(&file, path)?,
             "{name} already exists, and is not an export; nothing was exported: choose another \
@@ -143,15 +139,15 @@ impl Sink {
                 what: description.to_owned(),
                 cursor: None,
                 bytes: 0,
-                digest: None,
+                digest: digest(&file, 0)?,
                 formulas: 0,
-                generation: None,
+                generation,
                 columns: Vec::new(),
                 has_formula: false,
             },
         };
         check_generation(path, &progress, generation)?;
-        progress.generation = Some(generation);
+        progress.generation = generation;
         check_unchanged(&file, path, &progress)?;
         file.set_len(progress.bytes)?;
         file.seek(io::SeekFrom::End(0))?;
@@ -242,7 +238,7 @@ impl Sink {
         // The output must be on disk before the progress that describes it.
         output.file.sync_data()?;
         output.progress.bytes = output.file.metadata()?.len();
-        output.progress.digest = Some(digest(&output.file, output.progress.bytes)?);
+        output.progress.digest = digest(&output.file, output.progress.bytes)?;
         output.progress.formulas = self.formulas;
         output.progress.has_formula = self.has_formula;
         let bytes = serde_json::to_vec(&output.progress)?;
@@ -276,26 +272,19 @@ fn check_generation(
     progress: &ExportProgress,
     present: Generation,
 ) -> anyhow::Result<()> {
-    let why = match progress.generation {
-        _ if progress.cursor.is_none() => return Ok(()),
-        Some(saved) if saved == present => return Ok(()),
-        Some(_) => "its bucket was emptied or replaced since",
-        None => "an earlier version began it, and has not noted which contents the bucket had",
-    };
-    bail!(
-        "the export to {} cannot be resumed, because {why}; nothing was exported: choose another \
-         name, or overwrite the file with --restart",
+    ensure!(
+        progress.cursor.is_none() || progress.generation == present,
+        "the export to {} cannot be resumed, because its bucket was emptied or replaced since; \
+         nothing was exported: choose another name, or overwrite the file with --restart",
         path.display()
-    )
+    );
+    Ok(())
 }
 
 /// Refuses to cut off a file that is not the one that the progress describes.
 fn check_unchanged(file: &File, path: &Path, progress: &ExportProgress) -> anyhow::Result<()> {
     let is_unchanged = file.metadata()?.len() >= progress.bytes
-        && match progress.digest {
-            Some(saved) => saved == digest(file, progress.bytes)?,
-            None => true,
-        };
+        && progress.digest == digest(file, progress.bytes)?;
     ensure!(
         is_unchanged,
         "{} has changed since the export was interrupted; nothing was exported: choose another \
@@ -342,8 +331,8 @@ fn load_progress(path: &Path, description: &str) -> anyhow::Result<Option<Export
     match progress {
         Ok(progress) if progress.v == 1 && progress.what == description => Ok(Some(progress)),
         _ => bail!(
-            "{} belongs to a different export; nothing was exported: choose another file, or use \
-             --restart to start from the beginning",
+            "{} belongs to a different export, or to a version before 0.6.0; nothing was \
+             exported: choose another file, or use --restart to start from the beginning",
             name.display()
         ),
     }
@@ -351,8 +340,10 @@ fn load_progress(path: &Path, description: &str) -> anyhow::Result<Option<Export
 
 /// Whether a file is the output of an export that is running or was interrupted.
 pub(crate) fn is_unfinished(path: &Path) -> bool {
-    fs::read(progress_path(path))
-        .is_ok_and(|bytes| serde_json::from_slice::<ExportProgress>(&bytes).is_ok())
+    // Only two fields are checked, so that the files of every version are recognised.
+    let progress = fs::read(progress_path(path)).unwrap_or_default();
+    serde_json::from_slice::<serde_json::Value>(&progress)
+        .is_ok_and(|progress| progress["what"].is_string() && progress["bytes"].is_u64())
 }
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);

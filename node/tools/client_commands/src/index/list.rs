@@ -6,7 +6,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 
-use super::indexes_of;
 use crate::output::{Output, TableCell};
 use ring::NodeId;
 use starling::{Client, Error, ErrorKind, IndexDefinition, Kind};
@@ -81,7 +80,7 @@ async fn all_declarations(client: &Client) -> Result<Vec<Declaration>, Error> {
 }
 
 async fn declarations(client: &Client, bucket: &str) -> Result<Vec<Declaration>, Error> {
-    let indexes = indexes_of(client, bucket).await?;
+    let indexes = client.index_definitions(bucket).await?;
     if indexes.is_empty() {
         return Ok(Vec::new());
     }

@@ -4,13 +4,11 @@ mod list;
 
 use clap::{Args, Subcommand};
 
-use super::confirmation::{explain_older_node, report_change};
+use super::confirmation::report_change;
 use super::exit::Exit;
 use super::output::Output;
 use starling::wire::FieldPath;
-use starling::{
-    Client, Error, FailureCode, IndexDefinition, IndexMember, IndexedValue, ValueOrder,
-};
+use starling::{Client, IndexDefinition, IndexMember, IndexedValue, ValueOrder};
 
 /// Create, list and drop the indexes that `find` uses.
 #[derive(Debug, Clone, Subcommand)]
@@ -94,8 +92,8 @@ fn parse_member(text: &str) -> anyhow::Result<IndexMember> {
 impl IndexCommand {
     /// Runs the command.
     pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
-        let done = self.carry_out(client, output).await;
-        done.map(|()| Exit::Done).map_err(explain_older_node)
+        self.carry_out(client, output).await?;
+        Ok(Exit::Done)
     }
 
     async fn carry_out(self, client: &Client, output: Output) -> anyhow::Result<()> {
@@ -128,16 +126,5 @@ impl IndexCommand {
                 report_change(client, &done, &what, output)
             }
         }
-    }
-}
-
-/// Returns the indexes of a bucket. A cluster with nodes of an earlier release has none.
-pub(crate) async fn indexes_of(
-    client: &Client,
-    bucket: &str,
-) -> Result<Vec<IndexDefinition>, Error> {
-    match client.index_definitions(bucket).await {
-        Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => Ok(Vec::new()),
-        indexes => indexes,
     }
 }

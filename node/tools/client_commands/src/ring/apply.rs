@@ -1,7 +1,7 @@
 //! Stages and applies changes, all through one node: another one may not have heard of the plan
 //! yet.
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 
 use super::{ApplyOption, plan, risk, transfers};
 use crate::exit::{Exit, UsageError};
@@ -51,7 +51,7 @@ impl<'a> Change<'a> {
 
     /// Sends a request, and returns the ring after it.
     pub(super) async fn send(&mut self, request: RingRequest) -> anyhow::Result<&RingView<'a>> {
-        let node = self.node_for(&request);
+        let node = NodeId(self.view.report.node);
         let report = self.client.change_ring(request).on_node(node).await?;
         self.view = RingView::new(report, self.cluster)?;
         Ok(&self.view)
@@ -97,13 +97,7 @@ impl<'a> Change<'a> {
     }
 
     async fn start(&mut self, accepted: AcceptedHarm) -> anyhow::Result<()> {
-        let request = if self.view.is_guarded() {
-            RingRequest::ApplyAccepting(accepted)
-        } else if let Some(harms) = self.view.harms().beyond(accepted) {
-            return Err(anyhow!("the plan was not applied. {harms}. {OLDER_NODES}"));
-        } else {
-            RingRequest::Apply
-        };
+        let request = RingRequest::ApplyAccepting(accepted);
         self.send(request).await.map(drop)
     }
 
@@ -123,28 +117,4 @@ impl<'a> Change<'a> {
         output.note("the ring is changing; `starling ring transfers` shows the progress");
         Ok(Exit::Done)
     }
-
-    /// Returns the node to ask: the one that has answered last. An older node refuses to remove
-    /// itself, so another one takes over then.
-    fn node_for(&self, request: &RingRequest) -> NodeId {
-        let changes = match request {
-            RingRequest::Stage(changes) => &changes[..],
-            _ => &[],
-        };
-        let is_removed = |id: u64| {
-            let removes = |change: &RoleChange| match *change {
-                RoleChange::Remove { node } | RoleChange::Replace { lost: node, .. } => node == id,
-                _ => false,
-            };
-            self.view.staged.is_removed(NodeId(id)) || changes.iter().any(removes)
-        };
-        let last = self.view.report.node;
-        let mut nodes = [last].into_iter().chain(self.view.members.keys().copied());
-        let willing = nodes.find(|id| self.view.is_guarded() || !is_removed(*id));
-        NodeId(willing.unwrap_or(last))
-    }
 }
-
-const OLDER_NODES: &str = "Nodes of this older version do not hand over their data when they are \
-                           removed: first move a running node's data away with `starling ring \
-                           leave`";

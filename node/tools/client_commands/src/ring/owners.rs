@@ -82,8 +82,7 @@ fn to_json(owner: &NodeInfo) -> Value {
     })
 }
 
-/// Returns the owners of a partition in any live layout. Older nodes do not report live layouts,
-/// and only have the one in the client's map.
+/// Returns the owners of a partition in any live layout.
 async fn in_live_layouts(client: &Client, bucket: &str, partition: PartitionId) -> Vec<NodeInfo> {
     let report = client.change_ring(RingRequest::Show).await.ok();
     let state = report.and_then(|report| decode::<RingState>(&report.ring).ok());

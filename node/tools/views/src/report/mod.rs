@@ -44,11 +44,11 @@ pub struct ClusterReport {
     pub ring: RingState,
     /// The buckets, grouped by their quorums.
     pub buckets: Vec<BucketGroup>,
-    /// The plan for the ring. `None` if the nodes are too old to change their ring.
-    pub plan: Option<RingReport>,
+    /// The plan for the ring.
+    pub plan: RingReport,
     /// The verdict, and the state of each partition.
     pub health: Assessment,
-    /// `None` if the nodes are too old to tell.
+    /// Which creation of the cluster this is.
     pub(crate) forming: Option<FormingId>,
     /// The nodes of other formings that members have met or that seeds lead to, by their ids.
     pub(crate) foreign: BTreeMap<u64, ForeignNode>,

@@ -14,14 +14,13 @@ use tokio::task::JoinSet;
 use common::health::{BucketGroup, Impairment, MemberReport, MemberReports, codes};
 use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
 use starling::wire::{MemberStatus, RingReport, RingRequest, VnodeStatus};
-use starling::{Client, Error, ErrorKind};
+use starling::{Client, Error};
 
 /// The live layouts, and the buckets whose keys they place.
 pub(super) struct KnownRing {
     pub(super) ring: RingState,
     pub(super) buckets: Vec<BucketGroup>,
-    /// `None` if the nodes are too old to change their ring.
-    pub(super) plan: Option<RingReport>,
+    pub(super) plan: RingReport,
 }
 
 /// Asks all nodes, also those that have appeared since the client got its map.
@@ -37,41 +36,26 @@ pub(super) async fn ask_all(client: &Client) -> anyhow::Result<MemberReports> {
     Ok(reports)
 }
 
-/// Asks for the ring: the best connected node that checks plans, or else an older one.
+/// Asks for the ring: the best connected node that answers.
 pub(super) async fn ask_for_ring(
     client: &Client,
     reports: &MemberReports,
 ) -> anyhow::Result<KnownRing> {
-    let mut plan = None;
-    let mut failed = None;
+    let mut failed = anyhow!("only nodes that were removed have answered");
     for report in best_connected(reports) {
         let request = client.change_ring(RingRequest::Show);
         match request.on_node(NodeId(report.status.node)).await {
-            Ok(answer) if answer.buckets.is_some() => {
-                plan = Some(answer);
-                break;
+            Ok(plan) => {
+                return Ok(KnownRing {
+                    ring: decode(&plan.ring)?,
+                    buckets: BucketGroup::all(plan.buckets.as_deref().unwrap_or_default()),
+                    plan,
+                });
             }
-            Ok(answer) => plan = plan.or(Some(answer)),
-            // The oldest nodes do not know this request.
-            Err(error) if error.kind() == ErrorKind::BadRequest => {}
-            Err(error) => failed = Some(error),
+            Err(error) => failed = error.into(),
         }
     }
-    let map = client.topology();
-    let ring = match (&plan, failed) {
-        (Some(plan), _) => decode(&plan.ring)?,
-        (None, None) => RingState::new(map.ring().layout().clone()),
-        (None, Some(error)) => return Err(error.into()),
-    };
-    let buckets = match plan.as_ref().and_then(|plan| plan.buckets.as_ref()) {
-        Some(buckets) => BucketGroup::all(buckets),
-        None => BucketGroup::all(&map.buckets().cloned().collect::<Vec<_>>()),
-    };
-    Ok(KnownRing {
-        ring,
-        buckets,
-        plan,
-    })
+    Err(failed)
 }
 
 /// Returns the reports, first that of the node that reaches most others. Ties are sorted by name.

@@ -10,7 +10,7 @@ pub(super) fn cluster_with(reports: MemberReports, counts: &[u8]) -> ClusterRepo
     let known = KnownRing {
         ring: ring_of(3),
         buckets: buckets(counts),
-        plan: None,
+        plan: starling::wire::RingReport::default(),
     };
     ClusterReport::new(reports, known).expect("a report")
 }

@@ -2,8 +2,6 @@
 
 mod waiting;
 
-use anyhow::Context;
-
 use crate::report::{ClusterReport, decode};
 use common::harm::{Harms, Survey};
 use common::health::{BucketGroup, Conditions, MemberReport, MemberReports};
@@ -31,9 +29,7 @@ pub struct RingView<'a> {
 impl<'a> RingView<'a> {
     /// Returns the ring as it was when the nodes reported.
     pub fn of(cluster: &'a ClusterReport) -> anyhow::Result<Self> {
-        let plan = cluster.plan.clone();
-        let plan = plan.context("these nodes cannot change their ring: upgrade all of them")?;
-        Self::new(plan, cluster)
+        Self::new(cluster.plan.clone(), cluster)
     }
 
     /// Combines the answer of one node with what all nodes have reported.
@@ -48,14 +44,9 @@ impl<'a> RingView<'a> {
         })
     }
 
-    /// Returns whether the answering node checks plans and lets nodes retire. Older ones do not.
-    pub fn is_guarded(&self) -> bool {
-        self.report.buckets.is_some()
-    }
-
     /// Returns whether a node hands over its data if it is removed now.
     pub fn hands_over(&self, node: NodeId) -> bool {
-        self.is_guarded() && self.members.contains_key(&node.0)
+        self.members.contains_key(&node.0)
     }
 
     /// Returns the harm that the staged changes would do now.

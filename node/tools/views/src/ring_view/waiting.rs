@@ -82,8 +82,7 @@ fn disk(view: &RingView<'_>, node: NodeId) -> Option<Waiting> {
     Some(Waiting::Disk(node, reason.clone()))
 }
 
-/// Says what a change of the ring waits for. `None` if nothing moves, or if the nodes are too old
-/// to say so.
+/// Says what a change of the ring waits for. `None` if nothing moves.
 pub fn under_way(cluster: &ClusterReport) -> Option<String> {
     let view = RingView::of(cluster).ok()?;
     let waiting = waiting(&view).ok()?;

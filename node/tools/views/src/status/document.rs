@@ -20,7 +20,7 @@ pub struct ClusterStatus {
     pub verdict: String,
     /// The id of the cluster.
     pub cluster: String,
-    /// Which creation of the cluster this is, unless the nodes are too old to tell.
+    /// Which creation of the cluster this is.
     pub forming: Option<String>,
     /// The id of the node whose view this is.
     pub node: String,

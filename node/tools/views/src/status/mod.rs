@@ -98,7 +98,7 @@ pub struct MemberSummary {
     pub phi: Option<u32>,
     /// The most writes that another node has and it lacks.
     pub lag: u64,
-    /// `None` if it has not answered, or is too old.
+    /// `None` if it has not answered.
     pub vitals: Option<Vitals>,
 }
 

@@ -164,7 +164,7 @@ fn two_nodes_are_said_to_survive_a_loss_with_quorums_of_one_and_at_which_price()
         let known = KnownRing {
             ring: ring_of(2),
             buckets,
-            plan: None,
+            plan: starling::wire::RingReport::default(),
         };
         let cluster = ClusterReport::new(reports(&[1, 2], 2), known).expect("a report");
         cluster.notes().pop().expect("a note")
