@@ -267,8 +267,7 @@ upgrade: $(RELEASES:%=upgrade-from-%) ## A rolling upgrade from the previous rel
 upgrade-from-%: setup
 	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \
 		&& export STARLING_PREDECESSOR \
-		&& cargo test $(TESTED) --test processes -- upgrade:: redis::versions:: \
-		--ignored --nocapture)
+		&& cargo test $(TESTED) --test processes -- upgrade:: --ignored --nocapture)
 
 fix: setup ## Applies what clippy and rustfmt can repair.
 	$(call step,fix lints,cargo clippy --fix --allow-dirty --allow-staged $(QUICK) --all-targets)

@@ -15,7 +15,6 @@ mod promises;
 mod server;
 mod transactions;
 mod users;
-mod versions;
 
 use std::fs;
 use std::net::SocketAddr;

@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 
 use super::transactions::run;
-use super::versions::is_refused;
 use super::{Connection, Front, start, start_with};
 use starling_tests::cluster::{Cluster, Options, until};
 
@@ -105,6 +104,28 @@ async fn fronts_of_an_earlier_release_refuse_nothing_new_until_they_are_made_str
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_front_rewrites_the_plain_list_of_prefixes_that_0_2_0_has_stored() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let client = cluster.client().await?;
+    client.create_bucket("redis-settings").await?;
+    let settings = client.bucket("redis-settings");
+    settings.put("strong-prefixes", r#"["lock:"]"#).await?;
+    let other = Front::start_with(&cluster, "", "--strong lock: --strong-pattern *_LOCK").await;
+    is_refused(other, "stop all fronts")?;
+
+    let front = Front::start_with(&cluster, "", "--strong lock:").await?;
+    let dialogue = "ZADD scores 1 a = :1; RPUSH log a = :1; SETNX other 1 = :1";
+    run(&mut front.connect().await?, "", dialogue).await?;
+    let stored = settings.get("strong-prefixes").await?;
+    ensure!(stored.siblings() == [r#"{"patterns":[],"prefixes":["lock:"]}"#]);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_strong_keys_are_refused_while_they_would_hide_keys() -> anyhow::Result<()> {
     let (cluster, front) = start(1).await?;
     let keys = "SET lock:a 1 = +OK; SELECT 3 = +OK; SET id:order 5000 = +OK";
@@ -153,3 +174,9 @@ const TAKES: [&str; 5] = [
     "EVAL return(redis.call('set',KEYS[1],1,'nx')) 1 key",
 ];
 const TRANSFER: &str = "MULTI = +OK; DECRBY a 5 = +QUEUED; INCRBY b 5 = +QUEUED";
+
+fn is_refused(started: anyhow::Result<Front>, why: &str) -> anyhow::Result<()> {
+    let error = started.err().context("the front has started")?.to_string();
+    ensure!(error.contains(why), "{error}");
+    Ok(())
+}

@@ -63,12 +63,6 @@ impl Server {
         self.listener.address()
     }
 
-    /// Returns whether sorted sets, lists and patterns of strong keys are turned on.
-    #[must_use]
-    pub fn is_upgraded(&self) -> bool {
-        self.front.store.is_upgraded()
-    }
-
     /// Returns whether unsafe locks and transactions are refused.
     #[must_use]
     pub fn is_strict(&self) -> bool {

@@ -17,9 +17,6 @@ pub struct Settings {
     pub strong_prefixes: BTreeSet<String>,
     /// Keys that match one of these `KEYS`-style patterns are linearizable too.
     pub strong_patterns: BTreeSet<String>,
-    /// Whether to enable the features that fronts of version 0.2.0 would misread. Enabling them
-    /// locks those fronts out.
-    pub finishes_upgrade: bool,
     /// Whether to make all fronts of this name refuse unsafe locks and transactions. Fronts with a
     /// new name do that anyway.
     pub makes_strict: bool,
@@ -39,7 +36,6 @@ impl Default for Settings {
             name: "redis".to_owned(),
             strong_prefixes: BTreeSet::new(),
             strong_patterns: BTreeSet::new(),
-            finishes_upgrade: false,
             makes_strict: false,
             allows_partial_multi: false,
             accepts_hidden_keys: false,

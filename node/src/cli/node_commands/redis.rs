@@ -42,15 +42,8 @@ pub(crate) struct RedisOptions {
     /// several keys. This is the default, unless the name was first used with 0.6.0 or earlier.
     #[arg(long)]
     strict: bool,
-    /// Turn on sorted sets, lists and --strong-pattern for all fronts, in an installation of
-    /// version 0.2.0. Fronts of that version then no longer run, and this cannot be undone.
-    #[arg(long)]
-    finish_upgrade: bool,
-    /// Run Lua scripts on one key. This is the default.
-    #[arg(long)]
-    scripts: bool,
     /// Refuse Lua scripts. Some rate limiters then let everything pass, without an error.
-    #[arg(long, conflicts_with = "scripts")]
+    #[arg(long)]
     no_scripts: bool,
     /// The prefix of its bucket names: database 0 is NAME-0.
     #[arg(long, default_value = "redis", value_parser = NonEmptyStringValueParser::new())]
@@ -114,7 +107,6 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
         name: options.name,
         strong_prefixes: options.strong_prefixes.into_iter().collect(),
         strong_patterns: options.strong_patterns.into_iter().collect(),
-        finishes_upgrade: options.finish_upgrade,
         makes_strict: options.strict,
         allows_partial_multi: options.allow_partial_multi,
         accepts_hidden_keys: options.accept_hidden_keys,
@@ -144,12 +136,6 @@ async fn serve(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<
     output.note(format_args!(
         "note: {locks} can be used as a lock; see --strong"
     ));
-    if !server.is_upgraded() {
-        output.note(
-            "note: sorted sets and lists are off. Once all fronts are upgraded, restart one with \
-             --finish-upgrade",
-        );
-    }
     if !server.is_strict() {
         output.note(
             "note: unsafe locks, and a MULTI that writes several keys, are accepted; see --strict",

@@ -36,8 +36,6 @@ use starling::wire::{Edit, Kind, MAX_EDITS, Mutation, Pick, Requirement, State};
 pub(crate) struct Commit<'a> {
     key: &'a Bytes,
     calls: &'a [Call],
-    /// Whether the cluster supports excerpts and requirements.
-    has_excerpts: bool,
     basis: Basis,
     fields: Fields,
     /// The size of the copy before the calls ran on it.
@@ -93,8 +91,6 @@ pub(crate) struct Stored {
 pub(crate) enum Refusal {
     /// The key does not meet the write's condition.
     Conflict,
-    /// The cluster's upgrade is not finished.
-    Unsupported,
     /// The write would exceed the limit on rows per operation.
     TooManyRows,
     /// The request, the answer or the key exceeds another limit.
@@ -121,16 +117,10 @@ enum Basis {
 
 impl<'a> Commit<'a> {
     /// Here and below, `missing` is the entry to use if the key does not exist.
-    pub(crate) fn begin(
-        key: &'a Bytes,
-        calls: &'a [Call],
-        has_excerpts: bool,
-        missing: Entry,
-    ) -> (Self, Step) {
+    pub(crate) fn begin(key: &'a Bytes, calls: &'a [Call], missing: Entry) -> (Self, Step) {
         let mut commit = Self {
             key,
             calls,
-            has_excerpts,
             basis: Basis::Assumption,
             fields: Fields::default(),
             size: (0, 0),
@@ -142,7 +132,7 @@ impl<'a> Commit<'a> {
         let step = if commit.has_only(Writes::Overwrite) {
             (commit.basis, commit.fields) = (Basis::Nothing, Fields::unread());
             Step::Run(missing)
-        } else if has_excerpts && commit.has_only(Writes::Increment) {
+        } else if commit.has_only(Writes::Increment) {
             Step::Run(missing)
         } else {
             commit.read()
@@ -278,8 +268,7 @@ impl<'a> Commit<'a> {
 
     /// Returns a fallback step after a refusal, or `None` if there is none and the calls fail.
     pub(crate) fn handle_refusal(&mut self, step: Step, refusal: Refusal) -> Option<Step> {
-        use Refusal::{Conflict, Full, Malformed, TooLarge, TooManyRows, Unsupported};
-        self.has_excerpts &= refusal != Unsupported;
+        use Refusal::{Conflict, Full, Malformed, TooLarge, TooManyRows};
         if let Basis::Removal(removal) = &mut self.basis {
             return removal.handle_conflict().filter(|_| refusal == Conflict);
         }
@@ -296,9 +285,7 @@ impl<'a> Commit<'a> {
             }
             (_, Basis::Assumption, _) => Some(self.read()),
             (_, _, Conflict) => Some(Step::StartOver),
-            (_, Basis::Excerpt(..), Unsupported | TooLarge | TooManyRows | Malformed) => {
-                Some(self.read_whole())
-            }
+            (_, Basis::Excerpt(..), TooLarge | TooManyRows | Malformed) => Some(self.read_whole()),
             // Concurrent writes of several regions can make a key too large to be read.
             (Step::ReadWhole, _, TooLarge) if self.is_lone(Writes::Delete) => {
                 self.replies = vec![Reply::Integer(1)];
@@ -337,7 +324,7 @@ impl<'a> Commit<'a> {
 
     fn read(&mut self) -> Step {
         let reads_all = self.calls.iter().any(|it| it.reads == Reads::Everything);
-        if !self.has_excerpts || (reads_all && !self.is_lone(Writes::Delete)) {
+        if reads_all && !self.is_lone(Writes::Delete) {
             return self.read_whole();
         }
         let mut picks = picks_of_type();
@@ -365,7 +352,7 @@ impl<'a> Commit<'a> {
     /// Begins to remove a lone trim's entries under the weaker condition of a [`Removal`].
     fn begin_removal(&mut self) -> Option<Step> {
         let removal = Removal::new(std::mem::take(&mut self.trimmed));
-        let first = removal.read().filter(|_| self.has_excerpts)?;
+        let first = removal.read()?;
         self.basis = Basis::Removal(removal);
         Some(first)
     }

@@ -49,8 +49,8 @@ fn run(commit: &mut Commit<'_>, step: Step) -> Step {
     commit.handle_run(&entry, replies)
 }
 
-fn begin(calls: &[Call], has_excerpts: bool) -> (Commit<'_>, Step) {
-    let (mut commit, step) = Commit::begin(&KEY, calls, has_excerpts, Entry::default());
+fn begin(calls: &[Call]) -> (Commit<'_>, Step) {
+    let (mut commit, step) = Commit::begin(&KEY, calls, Entry::default());
     let step = run(&mut commit, step);
     (commit, step)
 }
@@ -69,37 +69,35 @@ fn write_of(step: Step) -> Write {
 
 #[test]
 fn commands_read_no_more_than_they_declare() {
-    let first = |lines, has_excerpts| match begin(&calls(lines), has_excerpts).1 {
+    let first = |lines| match begin(&calls(lines)).1 {
         Step::ReadWhole => "whole",
         Step::ReadExcerpt(_) => "excerpt",
         Step::Write(_) => "write",
         other => panic!("{other:?}"),
     };
-    for (lines, with_excerpts, without) in [
-        ("SET k v", "write", "write"),
-        ("INCR k; DECRBY k 5", "write", "whole"),
-        ("HINCRBY k a 1", "write", "whole"),
-        ("INCR k; HINCRBY k a 1", "whole", "whole"),
+    for (lines, step) in [
+        ("SET k v", "write"),
+        ("INCR k; DECRBY k 5", "write"),
+        ("HINCRBY k a 1", "write"),
+        ("INCR k; HINCRBY k a 1", "whole"),
         (
             "INCRBY k 9223372036854775807; DECRBY k 9223372036854775807",
             "whole",
-            "whole",
         ),
-        ("HGET k a; HSET k b 1; EXPIRE k 9", "excerpt", "whole"),
-        ("SISMEMBER k a; TTL k; TYPE k; EXISTS k", "excerpt", "whole"),
-        ("ZADD k NX 1 a; ZSCORE k a; ZREM k b", "excerpt", "whole"),
-        ("HGET k a; HLEN k", "whole", "whole"),
-        ("DEL k", "excerpt", "whole"),
+        ("HGET k a; HSET k b 1; EXPIRE k 9", "excerpt"),
+        ("SISMEMBER k a; TTL k; TYPE k; EXISTS k", "excerpt"),
+        ("ZADD k NX 1 a; ZSCORE k a; ZREM k b", "excerpt"),
+        ("HGET k a; HLEN k", "whole"),
+        ("DEL k", "excerpt"),
     ] {
-        assert_eq!(first(lines, true), with_excerpts, "{lines}");
-        assert_eq!(first(lines, false), without, "{lines}");
+        assert_eq!(first(lines), step, "{lines}");
     }
 }
 
 #[test]
 fn an_increment_takes_its_reply_from_the_write() {
     let calls = calls("INCR k; INCRBY k 5");
-    let (mut commit, step) = begin(&calls, true);
+    let (mut commit, step) = begin(&calls);
     let write = write_of(step);
     assert!(write.fingerprint.is_none() && !write.requirements.is_empty());
     let after = stored(vec![field("n", Kind::Counter, State::Counter(46))]);
@@ -109,7 +107,7 @@ fn an_increment_takes_its_reply_from_the_write() {
         Step::Finish(vec![Reply::Integer(41), Reply::Integer(46)])
     );
 
-    let (mut commit, _) = begin(&calls, true);
+    let (mut commit, _) = begin(&calls);
     let step = commit.handle_written(&write, None, Entry::default());
     assert!(matches!(step, Step::Finish(replies) if replies.iter().all(Reply::is_error)));
 }
@@ -117,7 +115,7 @@ fn an_increment_takes_its_reply_from_the_write() {
 #[test]
 fn an_increment_of_another_type_is_answered_from_a_read() {
     let calls = calls("INCR k");
-    let (mut commit, step) = begin(&calls, true);
+    let (mut commit, step) = begin(&calls);
     let step = commit.handle_refusal(step, Refusal::Conflict);
     assert_eq!(step, Some(Step::ReadWhole));
     let step = read(&mut commit, hash(&["a"]));
@@ -128,7 +126,7 @@ fn an_increment_of_another_type_is_answered_from_a_read() {
 fn only_a_write_that_grows_asks_for_room() {
     for (line, rows) in [("HSET k a 2", None), ("HSET k a 2 c 3", Some(9_999))] {
         let calls = calls(line);
-        let (mut commit, _) = begin(&calls, true);
+        let (mut commit, _) = begin(&calls);
         let write = write_of(read(&mut commit, hash(&["a", "b"])));
         assert!(write.fingerprint == Some(7) && !write.excerpt.is_empty());
         let asked = write
@@ -153,7 +151,7 @@ fn nothing_that_an_excerpt_has_not_shown_is_removed_by_its_write() {
         "HDEL k a b",
     ] {
         let calls = calls(lines);
-        let (mut commit, _) = begin(&calls, true);
+        let (mut commit, _) = begin(&calls);
         assert_eq!(
             read(&mut commit, hash(&["a", "b"])),
             Step::ReadWhole,
@@ -174,7 +172,10 @@ fn a_key_that_is_too_large_for_one_read_is_deleted_unread_or_read_in_pages() {
         ("GETDEL k", Some(Step::ReadPages)),
     ] {
         let calls = calls(line);
-        let (mut commit, step) = begin(&calls, false);
+        let (mut commit, mut step) = begin(&calls);
+        if step != Step::ReadWhole {
+            step = commit.handle_read(None, Entry::default());
+        }
         assert_eq!(commit.handle_refusal(step, Refusal::TooLarge), next);
     }
 }
@@ -188,7 +189,7 @@ fn only_a_plain_delete_of_many_counters_drops_a_condition_that_keeps_failing() {
             Kind::Map,
             State::Map((0..count).map(counter).collect()),
         );
-        let (mut commit, _) = begin(calls, true);
+        let (mut commit, _) = begin(calls);
         let write = write_of(read(&mut commit, stored(vec![counters])));
         let step = commit.handle_refusal(Step::Write(write), Refusal::Conflict);
         assert_eq!(step, Some(Step::StartOver));
@@ -211,8 +212,8 @@ fn increments_and_reads_are_kept_apart_unless_another_write_joins_them() {
 fn more_increments_than_a_plain_write_takes_get_a_condition() {
     let lines = Vec::from_iter((0..1_001).map(|field| format!("HINCRBY k {field} 1")));
     let calls = calls(&lines.join("; "));
-    let (mut commit, step) = begin(&calls, false);
-    assert_eq!(step, Step::ReadWhole);
+    let (mut commit, _) = begin(&calls);
+    assert_eq!(commit.handle_read(None, Entry::default()), Step::ReadWhole);
     let write = write_of(read(&mut commit, hash(&[])));
     assert_eq!((write.edits.len(), write.fingerprint), (1_001, Some(7)));
 }
@@ -224,11 +225,11 @@ fn a_watched_increment_is_written_only_if_its_key_is_unchanged() {
         .call(Look::Begin)
         .run(&mut Entry::default().with_version(7));
     let calls = [vec![watch.call(Look::Guard)], calls("DECR k")].concat();
-    let (mut commit, step) = begin(&calls, true);
+    let (mut commit, step) = begin(&calls);
     assert_eq!(step, Step::ReadWhole);
     assert_eq!(write_of(read(&mut commit, hash(&[]))).fingerprint, Some(7));
 
-    let (mut commit, _) = begin(&calls, true);
+    let (mut commit, _) = begin(&calls);
     let changed = Stored {
         fingerprint: 8,
         ..hash(&[])
@@ -256,7 +257,7 @@ fn list(positions: std::ops::Range<u128>) -> Stored {
 fn a_trim_beside_other_writes_depends_only_on_the_items_that_it_removes() {
     let calls = calls("LTRIM k 5 9");
     for (found, is_written) in [(0..2, true), (1..2, false)] {
-        let (mut commit, _) = begin(&calls, true);
+        let (mut commit, _) = begin(&calls);
         let whole = read(&mut commit, list(0..2));
         let next = commit.handle_refusal(whole, Refusal::Conflict);
         assert!(matches!(next, Some(Step::ReadExcerpt(picks)) if picks.len() == 2));
@@ -272,7 +273,7 @@ fn a_trim_beside_other_writes_depends_only_on_the_items_that_it_removes() {
 fn a_key_that_has_outgrown_a_read_is_counted_and_trimmed_but_does_not_grow() {
     let after_pages = |line| {
         let calls = calls(line);
-        let (mut commit, step) = begin(&calls, true);
+        let (mut commit, step) = begin(&calls);
         assert_eq!(
             commit.handle_refusal(step, Refusal::TooLarge),
             Some(Step::ReadPages)

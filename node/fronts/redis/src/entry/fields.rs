@@ -235,7 +235,7 @@ impl Fields {
                 _ => &mut self.string,
             };
             if let Mutation::Increment(amount) = &edit.mutation {
-                // Nodes of earlier releases can leave out a counter that has returned to 0.
+                // The state may lack a counter that has returned to 0.
                 let counter = cell.counter.get_or_insert(0);
                 *counter = counter.wrapping_sub(*amount);
             }

@@ -107,10 +107,6 @@ impl Entry {
         }
     }
 
-    pub(crate) fn is_ordered(&self) -> bool {
-        matches!(self.value, Some(Value::SortedSet(_) | Value::List(_)))
-    }
-
     pub(crate) fn ttl_ms(&self) -> Option<i64> {
         self.ttl_ms
     }

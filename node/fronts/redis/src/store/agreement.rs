@@ -1,13 +1,13 @@
-//! What all fronts of one name agree on: which keys are strong, whether their upgrade is finished,
-//! and whether they are strict. The bucket `NAME-settings` has it:
+//! What all fronts of one name agree on: which keys are strong, and whether the fronts are strict.
+//! The bucket `NAME-settings` has it:
 //!
 //! | key | value |
 //! |---|---|
-//! | `strong-prefixes` | JSON: the list of prefixes, or after the upgrade an object of two lists |
+//! | `strong-prefixes` | JSON: an object with the lists `patterns` and `prefixes` |
 //! | `upgraded` | nothing, or `strict`. It lasts when an operator deletes the other key |
 //!
-//! A front of version 0.2.0 would take a sorted set for a missing key, and knows no patterns. It
-//! serves only while the first value is exactly its own list, so the second form locks it out.
+//! Version 0.2.0 stored a plain list of prefixes, which a front rewrites when it starts. A front of
+//! that version would take a sorted set for a missing key, and refuses to serve from then on.
 //!
 //! Fronts up to 0.6.0 ask only whether `upgraded` exists. `strict` is its value, and no key of its
 //! own, so that restoring their backup beside a new front also restores their behaviour.
@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
@@ -27,8 +27,8 @@ use starling::{Bucket, Client, Error, ErrorKind, Kind, Read, Scope};
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Stored {
-    Before(BTreeSet<String>),
-    After {
+    PlainList(BTreeSet<String>),
+    Lists {
         prefixes: BTreeSet<String>,
         patterns: BTreeSet<String>,
     },
@@ -73,8 +73,8 @@ impl Store {
             )
         })?;
         let (strong_prefixes, strong_patterns) = match serde_json::from_slice(stored)? {
-            Stored::Before(prefixes) => (prefixes, BTreeSet::new()),
-            Stored::After { prefixes, patterns } => (prefixes, patterns),
+            Stored::PlainList(prefixes) => (prefixes, BTreeSet::new()),
+            Stored::Lists { prefixes, patterns } => (prefixes, patterns),
         };
         let settings = Settings {
             name: name.to_owned(),
@@ -87,7 +87,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Stores the settings of this front if there are none, or if it finishes the upgrade.
+    /// Stores the settings of this front if there are none, or only a plain list.
     pub(super) async fn agree(&self) -> anyhow::Result<()> {
         let bucket = self.settings_bucket();
         let topology = self.client.topology();
@@ -101,39 +101,27 @@ impl Store {
             self.client.create_bucket(bucket.name()).await?;
         }
         let stored = self.check_agreement(Scope::Local).await?;
-        if stored.is_some() && (self.is_upgraded() || !self.settings.finishes_upgrade) {
+        let (text, is_missing) = (self.agreement_text(), stored.siblings().is_empty());
+        if stored.siblings().iter().any(|stored| *stored == text) {
             return Ok(());
         }
-        if stored.is_none() && !is_first {
+        if is_missing && !is_first {
             self.check_nothing_is_hidden().await?;
         }
         let store = async {
             let upgraded = bucket.get(UPGRADED).scope(Scope::Each).await?;
-            if !upgraded.siblings().is_empty() {
-                return Ok(true);
-            }
-            let is_upgraded = is_new || self.settings.finishes_upgrade;
-            if is_upgraded {
-                let value = if is_new && stored.is_none() {
-                    STRICT
-                } else {
-                    ""
-                };
+            if upgraded.siblings().is_empty() {
+                let value = if is_new && is_missing { STRICT } else { "" };
                 bucket.put(UPGRADED, value).scope(Scope::Each).await?;
             }
-            Ok::<_, Error>(is_upgraded)
+            // If two fronts start at once, at least one of them sees the other's settings.
+            let mut put = bucket.put(PREFIXES, text).scope(Scope::Each);
+            if !is_missing {
+                put = put.context(stored.context());
+            }
+            put.await
         };
-        let (before, after) = self.agreement_texts();
-        let text = match store.await.context(NEEDS_ALL_REGIONS)? {
-            true => after,
-            false => before.context(NO_PATTERNS)?,
-        };
-        // If two fronts start at once, at least one of them sees the other's settings.
-        let mut put = bucket.put(PREFIXES, text).scope(Scope::Each);
-        if let Some(context) = &stored {
-            put = put.context(context);
-        }
-        put.await.context(NEEDS_ALL_REGIONS)?;
+        store.await.context(NEEDS_ALL_REGIONS)?;
         self.check_agreement(Scope::Each).await.map(drop)
     }
 
@@ -141,7 +129,6 @@ impl Store {
     pub(super) async fn agree_on_strictness(&self) -> anyhow::Result<()> {
         let read = self.read_strictness().await?;
         if self.settings.makes_strict && !self.is_strict() {
-            ensure!(self.is_upgraded(), NOT_UPGRADED);
             let put = self.settings_bucket().put(UPGRADED, STRICT);
             let put = put.context(read.context()).scope(Scope::Each);
             put.await.context(NEEDS_ALL_REGIONS)?;
@@ -161,25 +148,18 @@ impl Store {
         self.is_strict.load(Ordering::Relaxed)
     }
 
-    /// Returns whether this front may create sorted sets and lists.
-    pub(crate) fn is_upgraded(&self) -> bool {
-        self.is_upgraded.load(Ordering::Relaxed)
-    }
-
-    /// Returns the context of the stored settings, if there are any. Fails if the stored choice of
-    /// strong keys differs from this front's.
-    pub(super) async fn check_agreement(
-        &self,
-        scope: Scope,
-    ) -> anyhow::Result<Option<starling::Context>> {
+    /// Reads the stored choice of strong keys. Fails if it differs from this front's.
+    pub(super) async fn check_agreement(&self, scope: Scope) -> anyhow::Result<Read> {
         let bucket = self.settings_bucket();
         let read = bucket.get(PREFIXES).scope(scope).await?;
-        let (before, after) = self.agreement_texts();
-        let is_own =
-            |stored: &Bytes| *stored == after || before.as_ref().is_some_and(|it| stored == it);
+        let own = self.agreement_text();
+        let plain_list = json!(self.settings.strong_prefixes).to_string();
+        let is_own = |stored: &Bytes| {
+            *stored == own || (*stored == plain_list && self.settings.strong_patterns.is_empty())
+        };
         if let Some(other) = read.siblings().iter().find(|stored| !is_own(stored)) {
             bail!(
-                "the cluster has the strong keys {}, and this front has {after}. They would look \
+                "the cluster has the strong keys {}, and this front has {own}. They would look \
                  for a lock in different places, so this front does not serve. Pass the same \
                  --strong and --strong-pattern options; or, to change them, stop all fronts, run \
                  `starling delete {} {PREFIXES}`, and start this front again",
@@ -187,24 +167,17 @@ impl Store {
                 bucket.name()
             );
         }
-        if read.siblings().iter().any(|stored| *stored == after) {
-            self.is_upgraded.store(true, Ordering::Relaxed);
-        }
-        Ok((!read.siblings().is_empty()).then(|| read.context().clone()))
+        Ok(read)
     }
 
-    /// Returns this front's settings in their stored forms before and after the upgrade. The first
-    /// form is `None` if there are patterns, which it cannot express.
-    fn agreement_texts(&self) -> (Option<String>, String) {
-        let (prefixes, patterns) = (
-            &self.settings.strong_prefixes,
-            &self.settings.strong_patterns,
-        );
-        let before = patterns.is_empty().then(|| json!(prefixes).to_string());
-        (
-            before,
-            json!({ "patterns": patterns, "prefixes": prefixes }).to_string(),
-        )
+    /// Returns this front's choice of strong keys as it is stored.
+    fn agreement_text(&self) -> String {
+        let Settings {
+            strong_prefixes,
+            strong_patterns,
+            ..
+        } = &self.settings;
+        json!({ "patterns": strong_patterns, "prefixes": strong_prefixes }).to_string()
     }
 
     pub(super) fn settings_bucket(&self) -> Bucket {
@@ -222,8 +195,4 @@ fn says_strict(upgraded: &Read) -> bool {
 const PREFIXES: &str = "strong-prefixes";
 const UPGRADED: &str = "upgraded";
 const STRICT: &str = "strict";
-const NOT_UPGRADED: &str = "--strict needs a finished upgrade from version 0.2.0. Once all fronts \
-                            are upgraded, add --finish-upgrade";
 const NEEDS_ALL_REGIONS: &str = "a front needs all regions to store the settings of all fronts";
-const NO_PATTERNS: &str = "fronts of version 0.2.0 do not know --strong-pattern. Once all fronts \
-                           are upgraded, add --finish-upgrade";

@@ -7,7 +7,6 @@
 //! | `NAME-settings` | what [all fronts agree on](super::agreement) |
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::{Store, reply_of};
 use crate::commands::Outcome;
@@ -36,7 +35,6 @@ impl Store {
     /// # Errors
     /// If the cluster's choice of strong keys has changed.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
-        self.has_excerpts.store(true, Ordering::Relaxed);
         self.look_for_move().await.ok();
         self.read_strictness().await.ok();
         let known = Vec::from_iter(lock(&self.databases).keys().copied());

@@ -1,7 +1,6 @@
 //! Carries out the steps of a [`Commit`], and starts over after a conflict with another front.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use crate::commands::{Call, MAY_BE_APPLIED, Writes, run_all};
 use crate::commit::{Commit, Growth, Refusal, Step, Stored, Write};
 use crate::entry::Entry;
 use crate::resp::Reply;
-use starling::{Error, ErrorKind, Found, Key, Kind, Query, Scope, State};
+use starling::{Error, Found, Key, Kind, Query, Scope, State};
 use views::clock::{Stopwatch, wall};
 
 /// The calls of several jobs on one key, in their order.
@@ -117,9 +116,7 @@ impl Batch<'_> {
 
     async fn try_merging(&self, began: Stopwatch) -> Tried {
         let (bucket, key) = (&self.database.maps, &self.key);
-        let has_excerpts = self.store.has_excerpts.load(Ordering::Relaxed);
-        let (mut commit, mut step) =
-            Commit::begin(self.name, &self.calls, has_excerpts, self.missing());
+        let (mut commit, mut step) = Commit::begin(self.name, &self.calls, self.missing());
         loop {
             if matches!(step, Step::Write(_) | Step::Delete) {
                 self.store.before_write().await.map_err(Failure::Cluster)?;
@@ -157,7 +154,7 @@ impl Batch<'_> {
             step = match next {
                 Ok(next) => next,
                 Err(error) => {
-                    let refusal = self.store.note_refusal(&error);
+                    let refusal = refusal_of(&error);
                     let other = refusal.and_then(|why| commit.handle_refusal(step, why));
                     other.ok_or_else(|| match commit.has_deleted() {
                         true => Failure::Abandoned(Reply::Error(format!(
@@ -178,11 +175,7 @@ impl Batch<'_> {
         };
         let removes = |call: &Call| matches!(call.writes, Writes::Delete | Writes::Trim);
         if self.calls.iter().all(removes) {
-            match query().monotonic().before_removal().await {
-                // The node is older than the front.
-                Err(error) if error.kind() == ErrorKind::BadRequest => {}
-                found => return found,
-            }
+            return query().monotonic().before_removal().await;
         }
         query().monotonic().await
     }
@@ -250,14 +243,7 @@ impl Batch<'_> {
         let written = match ttl_ms.map(Duration::from_millis) {
             None => write().await,
             Some(ttl) if after.is_ttl_set() => write().ttl(ttl).await,
-            Some(ttl) => match write().keep_ttl().await {
-                // Mid-upgrade, `keep_ttl` is unsupported. Setting the time to live that was read
-                // delays the expiry by the time since that read.
-                Err(error) if refusal_of(&error) == Some(Refusal::Unsupported) => {
-                    write().ttl(ttl).await
-                }
-                written => written,
-            },
+            Some(_) => write().keep_ttl().await,
         };
         match written {
             Ok(_) => Ok(Some(replies)),
@@ -268,24 +254,18 @@ impl Batch<'_> {
 
     async fn run_calls(&self, mut entry: Entry) -> Result<(Entry, Vec<Reply>), Failure> {
         let calls = Arc::clone(&self.calls);
-        let may_be_ordered = self.store.is_upgraded() || entry.is_ordered();
         let is_slow = calls.len() > MAX_QUICK_CALLS || calls.iter().any(|call| call.is_slow);
         let run = move || run_all(&calls, &mut entry).map(|replies| (entry, replies));
         let ran = match is_slow {
             true => self.store.compute(run).await.flatten(),
             false => run(),
         };
-        match ran.map_err(Failure::Refused)? {
-            (entry, _) if entry.is_ordered() && !may_be_ordered => {
-                Err(Failure::Refused(Reply::unsupported(NOT_UPGRADED)))
-            }
-            (entry, replies) => {
-                self.store
-                    .near_limit
-                    .handle_size(self.database.maps.name(), entry.size(self.name));
-                Ok((entry, replies))
-            }
-        }
+        let (entry, replies) = ran.map_err(Failure::Refused)?;
+        let size = entry.size(self.name);
+        self.store
+            .near_limit
+            .handle_size(self.database.maps.name(), size);
+        Ok((entry, replies))
     }
 
     fn missing(&self) -> Entry {
@@ -326,6 +306,3 @@ const CONTENDED: &str =
     "TRYAGAIN other fronts kept changing the key for 5 seconds; nothing was written";
 const FOREIGN: &str =
     "another program has written this strong key: remove it with `starling delete`";
-const NOT_UPGRADED: &str = "sorted sets and lists are off, because fronts of version 0.2.0 cannot \
-    read them; nothing was written: once all fronts are upgraded, restart one with \
-    --finish-upgrade";

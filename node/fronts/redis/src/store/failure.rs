@@ -37,9 +37,6 @@ pub(super) fn refusal_of(error: &Error) -> Option<Refusal> {
     let has = |code| error.code() == Some(&code);
     Some(match error.kind() {
         _ if error.outcome() != Outcome::NotApplied => return None,
-        _ if has(FailureCode::UPGRADE_NOT_FINISHED) || has(FailureCode::UNKNOWN_REQUEST) => {
-            Refusal::Unsupported
-        }
         _ if has(FailureCode::TOO_MANY_ROWS) => Refusal::TooManyRows,
         ErrorKind::NotCurrent => Refusal::Conflict,
         ErrorKind::TooLarge => Refusal::TooLarge,

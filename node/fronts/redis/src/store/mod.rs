@@ -17,7 +17,7 @@ mod sizes;
 mod snapshot;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -25,19 +25,19 @@ use futures_util::TryFutureExt;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::commands::{Call, MAY_BE_APPLIED};
-use crate::commit::{Refusal, batch_length};
+use crate::commit::batch_length;
 use crate::metrics::Metrics;
 use crate::mutex::lock;
 use crate::resp::Reply;
 use crate::settings::Settings;
 pub use agreement::lenient_fronts;
 use buckets::Database;
-use failure::{refusal_of, reply_of};
+use failure::reply_of;
 pub(crate) use move_state::Ending;
 use near_limit::NearLimit;
 use sizes::Sizes;
 pub(crate) use snapshot::Snapshot;
-use starling::{Client, Error};
+use starling::Client;
 use views::clock::Stopwatch;
 
 #[derive(Debug)]
@@ -51,10 +51,6 @@ pub(crate) struct Store {
     opening: tokio::sync::Mutex<()>,
     /// The waiting jobs of each key. A key has an entry for as long as a task works on it.
     queues: Mutex<HashMap<KeyName, VecDeque<Job>>>,
-    /// False from a refusal until the next probe: the upgrade of the cluster is not finished.
-    has_excerpts: AtomicBool,
-    /// No front of version 0.2.0 serves any longer.
-    is_upgraded: AtomicBool,
     /// The fronts of this name refuse unsafe locks and transactions.
     is_strict: AtomicBool,
     /// Another process copies from a Redis into these databases.
@@ -90,8 +86,6 @@ impl Store {
             databases: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             queues: Mutex::default(),
-            has_excerpts: AtomicBool::new(true),
-            is_upgraded: AtomicBool::new(false),
             is_strict: AtomicBool::new(false),
             is_moving: AtomicBool::new(false),
             reads_all_owners: AtomicBool::new(false),
@@ -136,15 +130,6 @@ impl Store {
         tokio::task::spawn_blocking(work)
             .await
             .map_err(|_panic| Reply::refused("the script has failed; nothing was written"))
-    }
-
-    /// Returns why a request was refused, and stops using excerpts if the cluster lacks them.
-    fn note_refusal(&self, error: &Error) -> Option<Refusal> {
-        let refusal = refusal_of(error);
-        if refusal == Some(Refusal::Unsupported) {
-            self.has_excerpts.store(false, Ordering::Relaxed);
-        }
-        refusal
     }
 
     async fn work_on(self: Arc<Self>, name: KeyName) {

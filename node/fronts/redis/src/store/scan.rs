@@ -2,9 +2,7 @@
 //!
 //! Clients parse a cursor as a number, so it is the leading bits of the next token, and the next
 //! call may go to any front. Cursors lie between 2⁵² and 2⁵³, which JavaScript does not round.
-//! Earlier fronts refuse them. Their own cursors, the numbers of partitions, still work.
-
-use std::sync::atomic::Ordering;
+//! A smaller cursor, such as the 0 that begins a scan, is the number of a partition.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -13,6 +11,7 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use super::Store;
 use super::buckets::Database;
+use super::failure::refusal_of;
 use crate::commands::ScanOptions;
 use crate::entry::{Entry, Fields, LIST, MEMBERS, ORDERED, SORTED_SET, picks_of_type};
 use crate::resp::Reply;
@@ -102,31 +101,20 @@ impl Store {
             .into_iter()
             .chain(self.settings.has_strong_keys().then_some(true))
         {
-            let whole = || {
-                if is_strong {
-                    database.strong.keys()
-                } else if let Some(r) = self.forced_r(database.maps.name()) {
-                    database.maps.keys().r(r).scope(Scope::Each)
-                } else {
-                    database.maps.keys()
-                }
-                .partition(partition)
+            let keys = if is_strong {
+                database.strong.keys()
+            } else if let Some(r) = self.forced_r(database.maps.name()) {
+                database.maps.keys().r(r).scope(Scope::Each)
+            } else {
+                database.maps.keys()
             };
             let bucket = if is_strong {
                 database.strong.name()
             } else {
                 database.maps.name()
             };
-            let mut listing = whole().starting_at(start << DROPPED_BITS);
+            let mut listing = keys.partition(partition).starting_at(start << DROPPED_BITS);
             let mut next = listing.try_next().await;
-            if next
-                .as_ref()
-                .is_err_and(|error| error.kind() == ErrorKind::BadRequest)
-            {
-                // The node has not been upgraded yet.
-                listing = whole();
-                next = listing.try_next().await;
-            }
             let limit = found.len() + wanted;
             while let Some(key) = next? {
                 let position = map.token(bucket, &key) >> DROPPED_BITS;
@@ -155,17 +143,14 @@ impl Store {
             let entry = stored.and_then(|stored| Entry::default().with_whole(&stored.value, None));
             return Ok((key, entry.unwrap_or_default().type_name()));
         }
-        let mut excerpt = None;
-        if self.has_excerpts.load(Ordering::Relaxed) {
-            let mut read = database.maps.excerpt(&key, picks_of_type());
-            if let Some(r) = self.forced_r(database.maps.name()) {
-                read = read.r(r).scope(Scope::Each);
-            }
-            excerpt = match read.await {
-                Err(error) if self.note_refusal(&error).is_some() => None,
-                found => found?,
-            };
+        let mut read = database.maps.excerpt(&key, picks_of_type());
+        if let Some(r) = self.forced_r(database.maps.name()) {
+            read = read.r(r).scope(Scope::Each);
         }
+        let excerpt = match read.await {
+            Err(error) if refusal_of(&error).is_some() => None,
+            found => found?,
+        };
         let found = match excerpt {
             Some(found) => found,
             None => match database.maps.state(&key, Kind::Map).await {

@@ -70,7 +70,6 @@ impl<'a> Inbound<'a> {
     ) -> anyhow::Result<Self> {
         let mut copier = Copier::new(source, target, options);
         let (store, address) = (copier.store(), source.address());
-        ensure!(store.is_upgraded(), NOT_UPGRADED);
         store.write_as_copy();
         let ending = store.move_ending().await.map_err(with_remedy)?;
         match (ending, options.mode) {
@@ -315,8 +314,6 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(15);
 
 const HAS_MISFITS: &str =
     "the move is not finished: change or delete those keys, or pass --accept-data-loss";
-const NOT_UPGRADED: &str = "fronts of version 0.2.0 may still run, and would not protect their \
-    writes from a copy; nothing was copied: restart a front with --finish-upgrade";
 const HAS_KEYS: &str = "Starling has keys that are not from this Redis; nothing was copied. `copy \
     --missing` keeps them, and `copy --replace` overwrites and deletes them. Or use fronts with \
     another --name";
