@@ -12,7 +12,6 @@ ASIDE := nice -n 10
 # These would wait for each other at cargo's lock.
 doctests: | tidy
 lint: | doctests
-items: | lint
 else
 .NOTPARALLEL:
 endif
@@ -91,7 +90,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 SIDE_BY_SIDE := --jobs=3 STARLING_SIDE_BY_SIDE=yes
 
 .PHONY: help demo install package test test-all test-long setup test-programs check format tidy \
-	lint lint-script lean doc items quick-build quick-pure quick-real long-build long-pure long-real \
+	lint lint-script lean doc quick-build quick-pure quick-real long-build long-pure long-real \
 	unit doctests mutants simulate sim replay past-fixes chaos release-check crates newest upgrade chart gateway redis \
 	deny semver instructions storage vm fuzz fix reference bench drill deaths drill-build bench-help clean $(RELEASED) $(OPTIMISED) $(DEBUG)
 
@@ -141,7 +140,7 @@ test-all: test test-long ## Everything that must pass; what CI runs. Installs te
 test-long: setup test-programs ## The part of `make test-all` that `make test` leaves out.
 	@mkdir -p $(dir $(SUMMARY)) && : >$(SUMMARY)
 	$(call all_of,format long-build)
-	$(call all_of,$(SIDE_BY_SIDE) long-real long-pure items lint-script)
+	$(call all_of,$(SIDE_BY_SIDE) long-real long-pure lint lint-script)
 	@deploy/summary.sh $(SUMMARY)
 
 setup: ## Finds or installs libclang and RocksDB, once per user.
@@ -150,7 +149,7 @@ setup: ## Finds or installs libclang and RocksDB, once per user.
 test-programs: ## Installs the outside programs that some tests need, if they are missing.
 	$(call step,test programs,deploy/setup.sh tests)
 
-check: format tidy lint lint-script items ## Formatting, house rules, lints, public items.
+check: format tidy lint lint-script ## Formatting, house rules, lints.
 
 format:
 	$(call step,format,cargo fmt --all --check)
@@ -168,12 +167,8 @@ lean: setup
 	$(call step,lint without rocksdb,cargo clippy --workspace --lib --bins --locked \
 		--no-default-features -- -D warnings)
 
-# After `items`, which writes to the same directory.
-doc: items
+doc: setup
 	$(call step,doc,RUSTDOCFLAGS=-Dwarnings cargo doc $(QUICK) --no-deps --document-private-items)
-
-items: setup ## Shows that the client still has the public items of earlier releases.
-	$(call step,public items,$(ASIDE) deploy/public_items.sh)
 
 quick-build: setup
 	$(call step,build of the tests,deploy/test_binaries.sh quick build $(QUICK) --lib \

@@ -213,11 +213,6 @@
 //! as its timeout, or if it has waited for [`Profile::queue_timeout`]; nothing was sent then. If
 //! the program is so busy that it notices an answer too late, the operation has time for another
 //! attempt. To limit waiting and running together, wrap the operation in `tokio::time::timeout`.
-//!
-//! # Layers
-//!
-//! Programs use [`Client`] and [`Bucket`]. Below them, [`wire`] defines the messages and
-//! [`transport`] moves bytes. The nodes use the same two modules.
 
 #![deny(missing_docs)]
 #![deny(clippy::expect_used)]
@@ -242,13 +237,16 @@ mod outer_retries;
 pub mod prelude;
 mod routing;
 
-#[doc(inline)]
+// The nodes and our tools share these crates with the client. They can change in any release.
+#[doc(hidden)]
 pub use {transport, wire};
 
 pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
     Position, Read, Written,
 };
+#[doc(hidden)]
+pub use bucket::Contents;
 pub use bucket::documents::{
     Document, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing, Replace, Save,
     check_document_size,
@@ -262,8 +260,8 @@ pub use bucket::typed::Json;
 pub use bucket::typed::{Codec, MessagePack, ModifyTyped, TryModifyTyped, Typed};
 pub use bucket::watch::{Changes, Event, Live, Mirror, MirrorRequest, Outage, Watch};
 pub use bucket::{
-    BoundedCounter, Bucket, Contents, Counter, Extreme, Flag, GrowSet, Keys, List, Map, Register,
-    Session, Set, Sketch, Value,
+    BoundedCounter, Bucket, Counter, Extreme, Flag, GrowSet, Keys, List, Map, Register, Session,
+    Set, Sketch, Value,
 };
 pub use bytes::Bytes;
 pub use call::Profile;

@@ -7,6 +7,7 @@ use wire::{Key, Kind, Mutation, Part, Pick, State};
 
 impl Bucket {
     /// Reads a key of a bucket of any kind.
+    #[doc(hidden)]
     pub fn state(&self, key: impl Into<Key>, kind: Kind) -> Query<Found<State>> {
         Query::whole(&self.target(key), kind, ReadAnswer::any)
     }
@@ -17,6 +18,7 @@ impl Bucket {
     /// the map holds. Its context serves only for its [fingerprint](crate::Context::fingerprint),
     /// which covers the key's time to live too. A write checks it with
     /// [`excerpt`](Write::excerpt).
+    #[doc(hidden)]
     pub fn excerpt(&self, key: impl Into<Key>, picks: Vec<Pick>) -> Query<Option<Found<State>>> {
         Query::new(
             self.target(key),
@@ -30,6 +32,7 @@ impl Bucket {
     }
 
     /// Reads several keys of a bucket of any kind, like [`multi_get`](Bucket::multi_get).
+    #[doc(hidden)]
     pub fn multi_get_states<K: Into<Key> + 'static, I: IntoIterator<Item = K>>(
         &self,
         keys: I,
@@ -43,6 +46,7 @@ impl Bucket {
     }
 
     /// Reads the keys with this partition key in a bucket of any kind, in order of their sort keys.
+    #[doc(hidden)]
     pub fn scan_states(
         &self,
         partition_key: impl AsRef<[u8]>,
@@ -53,6 +57,7 @@ impl Bucket {
 
     /// Changes a key of a bucket of any kind. The node refuses mutations that the kind does not
     /// support.
+    #[doc(hidden)]
     pub fn change(&self, key: impl Into<Key>, kind: Kind, mutation: Mutation) -> Write<Plain> {
         Write::new(self.target(key), kind, mutation)
     }

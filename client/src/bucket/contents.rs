@@ -42,6 +42,7 @@ pub struct Contents {
 
 impl Bucket {
     /// Reads the full contents of a key, in a form that can be written to another bucket.
+    #[doc(hidden)]
     pub fn contents(&self, key: impl Into<Key>, kind: Kind) -> Contents {
         let target = self.target(key);
         let r = target.client.profile().default_r();
@@ -56,6 +57,7 @@ impl Bucket {
     }
 
     /// Makes several changes of a key of any kind in one write, like [`change`](Bucket::change).
+    #[doc(hidden)]
     pub fn change_all(
         &self,
         key: impl Into<Key>,
@@ -69,6 +71,7 @@ impl Bucket {
     ///
     /// # Errors
     /// As for a read.
+    #[doc(hidden)]
     pub async fn move_to_end(
         &self,
         key: &Key,

@@ -128,6 +128,7 @@ impl Keys {
 
     /// Skips the keys of the first partition whose [token](crate::ClusterMap::token) is below this
     /// one. Within a partition, keys are listed in the order of their tokens.
+    #[doc(hidden)]
     pub fn starting_at(mut self, token: u64) -> Self {
         let n = self
             .target
@@ -170,6 +171,7 @@ impl Keys {
 
     /// Returns whether all keys of the pages read so far were returned. A list that continues from
     /// here then repeats none of them.
+    #[doc(hidden)]
     pub fn is_between_pages(&self) -> bool {
         self.buffer.is_empty()
     }

@@ -31,6 +31,7 @@ impl Client {
     /// Asks a node for its own state: its health, its problems and how it reaches the others. The
     /// node answers at once, even if other nodes are down. [`AdminRequest::on_node`] chooses the
     /// node.
+    #[doc(hidden)]
     pub fn node_status(&self) -> AdminRequest<NodeStatus> {
         self.ask_for_node_status(Request::NodeStatus)
     }
@@ -39,17 +40,20 @@ impl Client {
     /// use the others. No client sees an error: if the node is the last owner that serves some
     /// keys, it reports a [bad request](crate::ErrorKind::BadRequest). [`AdminRequest::on_node`]
     /// chooses the node.
+    #[doc(hidden)]
     pub fn drain(&self, drains: bool) -> AdminRequest<NodeStatus> {
         self.ask_for_node_status(Request::Drain(drains))
     }
 
     /// Drains a node like [`Client::drain`], even if requests for some of its keys fail then.
+    #[doc(hidden)]
     pub fn drain_accepting_outage(&self) -> AdminRequest<NodeStatus> {
         self.ask_for_node_status(Request::DrainAcceptingOutage)
     }
 
     /// Asks a node who has used it in the last ten seconds, and which keys. It needs the right
     /// `monitor`, and shows only the keys of buckets that this client may read.
+    #[doc(hidden)]
     pub fn traffic(&self) -> AdminRequest<TrafficReport> {
         AdminRequest::new(
             self,
@@ -71,6 +75,7 @@ impl Client {
 
     /// Returns one node's view of a member, including the received heartbeats.
     /// [`AdminRequest::on_node`] chooses the node.
+    #[doc(hidden)]
     pub fn member_info(&self, member: NodeId) -> AdminRequest<MemberInfo> {
         let request = Request::MemberInfo { node: member.0 };
         AdminRequest::new(self, request, Route::Any, |response| match response {
@@ -80,6 +85,7 @@ impl Client {
     }
 
     /// Asks a node for the state of each of its vnodes. [`AdminRequest::on_node`] chooses the node.
+    #[doc(hidden)]
     pub fn vnodes(&self) -> AdminRequest<Vec<VnodeStatus>> {
         self.ask_for_vnodes(false)
     }
@@ -87,6 +93,7 @@ impl Client {
     /// Starts a scrub of all vnodes of a node: the node compares their content with the other
     /// owners now, without its usual pauses. Returns the state of the vnodes from before the scrub.
     /// [`AdminRequest::on_node`] chooses the node.
+    #[doc(hidden)]
     pub fn scrub(&self) -> AdminRequest<Vec<VnodeStatus>> {
         self.ask_for_vnodes(true)
     }
@@ -101,6 +108,7 @@ impl Client {
 
     /// Shows or changes which nodes own data. Every change is idempotent, so a request that was
     /// lost is sent again.
+    #[doc(hidden)]
     pub fn change_ring(&self, request: RingRequest) -> AdminRequest<RingReport> {
         AdminRequest::new(
             self,
@@ -115,6 +123,7 @@ impl Client {
 
     /// Turns on the newest format that all nodes with a role support. This cannot be undone: older
     /// versions no longer start afterwards. It needs an admin, and an answer from each such node.
+    #[doc(hidden)]
     pub fn finish_upgrade(&self) -> AdminRequest<Confirmation> {
         AdminRequest::change(self, Ok(Request::FinishUpgrade))
     }

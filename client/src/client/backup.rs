@@ -17,6 +17,7 @@ use wire::{
 impl Client {
     /// Asks a node for all buckets, the revoked keys, or a page of a partition.
     /// [`AdminRequest::on_node`] chooses the node. It needs the right `backup`.
+    #[doc(hidden)]
     pub fn read_for_backup(&self, request: BackupRequest) -> AdminRequest<BackupResponse> {
         AdminRequest::new(
             self,
@@ -31,6 +32,7 @@ impl Client {
 
     /// Asks for the cluster's time, which is the median of the nodes' wall clocks, since the Unix
     /// epoch.
+    #[doc(hidden)]
     pub fn cluster_time(&self) -> AdminRequest<Duration> {
         AdminRequest::new(self, Request::Time, Route::Any, |response| match response {
             Response::Time(ms) => Some(Duration::from_millis(ms)),
@@ -39,6 +41,7 @@ impl Client {
     }
 
     /// Surveys a key, or reads or changes the notes of a bucket.
+    #[doc(hidden)]
     pub fn ask_for_restore(
         &self,
         bucket: &str,
@@ -56,6 +59,7 @@ impl Client {
     }
 
     /// Returns the context of a read, in the form that a [load](Self::load) takes.
+    #[doc(hidden)]
     pub fn context_for_load(&self, read: ReadRequest) -> AdminRequest<ByteBuf> {
         AdminRequest::new(
             self,
@@ -73,6 +77,7 @@ impl Client {
     ///
     /// # Errors
     /// As for a write.
+    #[doc(hidden)]
     pub async fn load(&self, load: LoadRequest) -> Result<(), Error> {
         let options = CallOptions {
             route: Route::Owners,
@@ -91,11 +96,13 @@ impl Client {
 
     /// Makes the next versions and fencing tokens of a strong bucket greater than those of the
     /// cluster that a backup with this term is from. It needs the right `manage`.
+    #[doc(hidden)]
     pub fn raise_term(&self, bucket: &str, term: u32) -> AdminRequest<Confirmation> {
         self.change_bucket(bucket, BucketChange::RaiseTerm(term))
     }
 
     /// Revokes a key like [`Client::revoke_key`], but without its certificate.
+    #[doc(hidden)]
     pub fn revoke_for_restore(&self, key: CertifiedKey) -> AdminRequest<Confirmation> {
         let change = AccessChange::RevokeKey {
             key,

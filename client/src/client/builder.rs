@@ -156,6 +156,7 @@ impl ClientBuilder {
 
     /// Returns when the client's certificate expires, and those that it depends on, the earliest
     /// first. The list is empty without a usable certificate.
+    #[doc(hidden)]
     pub fn certificate_expiries(&self) -> Vec<Expiry> {
         let read = |tls: &Tls| Some(tls.identity().ok()??.expiries(&tls.roots().ok()?));
         self.tls.as_ref().and_then(read).unwrap_or_default()

@@ -195,6 +195,7 @@ impl Client {
 
     /// Asks the seeds that are not members for their [forming](ClusterMap::forming), and returns
     /// those that belong to another one. Waits up to a second for seeds that are down.
+    #[doc(hidden)]
     pub async fn foreign_seeds(&self) -> Vec<ForeignNode> {
         self.core.foreign_seeds().await
     }

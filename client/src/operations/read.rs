@@ -138,6 +138,7 @@ impl<T> Query<T> {
 
     /// Says that a removal depends on this read. An owner with a full disk may then fetch the key
     /// into the space that it keeps for deletes.
+    #[doc(hidden)]
     pub fn before_removal(mut self) -> Self {
         self.precedes_removal = true;
         self

@@ -9,8 +9,8 @@ use futures_util::{StreamExt, stream};
 use super::Progress;
 use crate::repository::BackupId;
 use crate::restore::RestoreState;
-use starling::wire::BackupBucket;
 use starling::Client;
+use starling::wire::BackupBucket;
 
 /// The state of restores by the id of each bucket, which emptying changes.
 pub(super) struct Restores(BTreeMap<u64, Result<RestoreState, starling::Error>>);
