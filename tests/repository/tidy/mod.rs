@@ -14,6 +14,7 @@ mod links;
 mod source;
 mod structure;
 mod tree;
+mod versions;
 mod words;
 
 use source::Source;
@@ -57,6 +58,7 @@ fn the_tree_is_tidy() {
     let sources: Vec<Source> = rust_files(&root).iter().map(read).collect();
     violations.extend(sources.iter().flat_map(check_file));
     violations.extend(structure::check(&sources));
+    violations.extend(versions::check(&root));
     violations.sort();
     let report: String = violations
         .iter()
@@ -180,7 +182,7 @@ fn name_of(path: &Path) -> String {
 }
 
 /// The number of rules in CONTRIBUTING.md that have a check.
-const RULES: usize = 19;
+const RULES: usize = 20;
 
 /// A path, the text after the first line, and the rule that it violates.
 const CASES: &[(&str, &str, usize)] = &[
