@@ -49,58 +49,24 @@ pub(super) enum Location<'a> {
 
 /// Returns the bucket of a request and the location of its data.
 pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
-    let (bucket, partition_key) = match request {
-        Request::Read(read) => (&read.bucket, &read.key.partition),
-        Request::Scan(scan) => (&scan.bucket, &scan.partition),
-        Request::Keys(keys) | Request::Leases(keys) => {
-            return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
-        }
-        Request::Restore(restore) => {
-            return Some((
-                &restore.bucket,
-                Location::PartitionKey(restore.partition_key()),
-            ));
-        }
-        Request::Sample(restore) => {
-            return Some((
-                &restore.bucket,
-                Location::RingPartition(restore.ring_partition),
-            ));
-        }
+    use Location::{PartitionKey, RingPartition};
+    let location = match request {
+        Request::Read(read) => PartitionKey(&read.key.partition),
+        Request::Scan(scan) => PartitionKey(&scan.partition),
+        Request::Keys(keys) | Request::Leases(keys) => RingPartition(keys.ring_partition),
+        Request::Restore(restore) => PartitionKey(restore.partition_key()),
+        Request::Sample(sample) => RingPartition(sample.ring_partition),
         Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => {
-            (&write.bucket, &write.partition)
+            PartitionKey(&write.partition)
         }
-        Request::Strong(strong) => (&strong.bucket, &strong.key.partition),
-        Request::InSession(session) => session.work.bucket_and_partition_key(),
-        Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
-        Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
+        Request::Strong(strong) => PartitionKey(&strong.key.partition),
+        Request::InSession(session) => PartitionKey(session.work.bucket_and_partition_key().1),
+        Request::Inspect(inspect) => PartitionKey(&inspect.key.partition),
+        Request::Contents(contents) => PartitionKey(&contents.key.partition),
         // Finds, watches and backups choose their owners themselves.
-        Request::Find(_)
-        | Request::Watch(_)
-        | Request::Backup(_)
-        | Request::Topology
-        | Request::Forming
-        | Request::Time
-        | Request::Knock { .. }
-        | Request::Traffic
-        | Request::CreateBucket(_)
-        | Request::CreateStrongBucket { .. }
-        | Request::ShowBucket { .. }
-        | Request::Indexes { .. }
-        | Request::IndexDefinitions { .. }
-        | Request::ChangeBucket { .. }
-        | Request::Status
-        | Request::NodeStatus
-        | Request::MemberInfo { .. }
-        | Request::Vnodes { .. }
-        | Request::Unreachable
-        | Request::Ring(_)
-        | Request::Drain(_)
-        | Request::DrainAcceptingOutage
-        | Request::Access(_)
-        | Request::FinishUpgrade => return None,
+        _ => return None,
     };
-    Some((bucket, Location::PartitionKey(partition_key)))
+    Some((request.bucket()?, location))
 }
 
 /// Returns whether a request reads or writes keys with the quorum of one region. An inspection, a

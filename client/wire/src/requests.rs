@@ -210,28 +210,7 @@ impl Request {
             Self::Inspect(inspect) => &inspect.bucket,
             Self::Contents(contents) => &contents.bucket,
             Self::InSession(session) => session.work.bucket_and_partition_key().0,
-            Self::Topology
-            | Self::Backup(_)
-            | Self::CreateBucket(_)
-            | Self::CreateStrongBucket { .. }
-            | Self::ShowBucket { .. }
-            | Self::Indexes { .. }
-            | Self::IndexDefinitions { .. }
-            | Self::ChangeBucket { .. }
-            | Self::Status
-            | Self::MemberInfo { .. }
-            | Self::Vnodes { .. }
-            | Self::Unreachable
-            | Self::NodeStatus
-            | Self::Ring(_)
-            | Self::Drain(_)
-            | Self::DrainAcceptingOutage
-            | Self::Access(_)
-            | Self::Forming
-            | Self::Time
-            | Self::Knock { .. }
-            | Self::Traffic
-            | Self::FinishUpgrade => return None,
+            _ => return None,
         })
     }
 }

@@ -131,32 +131,8 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         Request::Inspect(inspect) => inspect.timeout_ms = allowed_ms,
         Request::Contents(contents) => contents.timeout_ms = allowed_ms,
         Request::Restore(restore) => restore.timeout_ms = allowed_ms,
-        Request::Topology
-        | Request::Forming
-        | Request::Time
-        | Request::Knock { .. }
-        | Request::Traffic
-        | Request::Backup(
-            BackupRequest::Buckets
-            | BackupRequest::BucketsWithDefinitions
-            | BackupRequest::RevokedKeys,
-        )
-        | Request::CreateBucket(_)
-        | Request::CreateStrongBucket { .. }
-        | Request::ShowBucket { .. }
-        | Request::Indexes { .. }
-        | Request::IndexDefinitions { .. }
-        | Request::ChangeBucket { .. }
-        | Request::Status
-        | Request::NodeStatus
-        | Request::MemberInfo { .. }
-        | Request::Vnodes { .. }
-        | Request::Unreachable
-        | Request::Ring(_)
-        | Request::Drain(_)
-        | Request::DrainAcceptingOutage
-        | Request::Access(_)
-        | Request::FinishUpgrade => {}
+        // Requests about the cluster carry no timeout.
+        _ => {}
     }
 }
 
