@@ -1,6 +1,5 @@
 //! Human-readable durations. Commands, URLs and configuration files share this grammar.
 
-use std::fmt;
 use std::time::Duration;
 
 /// Reads a duration such as `800ms`, `15m`, `1h30m` or `2 days`.
@@ -63,19 +62,12 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 /// A text that is not a duration, or is ambiguous.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not a duration: {reason}")]
 pub struct BadDuration {
     text: String,
     reason: String,
 }
-
-impl fmt::Display for BadDuration {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not a duration: {}", self.text, self.reason)
-    }
-}
-
-impl std::error::Error for BadDuration {}
 
 const MOST_SHOWN: usize = 64;
 

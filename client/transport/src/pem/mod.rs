@@ -34,6 +34,8 @@ struct Section<'a> {
 }
 
 /// A problem in a text, with its line number.
+#[derive(Debug, thiserror::Error)]
+#[error("line {line}: {reason}")]
 struct PemError {
     line: usize,
     reason: String,
@@ -102,12 +104,6 @@ impl fmt::Debug for Pem {
             Self::File(path) => path.fmt(f),
             Self::Text(_) => f.write_str("PEM text"),
         }
-    }
-}
-
-impl fmt::Display for PemError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.reason)
     }
 }
 
