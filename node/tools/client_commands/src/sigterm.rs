@@ -37,3 +37,12 @@ async fn exit_if_stuck() -> io::Result<()> {
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The exit code that a shell reports after SIGTERM.
 const TERMINATED: i32 = 143;
+
+/// Whether SIGHUP is ignored, as under `nohup`. Always false outside Linux.
+pub fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP is signal 1, the lowest bit.
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 == 1)
+}

@@ -1,7 +1,7 @@
 //! The signals that stop the demo: SIGINT, SIGTERM and SIGHUP, and optionally the end of its
 //! standard input.
 
-use std::{fs, thread};
+use std::thread;
 
 use anyhow::Context;
 use rustix::process::getpgrp;
@@ -20,7 +20,7 @@ impl StopRequests {
     /// Installs the signal handlers. With `watch_input`, the end of standard input also counts.
     pub(super) fn listen(watch_input: bool) -> anyhow::Result<Self> {
         let (sender, requests) = mpsc::unbounded_channel();
-        let hangup = (!is_hangup_ignored()).then(|| signal(SignalKind::hangup()));
+        let hangup = (!sigterm::is_hangup_ignored()).then(|| signal(SignalKind::hangup()));
         let always = [signal(SignalKind::interrupt()), sigterm::listen()];
         for signal in always.into_iter().chain(hangup) {
             let mut signal =
@@ -43,17 +43,6 @@ impl StopRequests {
     pub(super) async fn next(&mut self) {
         self.0.recv().await;
     }
-}
-
-/// Whether SIGHUP is ignored, as under `nohup`. Always false outside Linux.
-fn is_hangup_ignored() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // SIGHUP is signal 1, the lowest bit.
-    ignored.is_some_and(|mask| mask & 1 == 1)
 }
 
 /// Whether this process may read from its terminal, which it may not if it was started with `&`.

@@ -177,7 +177,7 @@ impl Signals {
     /// Returns the signals that ask this process to end.
     fn of_termination() -> io::Result<Self> {
         let mut signals = vec![signal(SignalKind::interrupt())?, sigterm::listen()?];
-        if !ignores_hangup() {
+        if !crate::sigterm::is_hangup_ignored() {
             signals.push(signal(SignalKind::hangup())?);
         }
         Ok(Self(signals))
@@ -193,14 +193,6 @@ impl Signals {
     async fn next(&mut self) {
         select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     }
-}
-
-/// Was this process started by `nohup`?
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 != 0)
 }
 
 /// The exit code that a shell reports after SIGKILL.
