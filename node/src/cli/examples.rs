@@ -21,7 +21,6 @@ pub struct Group {
 
 impl Group {
     /// Returns the names of the group's commands, in the order of their examples.
-    #[must_use]
     pub fn commands(&self) -> Vec<&'static str> {
         let mut names: Vec<_> = self.examples.iter().map(|line| name(line)).collect();
         names.dedup();

@@ -250,13 +250,11 @@ impl Cli {
 }
 
 /// Returns the definition of every command, with its options, help and examples.
-#[must_use]
 pub fn definition() -> clap::Command {
     examples::add(Cli::command()).after_help(exit::HELP)
 }
 
 /// Runs the command that the process was started with.
-#[must_use]
 pub fn run() -> ExitCode {
     // Before the command line, whose error may be that a variable is missing.
     for warning in variables::warnings(Cli::command) {

@@ -73,7 +73,6 @@ impl Server {
     }
 
     /// Returns its address.
-    #[must_use]
     pub fn url(&self) -> String {
         let scheme = if self.gateway.uses_tls {
             "https"

@@ -54,9 +54,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Listener {
     /// Opens the port.
-    ///
-    /// # Errors
-    /// If the operating system refuses.
     pub fn bind(
         address: SocketAddr,
         tls: Option<ServerConfig>,
@@ -80,7 +77,6 @@ impl Listener {
     }
 
     /// Returns its address.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

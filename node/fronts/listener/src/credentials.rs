@@ -52,18 +52,12 @@ impl From<&str> for Credentials {
 
 impl Credentials {
     /// Reads a file with a token or with users.
-    ///
-    /// # Errors
-    /// If it cannot be read, or has neither.
     pub fn read(file: &Path) -> anyhow::Result<Self> {
         let passwords = read_file(file).context("nothing was started")?;
         Ok(Self::new(Some(file.to_owned()), passwords))
     }
 
     /// Reads the file again. Returns whether it has changed.
-    ///
-    /// # Errors
-    /// As for [`read`](Self::read).
     pub fn reload(&self) -> anyhow::Result<bool> {
         let Some(file) = &self.0.file else {
             return Ok(false);
@@ -84,7 +78,6 @@ impl Credentials {
 
     /// Checks a password, and the name if a client gives one. It logs a failure, which the caller
     /// must answer only after [`WRONG_PASSWORD_PAUSE`].
-    #[must_use]
     pub fn log_in(&self, name: Option<&[u8]>, password: &[u8], from: SocketAddr) -> Option<Login> {
         let name = name.filter(|name| !name.is_empty() && *name != DEFAULT_USER.as_bytes());
         let has_name = |user: &User| name.is_none_or(|name| name == user.name().as_bytes());
@@ -107,7 +100,6 @@ impl Credentials {
     }
 
     /// Returns a login for each password.
-    #[must_use]
     pub fn logins(&self) -> Vec<Login> {
         let hashes = Vec::from_iter(self.0.known.borrow().keys().cloned());
         hashes.iter().filter_map(|it| self.login_of(it)).collect()
@@ -134,7 +126,6 @@ impl Credentials {
 
 impl Login {
     /// Returns its user with today's rights. `None` if the password was removed.
-    #[must_use]
     pub fn user(&self) -> Option<Arc<User>> {
         Some(Arc::clone(&self.known.borrow().get(&self.hash)?.0))
     }
@@ -146,7 +137,6 @@ impl Login {
     }
 
     /// Signs a text with the password, as every server with this password would.
-    #[must_use]
     pub fn sign(&self, text: &str) -> String {
         hex(hmac::sign(&self.signing_key, text.as_bytes()).as_ref())
     }

@@ -2,6 +2,7 @@
 //! limit on connections, a budget of memory for all of them, their users, and their readiness.
 
 #![deny(clippy::expect_used)]
+#![expect(clippy::missing_errors_doc, reason = "no user depends on this crate")]
 
 mod accept;
 mod credentials;

@@ -100,7 +100,6 @@ impl Budget {
 
 impl Account {
     /// Counts bytes for as long as the result lives.
-    #[must_use]
     pub fn hold(&self, bytes: usize) -> Held {
         let account = self.clone();
         let mut held = Held { account, bytes: 0 };
@@ -109,7 +108,6 @@ impl Account {
     }
 
     /// Returns the address of its client.
-    #[must_use]
     pub fn peer(&self) -> SocketAddr {
         self.0.balance.peer
     }

@@ -23,7 +23,6 @@ pub type NotReady = &'static str;
 
 impl Readiness {
     /// Creates that of a server which has just reached a node.
-    #[must_use]
     pub fn new(has_quorums: bool) -> Self {
         Self {
             reaches_node: AtomicBool::new(true),
@@ -87,9 +86,6 @@ impl Readiness {
     }
 
     /// Answers a request with this query.
-    ///
-    /// # Errors
-    /// If the server is not ready.
     pub fn check(&self, query: Option<&str>) -> Result<(), NotReady> {
         let parameters = query
             .unwrap_or_default()

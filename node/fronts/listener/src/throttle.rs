@@ -18,7 +18,6 @@ type Passed = (Stopwatch, u64);
 
 impl Throttle {
     /// Creates one that has seen no event.
-    #[must_use]
     pub const fn new(period: Duration) -> Self {
         Self {
             period,

@@ -66,19 +66,16 @@ impl User {
     }
 
     /// Returns its name, which is safe in a log.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns whether it has this access to a database of the front.
-    #[must_use]
     pub fn has_database(&self, number: u8, access: Access) -> bool {
         access <= self.access && self.databases.contains(&number)
     }
 
     /// Returns whether it has this access to a bucket at the gateway.
-    #[must_use]
     pub fn has_bucket(&self, name: &str, access: Access) -> bool {
         let covers = |pattern: &String| match pattern.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
@@ -88,7 +85,6 @@ impl User {
     }
 
     /// Returns whether it may see the dashboard and the status of the cluster.
-    #[must_use]
     pub fn sees_dashboard(&self) -> bool {
         self.sees_dashboard
     }

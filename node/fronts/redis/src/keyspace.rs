@@ -26,7 +26,6 @@ pub struct Keyspace {
 pub struct DatabaseGeneration(Vec<Option<Generation>>);
 
 /// Returns the fronts' name and the database's number, for `redis-0` or `redis-0-strong`.
-#[must_use]
 pub fn database_of(bucket: &str) -> Option<(&str, u8)> {
     let (name, digits) = bucket
         .strip_suffix("-strong")
@@ -46,13 +45,11 @@ impl Keyspace {
     }
 
     /// Returns the names of a database's buckets.
-    #[must_use]
     pub fn buckets(&self, database: u8) -> Vec<String> {
         self.store.bucket_names(database).collect()
     }
 
     /// Returns the names of the buckets of all visible databases.
-    #[must_use]
     pub fn all_buckets(&self) -> Vec<String> {
         let visible = (0..DATABASES).filter(|&number| self.store.sees_database(number));
         visible.flat_map(|number| self.buckets(number)).collect()

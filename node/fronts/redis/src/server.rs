@@ -58,13 +58,11 @@ impl Server {
     }
 
     /// Returns the address that the front listens on.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.listener.address()
     }
 
     /// Returns whether unsafe locks and transactions are refused.
-    #[must_use]
     pub fn is_strict(&self) -> bool {
         self.front.store.is_strict()
     }

@@ -43,9 +43,6 @@ impl CertificateFiles {
     }
 
     /// Reads the identity in the certificate.
-    ///
-    /// # Errors
-    /// If a file cannot be read, or is not a certificate or key of a cluster.
     pub fn principal(&self) -> Result<Principal, IdentityError> {
         let identity = Identity::from_files(&self.certificate, &self.private_key)?;
         Ok(identity.principal().clone())
@@ -90,9 +87,6 @@ fn unwritable(error: impl std::error::Error) -> AuthorityError {
 
 impl Authority {
     /// Loads an authority that [`Authority::save`] has written.
-    ///
-    /// # Errors
-    /// If a file cannot be read, and as for [`Authority::from_pem`].
     pub fn load(directory: &Path) -> Result<Self, AuthorityError> {
         let file = |name: &str| Pem::File(directory.join(name));
         Self::read(&file(CA_CERTIFICATE), &file(CA_KEY))
@@ -111,9 +105,6 @@ impl Authority {
 
     /// Replaces the authority in a directory with one that has a new key for the same cluster, see
     /// [`Authority::renew`]. The earlier key stays as `ca-old.key`.
-    ///
-    /// # Errors
-    /// If a file cannot be read or written, or there is a `ca-old.key` already.
     pub fn renew_in(
         directory: &Path,
         validity: Validity,
@@ -131,10 +122,6 @@ impl Authority {
 
     /// Replaces the certificate `NAME.pem` with one for the same identity and the same key. If
     /// there is no `NAME.key`, it creates a new key.
-    ///
-    /// # Errors
-    /// If a file cannot be read or written, the certificate belongs to another cluster, or its file
-    /// holds something that would be lost.
     pub fn renew_certificate(
         &self,
         directory: &Path,

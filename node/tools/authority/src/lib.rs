@@ -15,6 +15,8 @@
 //! the authority's key can create any admin. Keys are Ed25519, and only their owner can read the
 //! files. In production, certificates may come from another authority; only their names matter.
 
+#![expect(clippy::missing_errors_doc, reason = "no user depends on this crate")]
+
 mod error;
 mod files;
 
@@ -58,9 +60,6 @@ pub struct Issued {
 
 impl Authority {
     /// Creates an authority for a new cluster.
-    ///
-    /// # Errors
-    /// If the operating system provides no random numbers, or if the key cannot be created.
     pub fn create(validity: Validity) -> Result<Self, AuthorityError> {
         let cluster = ClusterId(u128::from(random()?) << 64 | u128::from(random()?));
         Self::of_cluster(cluster, validity)
@@ -68,9 +67,6 @@ impl Authority {
 
     /// Creates an authority with a new key for the same cluster. Its certificate is followed by
     /// that of this authority, so that trusting the file means trusting both.
-    ///
-    /// # Errors
-    /// As for [`Authority::create`].
     pub fn renew(&self, validity: Validity) -> Result<Self, AuthorityError> {
         let mut renewed = Self::of_cluster(self.cluster, validity)?;
         renewed.certificate += &self.certificate;
@@ -93,10 +89,6 @@ impl Authority {
     }
 
     /// Loads an authority from its certificate and private key, both in PEM.
-    ///
-    /// # Errors
-    /// If one of them is not PEM, if the certificate was not created by [`Authority::create`], or
-    /// if the key belongs to another certificate.
     pub fn from_pem(certificate: &str, private_key: &str) -> Result<Self, AuthorityError> {
         let text = |text: &str| Pem::Text(text.as_bytes().to_vec());
         Self::read(&text(certificate), &text(private_key))
@@ -124,9 +116,6 @@ impl Authority {
     }
 
     /// Issues a certificate for a node, with a new random node id.
-    ///
-    /// # Errors
-    /// If the operating system provides no random numbers, or if signing fails.
     pub fn issue_node(&self, validity: Validity) -> Result<Issued, AuthorityError> {
         let node = NodeId(random()?);
         self.issue(Role::Node(node), &new_key()?, validity)
@@ -134,25 +123,16 @@ impl Authority {
 
     /// Issues a certificate with a new key for a node that exists. The earlier certificate stays
     /// valid, so the files of only one of them may be in use.
-    ///
-    /// # Errors
-    /// If signing fails.
     pub fn issue_for(&self, node: NodeId, validity: Validity) -> Result<Issued, AuthorityError> {
         self.issue(Role::Node(node), &new_key()?, validity)
     }
 
     /// Issues a certificate for a program that reads and writes data.
-    ///
-    /// # Errors
-    /// If the name is not 1 to 64 letters, digits, `.`, `_` or `-`, or signing fails.
     pub fn issue_client(&self, name: &str, validity: Validity) -> Result<Issued, AuthorityError> {
         self.issue(Role::Client(name.to_owned()), &new_key()?, validity)
     }
 
     /// Issues a certificate for a person or tool that operates the cluster.
-    ///
-    /// # Errors
-    /// As for [`Authority::issue_client`].
     pub fn issue_admin(&self, name: &str, validity: Validity) -> Result<Issued, AuthorityError> {
         self.issue(Role::Admin(name.to_owned()), &new_key()?, validity)
     }

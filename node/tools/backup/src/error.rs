@@ -45,7 +45,6 @@ pub enum Error {
 
 impl Error {
     /// Returns whether an object is missing or damaged.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Damaged(_))
     }

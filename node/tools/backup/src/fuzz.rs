@@ -33,7 +33,6 @@ pub fn check(input: &[u8]) {
 }
 
 /// Returns the inputs that the fuzzer starts with.
-#[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let compressed = lz4_flex::block::compress_prepend_size(&chunk());
     let seeds = [

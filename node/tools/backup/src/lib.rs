@@ -12,6 +12,7 @@
 //! cluster's clocks already contain their dots, so the versions would count as deleted.
 
 #![deny(clippy::expect_used)]
+#![expect(clippy::missing_errors_doc, reason = "no user depends on this crate")]
 
 mod clock;
 mod cluster_time;

@@ -34,9 +34,6 @@ pub struct Damage {
 
 /// Checks that the objects of one backup, or of all, exist with their sizes. With `reads`, also
 /// downloads each object, checks its hash, and decodes every entry.
-///
-/// # Errors
-/// If the repository cannot be read, has no backup, or needs another key.
 pub async fn verify(
     repository: &Repository,
     only: Option<BackupId>,

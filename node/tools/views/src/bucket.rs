@@ -46,9 +46,6 @@ pub struct BucketView {
 impl BucketView {
     /// Asks the cluster for what its map lacks of these buckets. One that is dropped meanwhile is
     /// left out.
-    ///
-    /// # Errors
-    /// When no node answers.
     pub async fn load(client: &Client, buckets: Vec<BucketProperties>) -> Result<Vec<Self>, Error> {
         let views = buckets.into_iter().map(|bucket| {
             let ttl = client.bucket_ttl(&bucket.name).into_future();
@@ -67,7 +64,6 @@ impl BucketView {
     }
 
     /// Returns its setting for siblings, unless its kind has none.
-    #[must_use]
     pub fn siblings_if_any(&self) -> Option<&str> {
         matches!(&*self.kind, "value" | "map").then_some(&self.siblings)
     }

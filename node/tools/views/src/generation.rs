@@ -20,9 +20,6 @@ pub struct Generation {
 
 impl Generation {
     /// Returns the present generation of a bucket, or `None` if there is no such bucket.
-    ///
-    /// # Errors
-    /// If no node answers for [`OuterRetries::LIMIT`], or the client has no right on the bucket.
     pub async fn of(client: &Client, bucket: &str) -> Result<Option<Self>, Error> {
         let mut retries = OuterRetries::start();
         loop {

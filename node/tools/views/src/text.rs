@@ -147,7 +147,6 @@ fn printable(c: char) -> Vec<char> {
 
 /// Decodes a small file as editors save it: UTF-8, or UTF-16 with a byte-order mark, and with any
 /// line ending.
-#[must_use]
 pub fn of_file(bytes: &[u8]) -> Option<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, []) = bytes.as_chunks() else {

@@ -310,7 +310,6 @@ pub(crate) fn run_all(calls: &[Call], entry: &mut Entry) -> Result<Vec<Reply>, R
 }
 
 /// Returns the list of commands as the manual has it.
-#[must_use]
 pub fn command_table() -> String {
     let rows = table::GROUPS.map(|(group, commands)| {
         let names = Vec::from_iter(commands.iter().map(|command| command.name));

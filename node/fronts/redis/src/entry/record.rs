@@ -53,7 +53,6 @@ impl Entry {
 
 impl Record {
     /// Returns the record as a line of an export.
-    #[must_use]
     pub fn to_json(&self, key: &[u8]) -> Value {
         let entries = self.contents.entries();
         let mut entries = entries.iter().map(|(first, second)| match second {
@@ -119,7 +118,6 @@ impl Record {
 impl Contents {
     /// Decodes the state of a key in a database's bucket or its strong bucket. `None` if the key is
     /// missing, or was not written by a front.
-    #[must_use]
     pub fn of_state(state: State) -> Option<Self> {
         match state {
             State::Register(stored) => rmp_serde::from_slice(&stored?).ok(),
@@ -129,7 +127,6 @@ impl Contents {
     }
 
     /// Returns the reply to `TYPE`.
-    #[must_use]
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::String(_) => "string",
@@ -142,7 +139,6 @@ impl Contents {
 
     /// Returns the string, the set members or the list items. Hash fields come with their values,
     /// and members of a sorted set with their scores.
-    #[must_use]
     pub fn entries(&self) -> Vec<Pair> {
         let alone = |bytes: &ByteBuf| (bytes.to_vec(), None);
         match self {
@@ -164,7 +160,6 @@ impl Contents {
     }
 
     /// Returns each of its [entries](Self::entries) as text, with a tab within a pair.
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let line = |(first, second): Pair| match second {
             None => escape(&first),

@@ -122,7 +122,6 @@ impl<'a> Inbound<'a> {
     }
 
     /// Returns the counts of this run so far.
-    #[must_use]
     pub fn summary(&self) -> &Summary {
         &self.0.summary
     }

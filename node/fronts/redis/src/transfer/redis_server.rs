@@ -115,7 +115,6 @@ impl RedisServer {
     }
 
     /// Returns the server's address, without a password.
-    #[must_use]
     pub fn address(&self) -> String {
         self.0.get_connection_info().addr().to_string()
     }

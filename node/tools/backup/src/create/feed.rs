@@ -105,7 +105,6 @@ struct PageRound {
 impl Feed {
     /// Creates a feed that continues from an earlier backup's cursor, or scans if `cursor` is
     /// `None`.
-    #[must_use]
     pub fn new(n: u8, partition: u32, keep_ms: u64, cursor: Option<ByteBuf>) -> Self {
         Self {
             is_resumed: cursor.is_some(),
@@ -129,14 +128,12 @@ impl Feed {
     }
 
     /// Returns the owners whose writes with w = 1 the pages may lack.
-    #[must_use]
     pub fn unheard(&self) -> &[NodeId] {
         &self.unheard
     }
 
     /// Returns how long the requests of the last [`FeedStep::Ask`] may take. The time for a page
     /// doubles with each failure, because a key with many large siblings makes a page of any size.
-    #[must_use]
     pub fn timeout(&self) -> Duration {
         match self.round {
             Round::Pages(_) => TIMEOUT * (1 << self.failures.min(MOST_DOUBLINGS)),

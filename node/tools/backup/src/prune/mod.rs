@@ -64,9 +64,6 @@ impl Retention {
 }
 
 /// Deletes the backups that `retention` does not keep. Safe to interrupt at any time.
-///
-/// # Errors
-/// If the repository cannot be used, or a backup that is to stay is damaged.
 pub async fn prune(
     repository: &Repository,
     retention: Retention,

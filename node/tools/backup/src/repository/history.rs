@@ -31,9 +31,6 @@ impl Summary {
 
 impl Repository {
     /// Returns the names of all backups in the order in which they were taken.
-    ///
-    /// # Errors
-    /// If the repository cannot be read, or needs another key.
     pub async fn backups(&self) -> Result<Vec<BackupId>, Error> {
         let all = self.history(Folder::Backups, |_| true).await?;
         Ok(all.into_iter().map(|backup| backup.id).collect())
@@ -41,9 +38,6 @@ impl Repository {
 
     /// Returns the milliseconds since the latest complete backup began, ignoring backups dated in
     /// the future. Without its encryption key, a backup counts as complete.
-    ///
-    /// # Errors
-    /// If the repository cannot be read.
     pub async fn newest_age_ms(&self, now_ms: u64) -> Result<Option<u64>, Error> {
         let all = self.manifests(Folder::Backups).await?.into_keys().rev();
         for id in all.filter(|id| id.0 <= now_ms.saturating_add(CLOCKS_DIFFER_MS)) {
@@ -61,9 +55,6 @@ impl Repository {
     }
 
     /// Returns the name of the last complete backup that was taken before another backup.
-    ///
-    /// # Errors
-    /// If the repository cannot be read.
     pub async fn complete_before(&self, later: BackupId) -> Result<Option<BackupId>, Error> {
         let all = self.history(Folder::Backups, |_| true).await?;
         let earlier = all.iter().take_while(|backup| backup.id != later);
@@ -72,9 +63,6 @@ impl Repository {
     }
 
     /// Returns the latest backup, or the backup that precedes `before`.
-    ///
-    /// # Errors
-    /// If there is none, or its manifest cannot be read.
     pub async fn newest(&self, before: Option<BackupId>) -> Result<Manifest, Error> {
         let all = self.backups().await?.into_iter();
         match (all.take_while(|&id| Some(id) != before).last(), before) {
@@ -87,9 +75,6 @@ impl Repository {
     }
 
     /// Returns the last backup that ended by a time, in milliseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// If there is none, or its manifest cannot be read.
     pub async fn backup_before(&self, time_ms: u64) -> Result<Manifest, Error> {
         let all = self.history(Folder::Backups, |_| true).await?;
         let oldest = all

@@ -34,9 +34,6 @@ pub enum Credentials {
 
 impl Location {
     /// Creates the repository's directory, accessible only to its owner. Does nothing for S3.
-    ///
-    /// # Errors
-    /// If the directory cannot be created.
     pub fn prepare(&self) -> Result<(), Error> {
         let Self::Directory(path) = self else {
             return Ok(());

@@ -106,7 +106,6 @@ pub(crate) struct Chunk {
 
 impl BackupId {
     /// Returns when the backup began, in milliseconds since the Unix epoch.
-    #[must_use]
     pub fn began_ms(self) -> u64 {
         self.0
     }
@@ -138,13 +137,11 @@ impl Manifest {
     }
 
     /// Returns the total size of the backup's objects, including objects shared with other backups.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.chunks().map(|chunk| chunk.bytes).sum()
     }
 
     /// Describes the data that may be missing. Empty for a complete backup.
-    #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let regions = self.omitted_regions.iter();
         let regions = regions.map(|region| format!("the latest writes in region {region}"));
@@ -177,13 +174,11 @@ impl Manifest {
 
     /// Returns whether the backup has every write that a majority acknowledged before its start,
     /// and no bucket was half restored.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.has_all_writes() && self.restoring.is_empty()
     }
 
     /// Returns whether a key may be missing from a bucket only because the backup is incomplete.
-    #[must_use]
     pub fn may_lack_keys_of(&self, bucket: &str) -> bool {
         !self.has_all_writes() || self.restoring.contains_key(bucket)
     }
@@ -193,7 +188,6 @@ impl Manifest {
     }
 
     /// Returns the backups that were being restored during this backup, which `prune` keeps.
-    #[must_use]
     pub fn restored_backups(&self) -> BTreeSet<BackupId> {
         self.restoring.values().flatten().copied().collect()
     }

@@ -80,9 +80,6 @@ impl Inventory {
 
 impl Repository {
     /// Opens a repository. With a key, all its objects are encrypted.
-    ///
-    /// # Errors
-    /// If there is no such directory, or the settings for S3 are incomplete.
     pub async fn open(
         location: &Location,
         credentials: &Credentials,
@@ -117,9 +114,6 @@ impl Repository {
     }
 
     /// Returns the manifest of a backup.
-    ///
-    /// # Errors
-    /// If the manifest is missing or damaged, or needs another key.
     pub async fn backup(&self, id: BackupId) -> Result<Manifest, Error> {
         self.manifest(Folder::Backups, id).await
     }

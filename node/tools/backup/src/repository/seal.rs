@@ -21,9 +21,6 @@ pub struct EncryptionKey(Vec<u8>);
 
 impl EncryptionKey {
     /// Reads the secret from a file, trimming surrounding white space.
-    ///
-    /// # Errors
-    /// If the file cannot be read, or has fewer than 32 bytes.
     pub fn read(file: &Path) -> Result<Self, Error> {
         let secret = read_secret(file, MAX_SECRET)?.trim_ascii().to_vec();
         if secret.len() < SALT {

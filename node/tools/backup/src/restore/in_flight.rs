@@ -51,7 +51,6 @@ pub struct Lacking<'a> {
 
 impl Lacking<'_> {
     /// Returns whether the wait is over.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.absent.is_empty() && self.behind.is_empty() && !self.may_hold_writes
     }
@@ -59,9 +58,6 @@ impl Lacking<'_> {
 
 impl WritesInFlight {
     /// Handles an inspection of the owners that were not removed.
-    ///
-    /// # Errors
-    /// If a clock cannot be read.
     pub fn handle_owners<'a>(&mut self, owners: &'a [ReplicaState]) -> Result<Lacking<'a>, Error> {
         mutant!(WritesInFlightIgnored => return Ok(Lacking::default()));
         let (present, absent): (Vec<_>, Vec<_>) =

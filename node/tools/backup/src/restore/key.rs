@@ -111,7 +111,6 @@ pub struct RestoreWrite {
 impl KeyRestore {
     /// Starts restoring a key to `saved`. `expected` is the key's contents in the other backup of
     /// `--undo` or `--since`, and otherwise empty.
-    #[must_use]
     pub fn new(
         bucket: &Arc<BackupBucket>,
         saved: Vec<Content>,
@@ -135,7 +134,6 @@ impl KeyRestore {
     }
 
     /// Returns whether there is something to restore: the key differs from the other backup.
-    #[must_use]
     pub fn is_needed(&self) -> bool {
         !self.saved.equals(&self.expected)
     }

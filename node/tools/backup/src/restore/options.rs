@@ -130,7 +130,6 @@ pub enum Reason {
 
 impl Outcome {
     /// Returns whether the key is written.
-    #[must_use]
     pub fn writes(&self) -> bool {
         matches!(self, Self::Created | Self::Replaced | Self::Deleted)
     }

@@ -68,9 +68,6 @@ pub async fn unfinished_restores(client: &Client, patience: Duration) -> Unfinis
 }
 
 /// Returns whether a restore into a bucket is running or was interrupted.
-///
-/// # Errors
-/// If the cluster does not answer in time, or the client may not read the bucket.
 pub async fn has_unfinished_restore(
     client: &Client,
     bucket: &str,
@@ -81,9 +78,6 @@ pub async fn has_unfinished_restore(
 }
 
 /// Gives up the unfinished restores of a bucket, and returns them. No key is written or deleted.
-///
-/// # Errors
-/// If a restore is still running, or the cluster refuses a request.
 pub async fn abandon(
     client: &Client,
     bucket: &str,
