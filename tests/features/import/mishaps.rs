@@ -30,25 +30,20 @@ async fn an_import_is_not_resumed_in_a_bucket_that_has_lost_its_records() -> any
     file(&cluster, "a.csv", ROWS)?;
     let drop = "bucket drop b --accept-data-loss";
     let create = "bucket create b --kind counter";
-    for is_of_earlier_release in [false, true] {
-        for mishap in [&[EMPTY][..], &[drop, create], &[drop]] {
-            let restarted = cluster.run_line(&format!("{IMPORT} --restart")).await?;
-            restarted.expect(1, &["1 record written"])?;
-            let age = || match is_of_earlier_release {
-                true => edit_progress(&cluster, "a.csv", json!({ "generation": null })),
-                false => Ok(()),
-            };
-            age()?;
-            cluster.run_line(IMPORT).await?.expect(1, &["1 skipped"])?;
-            ensure!(expect(&cluster, "get b a").await?.out == "7\n");
-            age()?;
-            for line in mishap {
-                expect(&cluster, line).await?;
-            }
-            let resumed = cluster.run_line(&format!("{IMPORT} --force")).await?;
-            resumed.expect(1, &["since this import began", "--restart"])?;
+    for mishap in [&[EMPTY][..], &[drop, create], &[drop]] {
+        let restarted = cluster.run_line(&format!("{IMPORT} --restart")).await?;
+        restarted.expect(1, &["1 record written"])?;
+        cluster.run_line(IMPORT).await?.expect(1, &["1 skipped"])?;
+        ensure!(expect(&cluster, "get b a").await?.out == "7\n");
+        for line in mishap {
+            expect(&cluster, line).await?;
         }
+        let resumed = cluster.run_line(&format!("{IMPORT} --force")).await?;
+        resumed.expect(1, &["since this import began", "--restart"])?;
     }
+    edit_progress(&cluster, "a.csv", json!({ "generation": null }))?;
+    let refused = cluster.run_line(IMPORT).await?;
+    refused.expect(1, &["before 0.6.0", "--restart"])?;
     cluster.finish()
 }
 
@@ -265,7 +260,7 @@ async fn an_export_is_not_resumed_from_another_generation() -> anyhow::Result<()
     refused.expect(1, &["was emptied", "--restart"])?;
     edit_progress(&cluster, "a.csv", json!({ "generation": null }))?;
     let refused = cluster.run_line("export b -o a.csv").await?;
-    refused.expect(1, &["an earlier version", "--restart"])?;
+    refused.expect(1, &["before 0.6.0", "--restart"])?;
     expect(&cluster, "export b -o a.csv --restart").await?;
     cluster.finish()
 }

@@ -1,33 +1,24 @@
 //! Refuses to count records as imported that their bucket has lost.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 
 use super::plan::ImportPlan;
 use super::progress::Progress;
 use starling::Client;
-use views::clock::wall;
 use views::generation::Generation;
 
 /// Fails if the bucket is not the one that an earlier run has written to.
 pub(super) async fn check_resumed(
     client: &Client,
     plan: &ImportPlan,
-    progress: &mut Progress,
+    progress: &Progress,
 ) -> anyhow::Result<()> {
     if progress.has_written_nothing() {
         return Ok(());
     }
     let present = Generation::of(client, &plan.bucket).await?;
-    // The progress of an earlier release names no generation, but a later one is certainly wrong.
-    if let (None, Some(present)) = (progress.generation, present)
-        && local_start(client, present).await <= progress.running_at()
-    {
-        progress.generation = Some(present);
-    }
     ensure!(
-        present.is_some() && present == progress.generation,
+        present == progress.generation,
         "bucket {} was emptied, dropped or replaced since this import began, and lacks records \
          that were imported; nothing more was imported: {}",
         plan.bucket,
@@ -50,14 +41,6 @@ pub(super) async fn check_unchanged(
         remedy(plan)
     );
     Ok(())
-}
-
-/// Returns when a generation began by the clock of this machine, which the progress file uses.
-async fn local_start(client: &Client, generation: Generation) -> Duration {
-    let now = wall();
-    // The oldest nodes do not tell their time.
-    let cluster_time = client.cluster_time().await.unwrap_or(now);
-    (Duration::from_millis(generation.since_ms) + now).saturating_sub(cluster_time)
 }
 
 fn remedy(plan: &ImportPlan) -> &'static str {

@@ -190,7 +190,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     let max_errors = options.max_errors;
     let mut import = options.into_import(source, kind)?;
     if existing.is_some() {
-        import.plan.bucket_ttl = bucket_ttl(client, &bucket).await?;
+        import.plan.bucket_ttl = client.bucket_ttl(&bucket).await?;
     }
     let progress_file = import.progress.clone();
     let _lock = progress_file.as_deref().map(progress::lock).transpose()?;
@@ -223,15 +223,6 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         progress::remove(path)?;
     }
     printed.map(|()| Exit::Done)
-}
-
-async fn bucket_ttl(client: &Client, bucket: &str) -> anyhow::Result<BucketTtl> {
-    match client.bucket_ttl(bucket).await {
-        Ok(ttl) => Ok(ttl),
-        // An older node knows neither the request nor such defaults.
-        Err(error) if error.kind() == starling::ErrorKind::BadRequest => Ok(BucketTtl::default()),
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// Returns the bucket, or `None` if it does not exist. A new bucket may not be known to all nodes

@@ -27,19 +27,15 @@ pub(super) struct Checked {
     pub(super) remarks: Remarks,
 }
 
-/// Reads all records. `is_older_import` says that a release before 0.6.0 has written some of them.
+/// Reads all records.
 ///
 /// # Errors
 /// If the file cannot be read to its end, if none of its records can be imported, or if the import
 /// would lose or misread data in a way that the options do not accept.
-pub(super) fn check(
-    source: &SourceFile,
-    plan: &ImportPlan,
-    is_older_import: bool,
-) -> anyhow::Result<Checked> {
+pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Checked> {
     let may_be_envelope = source.format == Format::Jsonl && source.options.records_in.is_none();
     let advice = || may_be_envelope.then(|| envelope::advice(source.text().ok()?))?;
-    let read = read_all(source, plan, is_older_import);
+    let read = read_all(source, plan);
     let (checked, mut objections) = read.map_err(|error| match advice() {
         Some(advice) => anyhow!("{error:#}. Or, {advice}"),
         None => error,
@@ -56,11 +52,7 @@ pub(super) fn check(
     Ok(checked)
 }
 
-fn read_all(
-    source: &SourceFile,
-    plan: &ImportPlan,
-    is_older_import: bool,
-) -> anyhow::Result<(Checked, Vec<Objection>)> {
+fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, Vec<Objection>)> {
     let file = source.file.display();
     let mut records = source.records(&plan.required_fields())?;
     let is_export = plan.is_export() || records.is_exported_table();
@@ -106,13 +98,6 @@ fn read_all(
         }
         if let Some(document) = plan.document() {
             unseen.retain(|name| !document.has_field(&record, name));
-            if is_older_import && document.was_read_differently(&record) {
-                bail!(
-                    "{file}:{line}: an earlier version began this import, and has misread a \
-                     heading or a set in this row; nothing more was imported: import the file \
-                     into a new bucket with --restart"
-                );
-            }
         }
         if !is_export {
             remarks.handle_record(line, record, plan);

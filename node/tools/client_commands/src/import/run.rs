@@ -116,14 +116,13 @@ impl Import {
     /// # Errors
     /// If the file cannot be read to its end, if none of its records can be imported, if data would
     /// be lost or misread, or if the bucket has lost the records of an earlier run.
-    pub async fn prepare(mut self, client: &Client) -> anyhow::Result<PreparedImport> {
+    pub async fn prepare(self, client: &Client) -> anyhow::Result<PreparedImport> {
         let map = client.topology();
         let prepare = move || {
             let digest = self.source.digest()?;
             let as_read = digest ^ u128::from(self.source.options_digest());
             let id = self.plan.fingerprint(as_read, map.cluster());
-            // A cluster that has formed again lacks the records that were imported before. The
-            // progress of an earlier release names no forming.
+            // A cluster that has formed again lacks the records that were imported before.
             let forming = map.forming().map_or(0, |forming| forming.0);
             let in_forming = |id: (u64, u64)| (id.0 ^ forming, id.1);
             let finished = FinishedImport {
@@ -131,15 +130,11 @@ impl Import {
                 stamp: self.source.stamp()?,
                 generation: None,
             };
-            let progress = self
-                .load_progress(in_forming(id))
-                .or_else(|_| self.load_progress(id))?;
-            self.source.is_verbatim = progress.is_verbatim();
-            let is_older_import = progress.generation.is_none() && !progress.has_written_nothing();
+            let progress = self.load_progress(in_forming(id))?;
             Ok(PreparedImport {
                 progress,
                 records: self.source.records(&self.plan.required_fields())?,
-                checked: precheck::check(&self.source, &self.plan, is_older_import)?,
+                checked: precheck::check(&self.source, &self.plan)?,
                 import: self,
                 finished,
             })
@@ -148,8 +143,8 @@ impl Import {
         let prepared = tokio::task::spawn_blocking(prepare).await;
         let prepared: anyhow::Result<_> =
             prepared.context("the task that reads the file failed")?;
-        let mut prepared = prepared?;
-        generation::check_resumed(client, &prepared.import.plan, &mut prepared.progress).await?;
+        let prepared = prepared?;
+        generation::check_resumed(client, &prepared.import.plan, &prepared.progress).await?;
         Ok(prepared)
     }
 

@@ -31,8 +31,6 @@ pub struct SourceFile {
     /// The format of the file.
     pub(crate) format: Format,
     pub(super) options: ReadOptions,
-    /// Whether the headings of a table must match exactly, and its cells keep all spaces.
-    pub(crate) is_verbatim: bool,
 }
 
 /// A record, or an error, with its place in the file.
@@ -78,7 +76,6 @@ impl SourceFile {
             file,
             format,
             options: ReadOptions::default(),
-            is_verbatim: false,
         })
     }
 
@@ -124,11 +121,11 @@ impl SourceFile {
     pub(super) fn rows(&self, separator: char, line: u64) -> anyhow::Result<CsvReader> {
         let mut text = self.text()?;
         text.skip_to(line)?;
-        let mut rows = CsvReader::new(text, separator, self.options.dialect.unwrap_or_default());
-        if self.is_verbatim {
-            rows.set_padding(Vec::new());
-        }
-        Ok(rows)
+        Ok(CsvReader::new(
+            text,
+            separator,
+            self.options.dialect.unwrap_or_default(),
+        ))
     }
 
     /// Opens the file, and finds its header if it is a table.

@@ -21,7 +21,7 @@ use super::number::{whole_number, whole_number_of_table};
 use super::record::{JsonObject, Record, compact, members, to_text};
 use crate::exit::UsageError;
 use starling::Kind;
-use starling::wire::{Edit, FieldPath, MAX_ELEMENTS, Mutation, check_path};
+use starling::wire::{Edit, MAX_ELEMENTS, Mutation, check_path};
 pub(super) use stored::fit_to;
 use types::Types;
 pub(super) use types::{FieldTypes, TypeSummary};
@@ -240,22 +240,6 @@ impl DocumentSpec {
                     members.remove(name).map(RawValue::get)
                 });
             found.is_some()
-        })
-    }
-
-    /// Whether releases before 0.6.0 stored a cell of a row under another name, or as other
-    /// elements.
-    pub(super) fn was_read_differently(&self, record: &Record) -> bool {
-        record.filled_cells().any(|(heading, cell)| {
-            let path = path_of(heading);
-            let is_same = |former: FieldPath| {
-                let names = former.names().iter().map(|name| &name[..]);
-                names.eq(path.iter().map(String::as_bytes))
-            };
-            let former = names::trim(heading).parse::<FieldPath>();
-            let is_set = |field: &NamedField| field.storage == Storage::Set && field.path == path;
-            let is_quoted = !cell.trim_start().starts_with('[') && cell.contains(['{', '"', '\'']);
-            !former.map_or(path.len() == 1, is_same) || (is_quoted && self.named.iter().any(is_set))
         })
     }
 }

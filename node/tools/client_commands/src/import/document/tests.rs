@@ -106,13 +106,6 @@ fn a_row_must_not_fill_both_a_field_and_a_member_of_it() {
 }
 
 #[test]
-fn cells_that_earlier_releases_have_misread_are_recognised() {
-    let differs = |heading, text| spec().was_read_differently(&cell(heading, text));
-    assert!(differs("Avg. price", "1") && differs(r"a\tb", "1") && differs("tags", "{a}"));
-    assert!(!differs("a.b", "{a}") && !differs("No.", "1") && !differs("tags", "a, b"));
-}
-
-#[test]
 fn options_must_not_overlap() {
     assert!(options("a", "a", "b").into_spec().is_err());
     assert!(options("a.b", "c", "a").into_spec().is_err());

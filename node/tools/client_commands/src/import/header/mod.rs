@@ -232,14 +232,8 @@ fn choose<'a>(
     candidates: &'a [Candidate],
     required: &RequiredFields<'_>,
 ) -> anyhow::Result<Option<&'a Candidate>> {
-    let first_with = |is_match| {
-        let mut all = candidates.iter();
-        all.find(|candidate| required.missing_in(&candidate.row, is_match).is_none())
-    };
-    if source.is_verbatim {
-        return Ok(first_with(is_same));
-    }
-    let Some(exact) = first_with(is_same_trimmed) else {
+    let has_all = |one: &&Candidate| required.missing_in(&one.row, is_same_trimmed).is_none();
+    let Some(exact) = candidates.iter().find(has_all) else {
         return Ok(candidates
             .iter()
             .min_by_key(|one| (Reverse(one.width()), one.row.line)));
@@ -290,11 +284,7 @@ fn layout(
                 .to_owned(),
         );
     }
-    let header = if source.is_verbatim {
-        Ok(row.fields.clone())
-    } else {
-        column_names(row, required, &mut notes)
-    };
+    let header = column_names(row, required, &mut notes);
     let header = header.and_then(|header| check(&header, required).map(|()| header));
     Ok(TableLayout {
         separator: *separator,

@@ -36,9 +36,8 @@ pub(super) struct Progress {
     v: u8,
     /// Identifies plan, file and cluster.
     id: (u64, u64),
-    /// The client part of the operation ids. Version 2 has none, and uses `id`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    run: Option<(u64, u64)>,
+    /// The client part of the operation ids.
+    run: (u64, u64),
     /// All records up to this one are done, except for `failed`.
     through: u64,
     /// Records after `through` that are done.
@@ -52,7 +51,7 @@ pub(super) struct Progress {
     begun: u64,
     /// When the first record was sent that is not done yet, in milliseconds since the Unix epoch.
     since_ms: u64,
-    /// The generation of the bucket that has the records. Versions before 0.6.0 saved none.
+    /// The generation of the bucket that has the records. `None` until the import begins to write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) generation: Option<Generation>,
     /// When the first record was sent that has failed in this run, but may have been written.
@@ -107,7 +106,7 @@ impl Progress {
         Ok(Self {
             v: VERSION,
             id,
-            run: Some((random()?, random()?)),
+            run: (random()?, random()?),
             through: 0,
             beyond: BTreeSet::new(),
             failed: BTreeSet::new(),
@@ -132,24 +131,24 @@ impl Progress {
             Err(error) => return Err(error).with_context(|| path.display().to_string()),
         };
         let name = path.display();
-        let version = serde_json::from_str::<serde_json::Value>(&text);
-        if version.is_ok_and(|note| note["v"] == 1 && note.get("is_settled").is_some()) {
-            bail!(
-                "{name} was written by an earlier version of starling, which numbers records \
-                 differently; nothing was imported: finish the import with that version. If it had \
-                 written nothing, or if all records may be written again, use --restart"
-            );
+        let parsed = serde_json::from_str::<Self>(&text);
+        if parsed.as_ref().is_ok_and(Self::has_written_nothing) {
+            return Self::new(id);
         }
-        let mut progress: Self = serde_json::from_str(&text).with_context(|| {
+        let fields = serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default();
+        // Ignoring such a file would add to counters a second time.
+        ensure!(
+            !fields["through"].is_u64() || fields["generation"].is_object(),
+            "{name} was written by a version before 0.6.0; nothing was imported: finish the import \
+             with that version. If it had written nothing, or if all records may be written \
+             again, use --restart"
+        );
+        let mut progress = parsed.with_context(|| {
             format!(
                 "{name} is not a progress file; nothing was imported: remove it or use --restart"
             )
         })?;
-        if progress.has_written_nothing() {
-            return Self::new(id);
-        }
-        let version = if progress.run.is_some() { VERSION } else { 2 };
-        if progress.v != version || progress.id != id {
+        if progress.v != VERSION || progress.id != id {
             bail!(
                 "{name} belongs to an import of another file, or into another cluster, bucket or \
                  key, or with other options for fields; nothing was imported. A changed file \
@@ -168,13 +167,7 @@ impl Progress {
 
     /// Returns the client part of the operation ids.
     pub(super) fn operation_client(&self) -> (u64, u64) {
-        self.run.unwrap_or(self.id)
-    }
-
-    /// Whether the import was started by a version that took headings and spaces as they are. The
-    /// rest of the file must be read in the same way, or its keys would differ.
-    pub(super) fn is_verbatim(&self) -> bool {
-        self.run.is_none()
+        self.run
     }
 
     /// Whether it is certain that no record was written.
@@ -183,11 +176,6 @@ impl Progress {
         let finished = self.through.saturating_add(count(&self.beyond));
         let is_settled = self.in_flight.is_empty() && self.retried.is_empty();
         finished == count(&self.failed) && self.begun <= self.through && is_settled
-    }
-
-    /// Returns a time at which the import had already begun, since the Unix epoch.
-    pub(super) fn running_at(&self) -> Duration {
-        Duration::from_millis(self.since_ms)
     }
 
     /// Sends records that an earlier run may have sent as first attempts, which are never too old.

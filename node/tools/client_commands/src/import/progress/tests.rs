@@ -1,6 +1,6 @@
 //! What the next run learns from a progress file.
 
-use super::{BTreeSet, Duration, Path, Progress, RecordEnding, RecordStatus};
+use super::{BTreeSet, Duration, Generation, Path, Progress, RecordEnding, RecordStatus};
 
 const NOW: Duration = Duration::from_secs(100);
 
@@ -10,10 +10,15 @@ fn start_all(progress: &mut Progress, records: u64) -> Vec<u64> {
         .collect()
 }
 
+fn save(progress: &mut Progress, path: &Path, ahead: u64) {
+    progress.generation = Some(Generation { since_ms: 1 });
+    progress.save(path, NOW, ahead).unwrap();
+}
+
 fn saved(progress: &mut Progress, ahead: u64) -> Progress {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("progress");
-    progress.save(&path, NOW, ahead).unwrap();
+    save(progress, &path, ahead);
     Progress::load(&path, (1, 2)).unwrap()
 }
 
@@ -97,22 +102,35 @@ fn progress_without_writes_is_ignored_and_that_of_another_import_refused() {
     start_all(&mut progress, 2);
     progress.finish(1, RecordEnding::Failed);
     progress.finish(2, RecordEnding::Failed);
-    progress.save(&path, NOW, 0).unwrap();
+    save(&mut progress, &path, 0);
     let fresh = load(&path, (1, 3)).unwrap();
     assert_eq!((fresh.id, fresh.through), ((1, 3), 0));
     progress.start(1, NOW);
     progress.finish(1, RecordEnding::Written);
-    progress.save(&path, NOW, 0).unwrap();
+    save(&mut progress, &path, 0);
     let error = load(&path, (1, 3)).unwrap_err().to_string();
     assert!(error.contains("another file"), "{error}");
-    let old = r#"{"v":1,"id":[1,2],"through":3,"beyond":[],"failed":[],"is_settled":true,
-                  "saved_ms":1}"#;
-    std::fs::write(&path, old).unwrap();
-    let error = load(&path, (1, 2)).unwrap_err().to_string();
-    assert!(
-        error.contains("earlier version") && error.contains("--restart"),
-        "{error}"
-    );
+}
+
+#[test]
+fn the_progress_of_a_version_before_0_6_0_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("progress");
+    for (version, rest) in [
+        (1, r#""is_settled":true,"saved_ms":1"#),
+        (2, r#""begun":9,"since_ms":5"#),
+        (3, r#""run":[3,4],"begun":9,"since_ms":5"#),
+    ] {
+        let old =
+            format!(r#"{{"v":{version},"id":[1,2],"through":3,"beyond":[],"failed":[],{rest}}}"#);
+        std::fs::write(&path, old).unwrap();
+        super::check_path(&path).unwrap();
+        let error = Progress::load(&path, (1, 2)).unwrap_err().to_string();
+        assert!(
+            error.contains("before 0.6.0") && error.contains("--restart"),
+            "{error}"
+        );
+    }
 }
 
 #[test]
@@ -127,18 +145,6 @@ fn operation_ids_belong_to_one_run_and_its_resumptions() {
     assert_eq!(second.start(1, NOW), RecordStatus::New);
     second.finish(1, RecordEnding::Failed);
     assert_eq!(saved(&mut second, 0).operation_client(), ids);
-}
-
-#[test]
-fn a_file_of_version_2_keeps_its_operation_ids() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("progress");
-    let old = r#"{"v":2,"id":[1,2],"through":1,"beyond":[],"failed":[],"begun":9,"since_ms":5}"#;
-    std::fs::write(&path, old).unwrap();
-    super::check_path(&path).unwrap();
-    let next = saved(&mut Progress::load(&path, (1, 2)).unwrap(), 0);
-    assert_eq!(next.operation_client(), (1, 2));
-    assert!(next.is_verbatim());
 }
 
 #[test]
