@@ -22,8 +22,8 @@ pub(crate) enum Ack {
 }
 
 impl Batch<'_> {
-    /// Makes the batch as durable as a request asks, short of a sync: whoever acknowledges the
-    /// request has to wait for that with an [`Ack`].
+    /// Makes the batch as durable as a request asks, short of a sync. The request waits for that
+    /// with an [`Ack`].
     pub(crate) fn log(&mut self, durability: Durability) {
         self.barrier = self.barrier.max(durability.min(Durability::Wal));
     }

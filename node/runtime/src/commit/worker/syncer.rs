@@ -1,8 +1,8 @@
 //! Syncs the store in a thread of its own, while the committer keeps writing.
 //!
 //! A disk takes some milliseconds for a sync, and a slow one a second. The acknowledgements of
-//! `synced` writes and the votes on strong keys wait for this thread, and hold up nothing else. Once
-//! a sync has failed, so does every later one, in either thread.
+//! `synced` writes and the votes on strong keys wait for this thread, and hold up nothing else.
+//! Once a sync has failed, so does every later one, in either thread.
 
 use std::io;
 use std::sync::Arc;

@@ -72,7 +72,7 @@ fn a_bucket_with_properties_of_a_later_version_is_left_to_other_nodes() {
 }
 
 #[test]
-fn a_monotonic_read_asks_a_majority_for_versions_that_survive_kill_nine() {
+fn a_monotonic_read_asks_a_majority_for_versions_that_survive_a_power_failure() {
     for (r, asked) in [(None, 2), (Some(1), 2), (Some(3), 3)] {
         let monotonic = ReadRequest {
             r,
@@ -85,7 +85,7 @@ fn a_monotonic_read_asks_a_majority_for_versions_that_survive_kill_nine() {
         };
         assert_eq!(
             (operation.r, operation.monotonic),
-            (asked, Some(Durability::Wal))
+            (asked, Some(Durability::Synced))
         );
     }
     let local = ReadRequest {
@@ -115,14 +115,14 @@ fn a_monotonic_read_asks_a_majority_for_versions_that_survive_kill_nine() {
 }
 
 #[test]
-fn a_write_survives_kill_nine_at_a_majority_by_default() {
+fn a_write_survives_a_power_failure_at_a_majority_by_default() {
     let (operation, format) = accepted(&api(), &Request::Write(write("values", put())));
     assert_eq!(actions(&operation), [&Action::Put("v".into())]);
     assert!(context_of(&operation).is_empty());
     let ClientOperation::Write(operation) = operation else {
         panic!("{operation:?}")
     };
-    assert_eq!((operation.w, operation.durability), (2, Durability::Wal));
+    assert_eq!((operation.w, operation.durability), (2, Durability::Synced));
     assert!(matches!(format.answer, Answer::Write { .. }));
     assert_eq!(operation.command.operation.sequence, 3);
     assert!(operation.command.read_back.is_none());
