@@ -138,7 +138,7 @@ impl Progress {
         let fields = serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default();
         // Ignoring such a file would add to counters a second time.
         ensure!(
-            !fields["through"].is_u64() || fields["generation"].is_object(),
+            !fields["through"].is_u64() || !fields["generation"].is_null(),
             "{name} was written by a version before 0.6.0; nothing was imported: finish the import \
              with that version. If it had written nothing, or if all records may be written \
              again, use --restart"
