@@ -57,6 +57,7 @@ async fn a_finished_import_counts_again_only_on_request() -> anyhow::Result<()> 
     import("a --json", 0, "\"skipped\":1", "3").await?;
     import("a --restart", 0, "1 record written", "6").await?;
     import("a", 0, "already done", "6").await?;
+    import("a --progress-file elsewhere", 0, "already done", "6").await?;
     import("a --decimal-field n", 1, "--restart", "6").await?;
 
     // The same content could be a second download, or the sales of another day.
@@ -66,6 +67,11 @@ async fn a_finished_import_counts_again_only_on_request() -> anyhow::Result<()> 
     import("a", 0, "1 record written", "10").await?;
     expect(&cluster, "bucket empty a --accept-data-loss").await?;
     import("a", 0, "1 record written", "4").await?;
+
+    expect(&cluster, "backup create backups").await?;
+    expect(&cluster, "bucket drop a --accept-data-loss").await?;
+    expect(&cluster, "restore backups --bucket a").await?;
+    import("a", 1, "may have these records again", "4").await?;
     cluster.finish()
 }
 

@@ -8,9 +8,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
+use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 
 use atomic_file::{FileAccess, replace_file};
+use starling::Bucket;
 use views::generation::Generation;
 
 /// An import that has written all of its records.
@@ -33,18 +35,32 @@ struct FinishedList {
 }
 
 impl FinishedImport {
-    /// Whether this import has finished before.
-    ///
-    /// # Errors
-    /// If the same content was imported, but it is not certain that this is the same job.
-    pub(super) fn is_listed(&self, progress: &Path, file: &Path) -> anyhow::Result<bool> {
-        let path = list_path(progress);
-        let imports = load(&path).with_context(|| {
-            let name = path.display();
-            format!("{name} cannot be read; nothing was imported: remove it or use --restart")
-        })?;
-        let is_same = |other: &&Self| (other.id, other.generation) == (self.id, self.generation);
-        let Some(earlier) = imports.iter().find(is_same) else {
+    /// Whether this import has finished before. Fails if the same content was imported, but it is
+    /// not certain that this is the same job, or that `bucket` has its records.
+    pub(super) async fn is_listed(
+        &self,
+        progress: &Path,
+        file: &Path,
+        bucket: Bucket,
+    ) -> anyhow::Result<bool> {
+        let mut imports = Vec::new();
+        for path in list_paths(progress, file) {
+            imports.extend(load(&path).with_context(|| {
+                let name = path.display();
+                format!("{name} cannot be read; nothing was imported: remove it or use --restart")
+            })?);
+        }
+        imports.retain(|other| other.id == self.id);
+        let Some(earlier) = imports.iter().find(|it| it.generation == self.generation) else {
+            // A restore brings the records back in another generation.
+            let is_empty = async || bucket.keys().stream().next().await.is_none();
+            ensure!(
+                imports.is_empty() || is_empty().await,
+                "{} was imported before its bucket was emptied, dropped or restored, and the \
+                 bucket may have these records again; nothing was imported: add --restart if it \
+                 lacks them",
+                file.display()
+            );
             return Ok(false);
         };
         ensure!(
@@ -58,17 +74,22 @@ impl FinishedImport {
     }
 
     /// Adds this import to the list.
-    pub(super) fn save(self, progress: &Path) -> anyhow::Result<()> {
-        let path = list_path(progress);
+    pub(super) fn save(self, progress: &Path, file: &Path) -> anyhow::Result<()> {
+        let [beside_file, beside_progress] = list_paths(progress, file);
+        let saved = self.add_to(&beside_file);
+        saved.or_else(|_| self.add_to(&beside_progress)).context(
+            "all records are imported, but that could not be saved: run the same command again",
+        )
+    }
+
+    fn add_to(self, path: &Path) -> anyhow::Result<()> {
         // Only `--restart` gets here with a list that is damaged.
-        let mut imports = load(&path).unwrap_or_default();
+        let mut imports = load(path).unwrap_or_default();
         imports.retain(|other| other.id != self.id);
         imports.push(self);
         imports.drain(..imports.len().saturating_sub(MAX_IMPORTS));
         let list = serde_json::to_vec(&FinishedList { v: 1, imports })?;
-        replace_file(&path, &list, FileAccess::Everyone).context(
-            "all records are imported, but that could not be saved: run the same command again",
-        )
+        Ok(replace_file(path, &list, FileAccess::Everyone)?)
     }
 }
 
@@ -81,11 +102,10 @@ fn load(path: &Path) -> anyhow::Result<Vec<FinishedImport>> {
     Ok(list.imports)
 }
 
-fn list_path(progress: &Path) -> PathBuf {
-    match progress.extension() {
-        Some(end) if end == "starling-progress" => progress.with_extension(EXTENSION),
-        _ => progress.with_added_extension(EXTENSION),
-    }
+/// Returns the places of the list. It stands beside the file, so that no `--progress-file` hides
+/// it, unless that directory is read-only.
+fn list_paths(progress: &Path, file: &Path) -> [PathBuf; 2] {
+    [file, progress].map(|path| path.with_added_extension(EXTENSION))
 }
 
 const EXTENSION: &str = "starling-done";

@@ -187,6 +187,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         }
     };
     let bucket = options.bucket.clone();
+    let file = options.file.clone();
     let max_errors = options.max_errors;
     let mut import = options.into_import(source, kind)?;
     if existing.is_some() {
@@ -202,7 +203,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     // A bucket that keeps only the latest value gets no siblings from a repetition.
     let counts_again = remarks.counts_again && !(keeps_latest && kind.of_keys() == Kind::Value);
     let finished = prepared.completion(client).await?;
-    if counts_again && let Some(summary) = prepared.already_done(&finished)? {
+    if counts_again && let Some(summary) = prepared.already_done(client, &finished).await? {
         print(&summary, &remarks, &bucket, output)?;
         output.note(
             "this import is already done, so nothing was written: add --restart to write all \
@@ -218,7 +219,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     // Only after the summary: a command that is killed before it must not start over next time.
     if let Some(path) = &progress_file {
         if counts_again {
-            finished.save(path)?;
+            finished.save(path, &file)?;
         }
         progress::remove(path)?;
     }

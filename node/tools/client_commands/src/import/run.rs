@@ -176,14 +176,19 @@ impl PreparedImport {
     }
 
     /// Returns the summary if an earlier command has finished this import.
-    pub(super) fn already_done(
+    pub(super) async fn already_done(
         &self,
+        client: &Client,
         finished: &FinishedImport,
     ) -> anyhow::Result<Option<ImportSummary>> {
         // An interrupted `--restart` is continued.
         let is_new = !self.import.restarts && self.progress.has_written_nothing();
         let is_done = match &self.import.progress {
-            Some(path) if is_new => finished.is_listed(path, &self.import.source.file)?,
+            Some(path) if is_new => {
+                let bucket = client.bucket(&self.import.plan.bucket);
+                let file = &self.import.source.file;
+                finished.is_listed(path, file, bucket).await?
+            }
             _ => false,
         };
         Ok(is_done.then(|| ImportSummary {
