@@ -138,7 +138,9 @@ impl ClientCore {
     pub(crate) async fn find_bucket(self: &Arc<Self>, name: &str) -> Result<Option<Bucket>, Error> {
         if self.map().bucket(name).is_none() {
             self.refresh(None).await?;
-            self.discover_bucket(name).await;
+            // The caller takes `None` for a fact, so a slow node gets more time than in a call.
+            let patience = self.profile().default_timeout().min(LONGEST_SEARCH);
+            self.ask_for_bucket(name, patience).await;
         }
         Ok(self.map().bucket(name).cloned())
     }
@@ -146,6 +148,10 @@ impl ClientCore {
     /// Asks a few healthy nodes for a bucket that the map lacks: one node may not have heard of it
     /// yet.
     pub(super) async fn discover_bucket(&self, name: &str) {
+        self.ask_for_bucket(name, DIGEST_TIMEOUT).await;
+    }
+
+    async fn ask_for_bucket(&self, name: &str, patience: Duration) {
         let map = self.map();
         if map.bucket(name).is_some() {
             return;
@@ -161,7 +167,7 @@ impl ClientCore {
             },
         );
         let asked = nodes.into_iter().map(|node| async move {
-            let connection = self.connections.connection(map, node, DIGEST_TIMEOUT);
+            let connection = self.connections.connection(map, node, patience);
             match fetch(&connection.await.map_err(drop)?, request).await {
                 Ok(Response::BucketDetails(details) | Response::ExpiringBucket(details, _)) => {
                     Ok(details.properties)
@@ -170,7 +176,7 @@ impl ClientCore {
             }
         });
         let found = first_success_after(Duration::ZERO, Vec::from_iter(asked));
-        if let Ok(Ok(bucket)) = tokio::time::timeout(DIGEST_TIMEOUT, found).await {
+        if let Ok(Ok(bucket)) = tokio::time::timeout(patience, found).await {
             self.change_map(|map| map.with_bucket(bucket));
         }
     }
@@ -338,6 +344,8 @@ const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 /// Bounds a query for the digest or for a bucket, so that a dead node delays a refresh only
 /// briefly. It must cover a handshake and a round trip.
 const DIGEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a node that hangs can delay the answer that a bucket does not exist.
+const LONGEST_SEARCH: Duration = Duration::from_secs(3);
 
 /// The map may have come from another node than its digest, so it is fetched again after this time.
 const LONGEST_TRUST: Duration = Duration::from_secs(600);
