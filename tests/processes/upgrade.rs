@@ -248,7 +248,13 @@ async fn update_an_expiring_value(client: &starling::Client, key: &str) -> anyho
         refusal.code() == Some(&FailureCode::VALUE_EXPIRES),
         "{refusal}"
     );
-    update().keep_ttl().await?;
+    if let Err(refusal) = update().keep_ttl().await {
+        let is_mixed = key != "finished";
+        ensure!(
+            is_mixed && refusal.to_string().contains("runs 0.6.0"),
+            "{refusal}"
+        );
+    }
     update().no_ttl().await?;
     Ok(())
 }

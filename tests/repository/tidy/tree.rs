@@ -205,7 +205,7 @@ const CRATES: &[(&str, Names, Names)] = &[
     ("node/process", &[], &["tokio"]),
     (
         "node/tools/backup",
-        &["ring", "starling"],
+        &["ring", "starling", "common"],
         &["rocksdb", "axum"],
     ),
     (

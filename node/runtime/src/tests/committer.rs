@@ -228,7 +228,16 @@ fn small_writes_are_committed_inline_and_failures_are_left_to_the_thread() {
     assert_eq!(write(Durability::Wal), (refused, false));
     engine.heal();
     eventually("an inline commit after the failure", commits_inline);
-    assert_eq!(write(Durability::Synced), (Ok(()), false));
+    eventually("an inline commit of a synced write", || {
+        write(Durability::Synced) == (Ok(()), true)
+    });
+    let synced = Output::Synced {
+        ticket: tickets.get(),
+        result: Ok(()),
+    };
+    eventually("the sync of that write", || {
+        outputs.try_iter().flatten().any(|output| output == synced)
+    });
     committer.stop().expect("an orderly end");
 }
 

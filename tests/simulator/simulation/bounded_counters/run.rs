@@ -295,6 +295,7 @@ impl CounterRun {
                 }
                 Output::Written { ticket, result } => self.written(node, ticket, result),
                 Output::RowsRead { .. }
+                | Output::Synced { .. }
                 | Output::Held { .. }
                 | Output::Unheard { .. }
                 | Output::Decided { .. }

@@ -143,8 +143,8 @@ fn a_denial_is_the_same_whether_the_bucket_exists_or_not() {
     let denial = |bucket| super::refused(&api, &Request::Read(read(bucket, Kind::Value)));
     assert_eq!(
         denial("counts").message,
-        "client/anonymous lacks `read` on bucket counts; nothing was done: an admin can allow it \
-         with `starling access grant anonymous read counts`"
+        "access denied: client/anonymous lacks `read` on bucket counts; nothing was done: an admin \
+         can allow it with `starling access grant anonymous read counts`"
     );
     let message = denial("absent").message.replace("absent", "counts");
     assert_eq!(message, denial("counts").message);

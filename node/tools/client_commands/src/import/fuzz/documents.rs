@@ -43,9 +43,9 @@ pub fn check(input: &[u8]) {
     };
     let (_file, mut source) = source_with(format, content);
     source.options.records_in = has(4).then(|| "data".to_owned());
-    source.options.dialect = has(6).then_some(Dialect::Postgres);
+    source.options.dialect = has(5).then_some(Dialect::Postgres);
     source.options.accepted = Doubt::value_variants().to_vec();
-    if precheck::check(&source, &plan, has(5)).is_err() {
+    if precheck::check(&source, &plan).is_err() {
         return;
     }
     let records = source.records(&plan.required_fields());
