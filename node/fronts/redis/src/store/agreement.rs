@@ -83,8 +83,7 @@ impl Store {
             ..Settings::default()
         };
         let store = Self::new(client, settings);
-        store.check_agreement(Scope::Local).await?;
-        Ok(store)
+        store.check_agreement(Scope::Local).await.map(|_| store)
     }
 
     /// Stores the settings of this front if there are none, or only a plain list.

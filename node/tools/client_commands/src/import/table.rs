@@ -22,6 +22,9 @@ pub(super) struct TableReader {
     title: Option<Objection>,
 }
 
+/// A line, and its record or why it has none.
+type RecordAtLine = (u64, Result<Record, String>);
+
 impl TableReader {
     /// Finds the header, and returns remarks about it for the user.
     pub(super) fn open(
@@ -55,7 +58,7 @@ impl TableReader {
     }
 
     /// Returns the next record with its line, or `None` at the end.
-    pub(super) fn next(&mut self) -> anyhow::Result<Option<(u64, Result<Record, String>)>> {
+    pub(super) fn next(&mut self) -> anyhow::Result<Option<RecordAtLine>> {
         let Some(row) = self.rows.next_row()? else {
             return Ok(None);
         };

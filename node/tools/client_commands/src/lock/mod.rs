@@ -177,7 +177,7 @@ impl Signals {
     /// Returns the signals that ask this process to end.
     fn of_termination() -> io::Result<Self> {
         let mut signals = vec![signal(SignalKind::interrupt())?, sigterm::listen()?];
-        if !crate::sigterm::is_hangup_ignored() {
+        if !sigterm::is_hangup_ignored() {
             signals.push(signal(SignalKind::hangup())?);
         }
         Ok(Self(signals))
