@@ -87,6 +87,7 @@ searches! {
     Node(DoubtfulVersionShown) one_copy 1225 [Cuts],
     Client(EmptyPageEndsList) one_copy 167 [Cuts],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
+    Node(VotedOnDecided) buckets 0 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
     Node(DeletionCountsNodes) drops 1015048 [Drops Isolation HotKeys SloppyWrites -Wipes],
     Node(RevokedGrantReturns) access 0 [AccessRules],
     Node(ForeignNodeAdmitted) formings 66 [ForeignNodes],
