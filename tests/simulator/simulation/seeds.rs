@@ -78,9 +78,4 @@ const SMALL_SEEDS: u64 = 5_000;
 const LARGE_SEEDS: u64 = 100;
 /// Large seeds that fail a backup, lose a session, refuse a removed node, and have a key too large
 /// for a watcher. If a path is no longer taken, `make sim WORLD=large` prints seeds that take it.
-const SEEDS_OF_RARE_PATHS: [u64; 4] = [
-    131,
-    72_644_529_487_893,
-    117_272_237_178_895,
-    117_272_237_178_896,
-];
+const SEEDS_OF_RARE_PATHS: [u64; 4] = [131, 1_067, 117_272_237_178_895, 117_272_237_178_896];
