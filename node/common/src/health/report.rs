@@ -53,11 +53,11 @@ pub struct MemberReport {
     pub status: Status,
     /// Whether clients should be sent to the node.
     pub ready: bool,
-    /// Its formats. `None` while it has no cluster.
+    /// The node's formats. `None` while the node has no cluster.
     pub formats: Option<Formats>,
     /// Whether it enforces the access rules.
     pub enforces_access: bool,
-    /// Its version, certificates and traffic.
+    /// The node's version, certificates and traffic.
     pub vitals: Option<Vitals>,
     /// The node's own problems, the worst first.
     pub reasons: Vec<Reason>,

@@ -6,7 +6,7 @@ use crate::vnode::core::Written;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
 
-/// What a vnode says once everything that it has written so far is on the disk.
+/// An acknowledgement that leaves once its vnode's writes so far are on the disk.
 #[derive(Debug)]
 pub(crate) enum Ack {
     /// The local copy of the client's write with this ticket counts.

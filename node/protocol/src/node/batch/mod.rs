@@ -26,7 +26,7 @@ pub(crate) struct Batch<'a> {
     /// A sync in the background is due.
     pub(crate) sync: bool,
     pub(crate) outputs: Vec<Output>,
-    /// What vnodes acknowledge once a sync has covered this batch.
+    /// The acknowledgements that wait for a sync of this batch.
     pub(crate) acks: Vec<(VnodeId, Ack)>,
     pub(crate) touched: Vec<VnodeId>,
     pub(crate) read_ahead: Vec<ReadAhead>,

@@ -70,7 +70,7 @@ impl BucketProperties {
         }
     }
 
-    /// Returns what a request for these properties gives a bucket that does not exist yet.
+    /// Returns the properties of a new bucket: these, with `synced` if no durability was chosen.
     pub(super) fn of_new_bucket(mut self) -> Self {
         if !self.is_strong {
             self.defaults.durability.get_or_insert(Durability::Synced);
