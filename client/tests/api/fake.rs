@@ -329,6 +329,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             has_met_another: false,
             accepts_finished: true,
             accepts_background: true,
+            format: 8,
         })),
         request => {
             let (request, is_in_session) = without_session(request);

@@ -21,6 +21,10 @@ pub struct Forming {
     /// Always true. Otherwise clients of 0.6.0 do not [mark](crate::Markers) background work.
     #[serde(default)]
     pub accepts_background: bool,
+    /// The format that the cluster has turned on, which every node with a role supports. 0 from
+    /// nodes of 0.6.0.
+    #[serde(default)]
+    pub format: u8,
 }
 
 /// A node that has a certificate of this cluster, and belongs to another forming.

@@ -35,6 +35,7 @@ impl Control {
             id: state.secret.forming(),
             has_met_another: self.foreign_nodes(now).next().is_some(),
             accepts_finished: true,
+            format: state.gate.format,
         })
     }
 }
