@@ -249,7 +249,7 @@ pub use answers::{
 pub use bucket::Contents;
 pub use bucket::documents::{
     Document, DocumentEdit, DocumentWrite, Documents, Find, Ignorable, Listing, Replace, Save,
-    check_document_size,
+    Within, check_document_size,
 };
 pub use bucket::strong::{
     DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongUpdate, StrongWritten,

@@ -231,6 +231,11 @@ impl Bucket {
         Find::new(self.target(""), field, ReadAnswer::any)
     }
 
+    /// Finds maps [within one partition key](crate::Within::find).
+    pub fn find_within(&self, partition_key: impl AsRef<[u8]>, field: &str) -> Find<Found<State>> {
+        self.find(field).within(partition_key.as_ref())
+    }
+
     watch_methods!(State, |_, state, _| Ok(state),);
 
     pub(crate) fn target(&self, key: impl Into<Key>) -> KeyTarget {

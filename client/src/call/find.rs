@@ -3,6 +3,9 @@
 //! The call ends as soon as the replies suffice. So a node that is down or slow needs no hedge, and
 //! uses up no retry budget.
 //!
+//! A find within a partition key asks [r of its owners](super::find_within), and all of them once
+//! those cannot suffice.
+//!
 //! A find waits in the queue of one node, as other reads do, and keeps that permit while it waits
 //! for healthy nodes. Its requests use the permits of retries.
 
@@ -11,17 +14,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
-use super::run::{CallReply, OutgoingCall};
+use super::run::{CallReply, OutgoingCall, Route};
 use crate::admission::CallPermit;
 use crate::error::{Error, ErrorKind};
 use ring::{NodeId, NodeRole};
 use wire::call::{AttemptTiming, StopReason};
-use wire::{FailureCode, FindRound, Outcome, Response};
+use wire::{FailureCode, FindRound, Outcome, Request, Response};
 
 impl ClientCore {
     pub(super) async fn collect_candidates(
@@ -36,33 +39,39 @@ impl ClientCore {
             .now()
             .saturating_add(options.timeout.unwrap_or(self.profile.timeout));
         let mut progress = self.begin(options, request);
-        let mut round = FindRound::default();
+        let (mut round, mut first_owners) = match request {
+            Request::Find(find) => (FindRound::of(find), self.owners_to_ask(find)),
+            _ => (FindRound::default(), None),
+        };
         let mut failures: BTreeMap<NodeId, AttemptError> = BTreeMap::new();
         let mut awaited = BTreeSet::new();
         let mut resting_until = BTreeMap::new();
         let mut replies = FuturesUnordered::new();
         let mut pause = FIRST_PAUSE;
-        while let Some(left) = deadline
+        'asking: while let Some(left) = deadline
             .checked_sub(self.clock.now())
             .filter(|left| !left.is_zero())
         {
             self.check_open()?;
-            for node in self.nodes_to_search(pause == LONGEST_PAUSE) {
+            let mut nodes = self.nodes_to_search(&call, pause == LONGEST_PAUSE);
+            let spares = match first_owners {
+                Some(r) if awaited.is_empty() => nodes.split_off(r.min(nodes.len())),
+                Some(_) => std::mem::take(&mut nodes),
+                None => Vec::new(),
+            };
+            for node in nodes {
                 let has_rested = resting_until.get(&node) <= Some(&self.clock.now());
                 if has_rested && round.needs_reply(node) && awaited.insert(node) {
-                    attempts.fetch_add(1, Ordering::Relaxed);
                     let timing = AttemptTiming::of_read(self.clock.now(), left);
-                    let mut request = request.clone();
-                    replies.push(async move {
-                        (node, self.attempt(node, &mut request, timing, None).await)
-                    });
+                    let reply = self.ask_with_hedge(node, spares.clone(), &call, timing, attempts);
+                    replies.push(reply.map(move |reply| (node, reply)));
                 }
             }
             let until = self.clock.now().saturating_add(pause.min(left));
-            while let Ok(Some((node, reply))) =
+            while let Ok(Some((asked, (node, reply)))) =
                 tokio::time::timeout(until.saturating_sub(self.clock.now()), replies.next()).await
             {
-                awaited.remove(&node);
+                awaited.remove(&asked);
                 failures.remove(&node);
                 match reply {
                     Ok(Response::Candidates(reply)) => {
@@ -85,16 +94,14 @@ impl ClientCore {
                             self.clock.now().saturating_add(error.report.retry_after),
                         );
                         failures.insert(node, error);
-                        // A minority may not have heard of a new bucket, index or grant.
-                        let minority = self.nodes_to_search(false).len().saturating_sub(1) / 2;
-                        if let Some(error) = failures
-                            .values()
-                            .filter(|error| is_refusal(error))
-                            .nth(minority)
-                        {
+                        if let Some(error) = self.binding_refusal(&call, &failures) {
                             return Err(final_error(progress, error, &call, attempts));
                         }
                     }
+                }
+                let are_too_few = |r: &mut usize| awaited.len() < round.missing_owners(*r);
+                if first_owners.take_if(are_too_few).is_some() {
+                    continue 'asking;
                 }
             }
             permit.take_if(|_| awaited.iter().all(|&node| self.is_in_trouble(node)));
@@ -106,19 +113,37 @@ impl ClientCore {
             self.clock.sleep_until(until).await;
             pause = LONGEST_PAUSE.min(pause * 2);
         }
-        let is_cause =
-            |error: &&AttemptError| ErrorKind::from(error.report.cause) == ErrorKind::Overloaded;
-        Err(match failures.values().find(is_cause) {
-            Some(error) => final_error(progress, error, &call, attempts),
-            None => self
-                .too_few_owners(&round)
-                .with(|details| details.attempts = attempts.load(Ordering::Relaxed)),
-        })
+        Err(
+            match failures.values().find(|error| explains_timeout(error)) {
+                Some(error) => final_error(progress, error, &call, attempts),
+                None => self
+                    .too_few_owners(&call, &round)
+                    .with(|details| details.attempts = attempts.load(Ordering::Relaxed)),
+            },
+        )
+    }
+
+    /// Returns a refusal that most nodes share. A minority may not have heard of a bucket, an index
+    /// or a grant.
+    fn binding_refusal<'a>(
+        &self,
+        call: &OutgoingCall,
+        failures: &'a BTreeMap<NodeId, AttemptError>,
+    ) -> Option<&'a AttemptError> {
+        let minority = self.nodes_to_search(call, false).len().saturating_sub(1) / 2;
+        failures
+            .values()
+            .filter(|error| is_refusal(error))
+            .nth(minority)
     }
 
     /// Returns the owners in the client's region. Once a find `is_late`, adds the nodes that may
-    /// own data in another live layout, and the regions to which the client may fail over.
-    fn nodes_to_search(&self, is_late: bool) -> Vec<NodeId> {
+    /// own data in another live layout, and the regions to which the client may fail over. A find
+    /// within a partition key has the same nodes as a get, the best one first.
+    fn nodes_to_search(&self, call: &OutgoingCall, is_late: bool) -> Vec<NodeId> {
+        if let Route::Owners = call.options.route {
+            return self.nodes_for(&call.options, &call.request);
+        }
         let map = self.map();
         let is_owner = |node| {
             map.ring()
@@ -140,7 +165,7 @@ impl ClientCore {
             .collect()
     }
 
-    fn too_few_owners(&self, round: &FindRound) -> Error {
+    fn too_few_owners(&self, call: &OutgoingCall, round: &FindRound) -> Error {
         let map = self.map();
         let names = |nodes: Vec<NodeId>| {
             Vec::from_iter(nodes.into_iter().map(|node| map.name_of(node))).join(", ")
@@ -154,12 +179,12 @@ impl ClientCore {
             return Error::local(ErrorKind::Unavailable, message)
                 .with(|details| details.code = Some(FailureCode::INDEX_BUILDING));
         }
-        let mut missing = self.nodes_to_search(false);
+        let mut missing = self.nodes_to_search(call, false);
         missing.retain(|&node| round.needs_reply(node));
         let message = format!(
-            "a find needs r owners of every partition, and too few gave a full answer in time \
-             (missing: {}); this page was not read: see `starling status`, and try again later or \
-             with a lower r",
+            "a find needs r owners of every partition that it searches, and too few gave a full \
+             answer in time (missing: {}); this page was not read: see `starling status`, and try \
+             again later or with a lower r",
             names(missing)
         );
         Error::local(ErrorKind::Unavailable, message)
@@ -176,6 +201,12 @@ fn is_refusal(error: &AttemptError) -> bool {
                 | ErrorKind::TooLarge
                 | ErrorKind::UnknownBucket
         )
+}
+
+/// Returns whether a failure says more than that too few owners have answered.
+fn explains_timeout(error: &AttemptError) -> bool {
+    ErrorKind::from(error.report.cause) == ErrorKind::Overloaded
+        || error.code == Some(FailureCode::UNKNOWN_REQUEST)
 }
 
 fn final_error(

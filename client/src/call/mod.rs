@@ -12,6 +12,7 @@ mod cause;
 mod connections;
 mod departure;
 mod find;
+mod find_within;
 mod lifecycle;
 mod map_refresh;
 mod observe;

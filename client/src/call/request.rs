@@ -63,7 +63,8 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::InSession(session) => PartitionKey(session.work.bucket_and_partition_key().1),
         Request::Inspect(inspect) => PartitionKey(&inspect.key.partition),
         Request::Contents(contents) => PartitionKey(&contents.key.partition),
-        // Finds, watches and backups choose their owners themselves.
+        Request::Find(find) => PartitionKey(find.partition_key()?),
+        // Watches and backups choose their owners themselves.
         _ => return None,
     };
     Some((request.bucket()?, location))
@@ -84,7 +85,7 @@ pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
     match request {
         Request::ShowBucket { name }
         | Request::Indexes { name }
-        | Request::IndexDefinitions { name }
+        | Request::IndexDefinitions { name, .. }
         | Request::ChangeBucket { name, .. } => Some(name),
         _ => request.bucket(),
     }

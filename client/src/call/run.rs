@@ -245,7 +245,7 @@ impl ClientCore {
 
     /// Returns the nodes to ask, the best one first. If any node will do, the order starts at a
     /// random one with a role.
-    fn nodes_for(&self, options: &CallOptions, request: &Request) -> Vec<NodeId> {
+    pub(super) fn nodes_for(&self, options: &CallOptions, request: &Request) -> Vec<NodeId> {
         let (map, route) = (self.map(), &options.route);
         let zone = self.place.zone.as_ref();
         let zone = zone.filter(|_| may_follow_zone(request, &map, self.profile.default_w()));

@@ -3,15 +3,16 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use super::Client;
+use super::{Client, older_nodes};
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::key_target::OperationFuture;
 use ring::NodeId;
 use wire::call::Access;
 use wire::{
-    BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,
-    Request, Response, RingReport, RingRequest, Status, TrafficReport, VnodeStatus,
+    BucketChange, Confirmation, FailureCode, InspectRequest, Inspection, Key, MemberInfo,
+    NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Status, TrafficReport,
+    VnodeStatus,
 };
 
 impl Client {
@@ -249,9 +250,9 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
             finish,
         } = self;
         Box::pin(async move {
-            let options = CallOptions {
+            let options = || CallOptions {
                 access,
-                ..CallOptions::read(route, timeout)
+                ..CallOptions::read(route.clone(), timeout)
             };
             let request = request?;
             if let Request::ChangeBucket { name, change } = &request
@@ -264,7 +265,13 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 Request::ChangeBucket { name, change } if change.is_drop() => Some(name.clone()),
                 _ => None,
             };
-            let reply = client.core.call(options, request).await?;
+            let reply = match client.core.call(options(), request.clone()).await {
+                Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
+                    let request = older_nodes::substitute(request, error)?;
+                    client.core.call(options(), request).await?
+                }
+                reply => reply?,
+            };
             if let Some(name) = dropped {
                 client.core.forget_bucket(&name);
             }

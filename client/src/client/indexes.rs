@@ -21,6 +21,7 @@ pub struct NewIndex {
     name: Option<String>,
     order: Option<ValueOrder>,
     members: Vec<(String, ValueOrder)>,
+    is_within_partition_key: bool,
     timeout: Option<Duration>,
 }
 
@@ -42,6 +43,7 @@ impl Client {
             name: None,
             order: None,
             members: Vec::new(),
+            is_within_partition_key: false,
             timeout: None,
         }
     }
@@ -68,12 +70,15 @@ impl Client {
 
     /// Lists all indexes of a bucket. Any right on the bucket is enough.
     pub fn index_definitions(&self, bucket: &str) -> AdminRequest<Vec<IndexDefinition>> {
-        let name = bucket.to_owned();
+        let request = Request::IndexDefinitions {
+            name: bucket.to_owned(),
+            includes_within: true,
+        };
         let finish = |response| match response {
             Response::IndexDefinitions(indexes) => Some(indexes),
             _ => None,
         };
-        AdminRequest::new(self, Request::IndexDefinitions { name }, Route::Any, finish)
+        AdminRequest::new(self, request, Route::Any, finish)
     }
 
     /// Lists only the [plain](Index) indexes of a bucket, unlike
@@ -127,6 +132,14 @@ impl NewIndex {
         self
     }
 
+    /// Orders the documents of each partition key separately, so that a find [within
+    /// one](crate::Within::find) can take a range or a prefix, and returns its hits in the order of
+    /// their values. The index refuses finds without a partition key.
+    pub fn within_partition_key(mut self) -> Self {
+        self.is_within_partition_key = true;
+        self
+    }
+
     /// Sets how long the request may take, all attempts together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
@@ -148,7 +161,9 @@ impl NewIndex {
             false => IndexedValue::Members(members.collect::<Result<_, _>>()?),
         };
         let name = self.name.as_deref().map(str::parse).transpose()?;
-        Ok(IndexDefinition::new(name, self.field.parse()?, value))
+        let mut index = IndexDefinition::new(name, self.field.parse()?, value);
+        index.is_within_partition_key = self.is_within_partition_key;
+        Ok(index)
     }
 }
 

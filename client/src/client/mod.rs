@@ -6,6 +6,7 @@ mod backup;
 mod buckets;
 mod builder;
 mod indexes;
+mod older_nodes;
 mod quorums;
 mod url;
 

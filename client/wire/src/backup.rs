@@ -76,16 +76,20 @@ pub struct BackupBucket {
     /// The bucket's plain indexes.
     #[serde(default)]
     pub indexes: Vec<Index>,
-    /// The bucket's indexes that are not plain.
+    /// The bucket's ordinary indexes that are not plain.
     #[serde(default)]
     pub definitions: Vec<IndexDefinition>,
+    /// The bucket's indexes within partition keys. Among the others, 0.6.0 would restore them as
+    /// ordinary indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexes_within: Vec<IndexDefinition>,
 }
 
 impl BackupBucket {
     /// Returns all indexes of the bucket.
     pub fn all_indexes(&self) -> impl Iterator<Item = IndexDefinition> {
         let plain = self.indexes.iter().map(IndexDefinition::from);
-        plain.chain(self.definitions.iter().cloned())
+        plain.chain(self.definitions.iter().chain(&self.indexes_within).cloned())
     }
 }
 

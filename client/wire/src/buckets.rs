@@ -92,6 +92,13 @@ impl BucketChange {
         }
     }
 
+    /// Returns whether the change declares an index within partition keys, which needs format 9.
+    #[must_use]
+    pub fn declares_index_within(&self) -> bool {
+        self.declared_index()
+            .is_some_and(|index| index.is_within_partition_key)
+    }
+
     /// Returns whether the change deletes the bucket itself.
     #[must_use]
     pub fn is_drop(&self) -> bool {

@@ -73,13 +73,16 @@ pub struct FindRequest {
     pub extension: Option<FindExtension>,
 }
 
-/// The part of a [`FindRequest`] that 0.6.0 has added.
+/// The part of a [`FindRequest`] that clients before 0.6.0 do not send.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindExtension {
     /// The values of the first members of a compound index. `None` for a missing member.
     pub leading: Vec<Option<ByteBuf>>,
     /// Whether the greatest position comes first.
     pub is_descending: bool,
+    /// The only partition key to search. Nodes of 0.6.0 refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub within: Option<ByteBuf>,
 }
 
 /// A position in an index, which is valid at every node.
@@ -109,7 +112,7 @@ pub struct FindBasis {
     pub partitions: u32,
     /// The node's region.
     pub region: String,
-    /// A hash of the index and of the bucket's generation.
+    /// A hash of the index, the bucket's generation, and the find's partition key if it has one.
     pub index: u64,
     /// The order of a plain index.
     pub order: IndexOrder,
@@ -212,6 +215,12 @@ impl Partitions {
             .is_some_and(|byte| byte >> (partition % 8) & 1 == 1)
     }
 
+    /// Returns whether the set has no partition.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+
     /// Returns the partitions in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u32> {
         (0..)
@@ -241,6 +250,18 @@ impl FindRequest {
         self.extension
             .as_ref()
             .is_some_and(|extension| extension.is_descending)
+    }
+
+    /// Returns the partition key to which the find is restricted.
+    #[must_use]
+    pub fn partition_key(&self) -> Option<&[u8]> {
+        Some(self.extension.as_ref()?.within.as_ref()?)
+    }
+
+    /// Returns the term of all candidates, if the find gives one value for every part of the index.
+    #[must_use]
+    pub fn sole_term(&self, index: &IndexDefinition) -> Option<Vec<u8>> {
+        index.sole_term(self.leading(), &self.condition)
     }
 
     /// Returns the wanted values of the first members of a compound index.

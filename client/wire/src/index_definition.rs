@@ -10,10 +10,13 @@
 //!          2 | term    the value
 //!          3           the member has no place in its order
 //! ```
+//!
+//! In an index within partition keys, a [prefix](IndexDefinition::entry_prefix) precedes each term:
+//! the partition key, written like a term, and escaped once more.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -36,6 +39,11 @@ pub struct IndexDefinition {
     pub field: FieldPath,
     /// The compared part of the field, with its order.
     pub value: IndexedValue,
+    /// Whether the index orders the documents of each partition key separately. Such an index
+    /// serves only finds within one partition key.
+    // Clients of 0.6.0 would ignore this field, so nodes never send them such an index.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_within_partition_key: bool,
 }
 
 /// The part of a value that an index compares, with its order.
@@ -64,7 +72,31 @@ impl IndexDefinition {
     #[must_use]
     pub fn new(name: Option<FieldPath>, field: FieldPath, value: IndexedValue) -> Self {
         let name = name.unwrap_or_else(|| field.clone());
-        Self { name, field, value }
+        Self {
+            name,
+            field,
+            value,
+            is_within_partition_key: false,
+        }
+    }
+
+    /// Describes how the index is ordered, such as `numbers` or `times within a partition key`.
+    #[must_use]
+    pub fn ordering(&self) -> String {
+        match self.is_within_partition_key {
+            true => format!("{} within a partition key", self.value),
+            false => self.value.to_string(),
+        }
+    }
+
+    /// Returns the bytes that precede the terms of a partition key's entries. No prefix begins with
+    /// that of another partition key. An ordinary index has none.
+    #[must_use]
+    pub fn entry_prefix(&self, partition_key: &[u8]) -> Vec<u8> {
+        match self.is_within_partition_key {
+            true => escaped(&[escaped(partition_key), END_OF_TEXT.into()].concat()),
+            false => Vec::new(),
+        }
     }
 
     /// Returns the index in its [plain](Index) form, if it has one.
@@ -142,6 +174,28 @@ impl IndexDefinition {
         Some(escaped(&start)..escaped(&end))
     }
 
+    /// Returns the term of all matching values, if the arguments of [`Self::positions`] give one
+    /// value for every part.
+    pub(crate) fn sole_term(
+        &self,
+        leading: &[Option<ByteBuf>],
+        condition: &Condition,
+    ) -> Option<Vec<u8>> {
+        let values = match condition {
+            Condition::Range(Bound::Included(from), Bound::Included(to)) if from == to => 1,
+            Condition::Range(Bound::Unbounded, Bound::Unbounded) => 0,
+            Condition::Range(..) | Condition::Prefix(_) => return None,
+        };
+        if leading.len().saturating_add(values) != self.members().len().max(1) {
+            return None;
+        }
+        let mut term = self.positions(leading, condition)?.start;
+        if self.plain_order().is_none() {
+            term.extend(END_OF_TEXT);
+        }
+        Some(term)
+    }
+
     /// Compares a stored value exactly. The arguments are those of [`Self::positions`].
     pub(crate) fn matches(
         &self,
@@ -167,7 +221,7 @@ impl IndexDefinition {
 
     fn plain_order(&self) -> Option<IndexOrder> {
         match self.value {
-            _ if self.name != self.field => None,
+            _ if self.name != self.field || self.is_within_partition_key => None,
             IndexedValue::Whole(ValueOrder::Text) => Some(IndexOrder::Text),
             IndexedValue::Whole(ValueOrder::Numbers) => Some(IndexOrder::Numbers),
             IndexedValue::Whole(_) | IndexedValue::Members(_) => None,
@@ -233,8 +287,8 @@ impl fmt::Display for IndexedValue {
 /// Shows a sentence, such as `field age has an index of numbers`.
 impl fmt::Display for IndexDefinition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, field, value } = self;
-        write!(f, "field {field} has an index of {value}")?;
+        let Self { name, field, .. } = self;
+        write!(f, "field {field} has an index of {}", self.ordering())?;
         if name != field {
             write!(f, " named {name}")?;
         }
@@ -308,7 +362,27 @@ mod tests {
     }
 
     #[test]
+    fn only_a_value_for_every_member_has_a_sole_term() {
+        let team = || Some(b"a".to_vec().into());
+        let three = Condition::equals(b"3".to_vec());
+        let term = |stored: &str| inbox().term(stored.as_bytes());
+        assert_eq!(
+            inbox().sole_term(&[team()], &three),
+            term(r#"{"team":"a","rank":3}"#)
+        );
+        assert_eq!(
+            inbox().sole_term(&[team(), None], &Condition::ANY),
+            term(r#"{"team":"a"}"#)
+        );
+        assert_eq!(inbox().sole_term(&[team()], &Condition::ANY), None);
+        assert_eq!(inbox().sole_term(&[], &three), None);
+    }
+
+    #[test]
     fn terms_keep_their_stored_form() {
+        let mut within = inbox();
+        within.is_within_partition_key = true;
+        assert_eq!(within.entry_prefix(b"k\0"), b"k\0\xff\xff\0\xff\x01");
         assert_eq!(
             inbox().term(br#"{"team":"a"}"#).unwrap(),
             b"\x02a\0\xff\x01\x01\0\x01"

@@ -184,6 +184,9 @@ pub enum Request {
     IndexDefinitions {
         /// The bucket's name.
         name: String,
+        /// Whether the client knows indexes within partition keys. Nodes of 0.6.0 refuse this.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        includes_within: bool,
     },
     /// Finds out whether another member still runs. Nodes of 0.6.0 do not know this request.
     Knock {

@@ -7,6 +7,7 @@ mod find;
 mod form;
 mod listing;
 mod mapping;
+mod partition;
 mod refusals;
 mod replace;
 mod rounds;
@@ -37,6 +38,7 @@ pub use edit::{DocumentEdit, Ignorable};
 pub use find::Find;
 pub use listing::Listing;
 pub use mapping::check_document_size;
+pub use partition::Within;
 pub use replace::Replace;
 pub use save::Save;
 pub use write::DocumentWrite;
@@ -154,6 +156,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     pub fn find(&self, field: &str) -> Find<Document<T>> {
         Find::new(self.bucket.target(""), field, Document::new)
             .of_type(std::any::type_name::<T>(), mapping::field_type::<T>)
+    }
+
+    /// Returns the handle for the documents with this partition key.
+    pub fn within(&self, partition_key: impl AsRef<[u8]>) -> Within<T> {
+        Within::new(self.clone(), partition_key.as_ref())
     }
 
     /// Converts a map to a struct, for instance a map from the [raw](Self::raw) bucket.

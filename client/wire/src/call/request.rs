@@ -72,6 +72,8 @@ pub fn measured_access(request: &Request) -> Option<Access> {
         // Its reads need the proposer too, so a second node would not answer sooner.
         Request::Strong(strong) => return strong.action.wait().is_zero().then_some(Access::Write),
         Request::Load(_) => return None,
+        // A find within a partition key is one short seek, and is hedged like a get.
+        Request::Find(find) => return find.partition_key().map(|_| Access::Read),
         _ => return as_write(request).map(|_| Access::Write),
     };
     match read.part {

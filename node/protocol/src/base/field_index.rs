@@ -8,6 +8,10 @@
 //! All vnodes share one range of entries, so a find needs one seek. An entry ends with the whole
 //! row key, because two long elements of a set can have the same term. The indexes are local to a
 //! node, and `node/lifecycle/field_indexes` maintains them.
+//!
+//! Row keys keep a partition key together, so its entries for one term are one range. In an index
+//! within partition keys, [the partition key](IndexDefinition::entry_prefix) precedes the term, so
+//! all its entries are one range.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,7 +25,7 @@ use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode
 use crate::mutants::mutant;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
-use ring::{BucketId, ReplicaCount, VnodeId};
+use ring::{BucketId, PartitionId, ReplicaCount, VnodeId};
 use wire::{Candidate, CandidatePage, FieldPath, IndexDefinition, IndexOrder, Key, Partitions};
 
 /// Identifies an index in one generation of its bucket.
@@ -50,11 +54,13 @@ pub struct FieldIndex {
 pub struct IndexSearch {
     pub(crate) index: IndexId,
     pub(crate) n: ReplicaCount,
+    /// The bytes that precede the position in each searched entry.
+    pub(crate) prefix: Vec<u8>,
     pub(crate) positions: Range<Vec<u8>>,
     pub(crate) is_descending: bool,
     /// The most entries to read.
     pub(crate) limit: usize,
-    /// The partitions that the node owns in the layout that it reads by.
+    /// The searched partitions that the node owns in the layout that it reads by.
     pub(crate) partitions: Partitions,
 }
 
@@ -72,8 +78,8 @@ impl IndexId {
         [MARKER, &vnode_prefix(vnode), &self.to_bytes()].concat()
     }
 
-    fn entry_key(self, term: &[u8], row: &[u8]) -> Vec<u8> {
-        [ENTRY, &self.to_bytes(), term, row].concat()
+    fn entry_key(self, prefix: &[u8], term: &[u8], row: &[u8]) -> Vec<u8> {
+        [ENTRY, &self.to_bytes(), prefix, term, row].concat()
     }
 
     fn to_bytes(self) -> [u8; ID_BYTES] {
@@ -93,6 +99,9 @@ impl FieldIndex {
             let paths = members.chain([&index.name]).map(encode_path);
             let orders = (0..).map_while(|part| Some(index.order_of(part)?.name().into()));
             hash = (paths.chain(orders)).fold(hash, |hash, piece| xxh3_64_with_seed(&piece, hash));
+        }
+        if index.is_within_partition_key {
+            hash = xxh3_64_with_seed(b"within", hash);
         }
         let hash = hash << 1 | u64::from(plain_order == Some(IndexOrder::Numbers));
         Self {
@@ -118,14 +127,16 @@ impl FieldIndex {
             return Ok(BTreeSet::new());
         };
         let row = decode_row(key, stored)?;
+        let prefix = self.entry_prefix(key);
         let entry = |version: &crdt::Version| {
             let term = self.term(if leaf == Leaf::Register {
                 &version.body
             } else {
                 element
             })?;
-            mutant!(EntryWithoutRow => return Some(self.id.entry_key(&term, prefix_of(key)?)));
-            Some(self.id.entry_key(&term, key))
+            let entry_of = |row| Some(self.id.entry_key(&prefix, &term, row));
+            mutant!(EntryWithoutRow => return entry_of(prefix_of(key)?));
+            entry_of(key)
         };
         let versions = row.versions().values();
         mutant!(OnlyWinnersIndexed => {
@@ -134,6 +145,16 @@ impl FieldIndex {
         });
         // A losing version shows again when another replica has removed the winner.
         Ok(versions.filter_map(entry).collect())
+    }
+
+    fn entry_prefix(&self, row: &[u8]) -> Vec<u8> {
+        let within = self
+            .definition
+            .as_ref()
+            .filter(|index| index.is_within_partition_key);
+        within
+            .and_then(|index| Some(index.entry_prefix(&KeyPrefix::at_start_of(row)?.keys().0)))
+            .unwrap_or_default()
     }
 
     fn term(&self, value: &[u8]) -> Option<Vec<u8>> {
@@ -157,8 +178,18 @@ impl FieldIndex {
 }
 
 impl IndexSearch {
+    /// Returns the vnode that the search concerns, if there is exactly one.
+    pub(crate) fn sole_vnode(&self) -> Option<VnodeId> {
+        let mut partitions = self.partitions.iter().map(PartitionId);
+        let partition = partitions.next().filter(|_| partitions.next().is_none())?;
+        Some(VnodeId {
+            n: self.n,
+            partition,
+        })
+    }
+
     pub(crate) fn range(&self) -> ReadAhead {
-        let key = |position| self.index.entry_key(position, &[]);
+        let key = |position| self.index.entry_key(&self.prefix, position, &[]);
         ReadAhead {
             table: Table::Meta,
             keys: key(&self.positions.start)..key(&self.positions.end),
@@ -173,7 +204,7 @@ impl IndexSearch {
         let budget = Budget::step(self.limit).within(PAGE_BYTES);
         let has_stopped = self.range().visit_keys(source, budget, |entry| {
             let corrupt = || SourceError::corrupt(entry, "not an index entry");
-            candidates.push(candidate_of(entry).ok_or_else(corrupt));
+            candidates.push(candidate_of(entry, &self.prefix).ok_or_else(corrupt));
         })?;
         let mut candidates: Vec<_> = candidates.into_iter().collect::<Result<_, _>>()?;
         candidates.dedup();
@@ -194,13 +225,16 @@ fn encode_path(path: &FieldPath) -> Vec<u8> {
     Path::new(names.collect()).unwrap_or_default().prefix()
 }
 
-fn candidate_of(entry: &[u8]) -> Option<Candidate> {
+fn candidate_of(entry: &[u8], entry_prefix: &[u8]) -> Option<Candidate> {
     let (_, row) = decode_entry(entry)?;
     let prefix = KeyPrefix::at_start_of(row)?;
     let end = entry.len() - row.len() + prefix.as_bytes().len();
     let (partition, sort) = prefix.keys();
     Some(Candidate {
-        position: entry.get(ENTRY.len() + ID_BYTES..end)?.to_vec().into(),
+        position: entry
+            .get(ENTRY.len() + ID_BYTES + entry_prefix.len()..end)?
+            .to_vec()
+            .into(),
         key: Key {
             partition: partition.into(),
             sort: sort.into(),

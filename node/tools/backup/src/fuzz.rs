@@ -101,6 +101,7 @@ fn manifest() -> Vec<u8> {
         key_expiry: None,
         indexes: Vec::new(),
         definitions: Vec::new(),
+        indexes_within: Vec::new(),
     };
     let chunk = Chunk {
         name: NAME.to_owned(),

@@ -1,9 +1,10 @@
 //! A find that ends returns every acknowledged value that no write may have replaced, nothing that
-//! an acknowledged write has removed, and no hit twice. Only requests and answers are compared.
+//! an acknowledged write has removed, and no hit twice. Only requests and answers are compared. A
+//! find within a partition key returns no other key, and orders equal terms by their sort keys.
 //!
 //! At rest, the index entries of each node equal its rows, and no node has had to rebuild an index.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Observation, RestingNode};
 use crate::sim::finds::{BUCKET, DocumentChange, DocumentWrite, Find, indexes, stored};
@@ -23,6 +24,12 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             durable_since,
         } => check_hits(find, writes, durable_since, ledger),
         Observation::Converged(nodes) => nodes.iter().try_for_each(|resting| {
+            let bucket = resting.state.buckets.of_name(BUCKET).into_iter();
+            let mut declared = bucket.flat_map(|bucket| bucket.index_definitions());
+            if resting.state.gate.format < 9 && declared.any(|index| index.is_within_partition_key)
+            {
+                return Err("an index within partition keys has passed the closed gate".to_owned());
+            }
             let rebuilds = resting.manager.statistics(Time::default()).index_rebuilds;
             match (
                 differing_entries(resting).map_err(|error| error.to_string())?,
@@ -49,11 +56,14 @@ fn check_hits(
         write.began > durable_since && write.acknowledged.is_some_and(|at| at < time)
     };
     let mut unexplained: BTreeSet<&Candidate> = find.hits.iter().collect();
+    let within = find.request.partition_key();
+    let mut places = BTreeMap::new();
     for put in writes {
         let Some(change @ DocumentChange::Put(kind, value)) = put.change else {
             continue;
         };
-        if kind != find.kind || !find.wanted.contains(&value) {
+        let is_elsewhere = within.is_some_and(|key| key != &put.key.partition[..]);
+        if kind != find.kind || !find.wanted.contains(&value) || is_elsewhere {
             continue;
         }
         let term = find
@@ -81,6 +91,8 @@ fn check_hits(
                 _ => {}
             }
         }
+        let its_hits = find.hits.iter().filter(|hit| is_its_hit(hit));
+        places.extend(its_hits.map(|hit| (hit, (term.clone(), &put.key.sort))));
         if is_required && !find.hits.iter().any(is_its_hit) {
             return Err(format!("a find from {} us has missed {put:?}", find.began));
         }
@@ -88,10 +100,14 @@ fn check_hits(
     }
     let is_descending = find.request.is_descending();
     let is_before = |one: &Candidate, next: &Candidate| {
+        let order = match within {
+            Some(_) => places.get(one).cmp(&places.get(next)),
+            None => one.cmp(next),
+        };
         if is_descending {
-            one > next
+            order.is_gt()
         } else {
-            one < next
+            order.is_lt()
         }
     };
     match unexplained.first() {
@@ -134,9 +150,9 @@ fn differing_entries(resting: &RestingNode<'_>) -> Result<usize, SourceError> {
                 .versions()
                 .values()
                 .map(|version| [keyed.key.part(), &version.body].concat());
-            wanted.extend(
-                values.filter_map(|value| Some([index.term(&value)?, key.clone()].concat())),
-            );
+            let prefix = index.entry_prefix(&keyed.key.prefix().keys().0);
+            let terms = values.filter_map(|value| index.term(&value));
+            wanted.extend(terms.map(|term| [&prefix[..], &term, &key].concat()));
         }
     }
     let (from, to) = all_entries();

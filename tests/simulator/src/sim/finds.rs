@@ -1,5 +1,6 @@
 //! Two clients write documents while a third finds them, and operators create and drop the indexes.
-//! The invariant `finds` judges the hits. All three clients stay in one region.
+//! The invariant `finds` judges the hits. All three clients stay in one region. A find searches the
+//! whole bucket, or one partition key.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, Range};
@@ -61,6 +62,8 @@ pub(crate) struct Find {
     unread: VecDeque<Candidate>,
     /// The requests of the current step that have not ended.
     awaited: usize,
+    /// A find within a partition key has asked r owners in this round, and goes on with all.
+    has_asked_owners: bool,
 }
 
 /// Returns a value as a number. In an index of numbers, eight values share each term.
@@ -83,7 +86,7 @@ pub(crate) fn stored(kind: Kind, value: u64) -> Vec<u8> {
 }
 
 /// Returns the indexes with the kinds of their fields. Each field has the name of its kind.
-pub(crate) fn indexes() -> [(Kind, IndexDefinition); 3] {
+pub(crate) fn indexes() -> [(Kind, IndexDefinition); 5] {
     let path = |text: &str| text.parse().expect("a valid path");
     let members = [
         ("parity", ValueOrder::Text),
@@ -93,20 +96,19 @@ pub(crate) fn indexes() -> [(Kind, IndexDefinition); 3] {
         path: path(name),
         order,
     });
+    let numbers = IndexedValue::Whole(ValueOrder::Numbers);
+    let compound = IndexedValue::Members(members.into());
     [
         (Kind::Register, None, IndexedValue::Whole(ValueOrder::Text)),
-        (Kind::Set, None, IndexedValue::Whole(ValueOrder::Numbers)),
-        (
-            Kind::Register,
-            Some("compound"),
-            IndexedValue::Members(members.into()),
-        ),
+        (Kind::Set, None, numbers.clone()),
+        (Kind::Register, Some("compound"), compound.clone()),
+        (Kind::Set, Some("numbers-within"), numbers),
+        (Kind::Register, Some("compound-within"), compound),
     ]
     .map(|(kind, name, value)| {
-        (
-            kind,
-            IndexDefinition::new(name.map(path), path(kind.name()), value),
-        )
+        let mut index = IndexDefinition::new(name.map(path), path(kind.name()), value);
+        index.is_within_partition_key = name.is_some_and(|name| name.ends_with("within"));
+        (kind, index)
     })
 }
 
@@ -140,9 +142,10 @@ impl Simulation {
         let began = self.queue.now();
         // Writers move on to new keys after a while, because an unanswered write may take effect at
         // any time.
+        let document = began / (4 * SECOND) + self.random.u64(..3);
         let key = Key::new(
-            (began / (4 * SECOND) + self.random.u64(..3)).to_string(),
-            "",
+            (document % PARTITION_KEYS).to_string(),
+            document.to_string(),
         );
         let added = self
             .finds
@@ -233,14 +236,44 @@ impl Simulation {
         if self.finds.current.is_some() {
             self.continue_find();
         } else if self.has_faults() {
-            let (kind, index) = indexes()[self.random.usize(..3)].clone();
+            let (kind, index) = indexes()[self.random.usize(..indexes().len())].clone();
             let start = self.random.u64(..VALUES);
-            let length = self.random.u64(1..VALUES / 2);
-            self.begin_find(kind, index, start..start + length);
+            let range = start..start + self.random.u64(1..VALUES / 2);
+            if index.is_within_partition_key || self.chance(0.3) {
+                self.begin_find_within(kind, index, range);
+            } else {
+                self.begin_find(kind, index, range, None);
+            }
         }
     }
 
-    fn begin_find(&mut self, kind: Kind, index: IndexDefinition, range: Range<u64>) {
+    /// Searches the partition key of an earlier write. An ordinary index serves only one value, so
+    /// the find takes that of the write.
+    fn begin_find_within(&mut self, kind: Kind, index: IndexDefinition, range: Range<u64>) {
+        let puts = self
+            .finds
+            .writes
+            .iter()
+            .filter_map(|write| match write.change? {
+                DocumentChange::Put(of, value) if of == kind => Some((write.key.clone(), value)),
+                _ => None,
+            });
+        let puts = Vec::from_iter(puts);
+        let (key, value) = self.random.choice(puts).unwrap_or(("0".into(), 0));
+        let range = match index.is_within_partition_key {
+            true => range,
+            false => value..value + 1,
+        };
+        self.begin_find(kind, index, range, Some(key.partition.into_vec()));
+    }
+
+    fn begin_find(
+        &mut self,
+        kind: Kind,
+        index: IndexDefinition,
+        range: Range<u64>,
+        within: Option<Vec<u8>>,
+    ) {
         // A compound index gets the parity of the first value, and a range of its second member.
         let is_compound = !index.members().is_empty();
         let parity = (range.start % 2 == 1).then(|| b"odd".to_vec().into());
@@ -252,16 +285,18 @@ impl Simulation {
             .clone()
             .step_by(1 + usize::from(is_compound))
             .collect();
+        let end = match range.end - range.start {
+            1 if within.is_some() => Bound::Included(bound(range.start)),
+            _ => Bound::Excluded(bound(range.end)),
+        };
         let request = FindRequest {
             bucket: BUCKET.to_owned(),
             field: index.name.clone(),
-            condition: Condition::Range(
-                Bound::Included(bound(range.start)),
-                Bound::Excluded(bound(range.end)),
-            ),
+            condition: Condition::Range(Bound::Included(bound(range.start)), end),
             extension: Some(FindExtension {
                 leading: Vec::from_iter(is_compound.then_some(parity)),
                 is_descending: self.random.bool(),
+                within: within.map(Into::into),
             }),
             needs_numbers: false,
             cursor: None,
@@ -276,10 +311,11 @@ impl Simulation {
             wanted,
             began: self.queue.now(),
             hits: Vec::new(),
+            round: FindRound::of(&request),
             request,
-            round: FindRound::default(),
             unread: VecDeque::new(),
             awaited: 0,
+            has_asked_owners: false,
         });
         self.continue_find();
     }
@@ -307,10 +343,13 @@ impl Simulation {
             };
             (vec![self.owner_of_document(key)], Request::Read(read))
         } else {
-            let mut nodes = self.nodes_for_documents();
-            nodes.retain(|&node| find.round.needs_reply(self.nodes[node].id));
+            let nodes = self.nodes_to_search(&mut find);
             (nodes, Request::Find(Box::new(find.request.clone())))
         };
+        if nodes.is_empty() {
+            self.finds.current = Some(find);
+            return self.pause_find();
+        }
         find.awaited = nodes.len();
         self.finds.current = Some(find);
         for node in nodes {
@@ -324,6 +363,20 @@ impl Simulation {
                 PATIENCE,
             );
         }
+    }
+
+    fn nodes_to_search(&mut self, find: &mut Find) -> Vec<usize> {
+        let mut nodes = match find.request.partition_key() {
+            Some(key) => self.owners_of_document(&key.into()),
+            None => self.nodes_for_documents(),
+        };
+        nodes.retain(|&node| find.round.needs_reply(self.nodes[node].id));
+        if find.request.partition_key().is_some() && !find.has_asked_owners {
+            find.has_asked_owners = true;
+            self.random.shuffle(&mut nodes);
+            nodes.truncate(nodes.len() / 2 + 1);
+        }
+        nodes
     }
 
     pub(crate) fn end_find_request(&mut self, step: u64, node: usize, response: Option<Response>) {
@@ -346,6 +399,7 @@ impl Simulation {
                         from,
                     });
                     find.unread = found.page.candidates.into();
+                    find.has_asked_owners = false;
                     self.finds.rounds += 1;
                 }),
             Some(Response::Read(read)) => find.unread.pop_front().map(|candidate| {
@@ -366,11 +420,15 @@ impl Simulation {
                 self.continue_find()
             }
         } else if find.awaited == 0 {
-            self.finds
-                .current
-                .take_if(|find| find.began + GIVES_UP_AFTER < self.queue.now());
-            self.wake_after(FINDER, 200 * MS);
+            self.pause_find();
         }
+    }
+
+    fn pause_find(&mut self) {
+        self.finds
+            .current
+            .take_if(|find| find.began + GIVES_UP_AFTER < self.queue.now());
+        self.wake_after(FINDER, 200 * MS);
     }
 
     fn check_find(&mut self) {
@@ -387,8 +445,12 @@ impl Simulation {
         let survives_loss = u8::from(self.plan.n) > 1 && !self.ledger.has_unknown_loss;
         let mut latest_first = losses.into_iter().rev();
         let durable_since = latest_first.nth(survives_loss.into()).unwrap_or(0);
-        self.coverage
-            .add("the hit of a find was checked", find.hits.len() as u64);
+        let path = match find.request.partition_key() {
+            None => "the hit of a find was checked",
+            Some(_) if find.index.is_within_partition_key => "a range of a partition key had a hit",
+            Some(_) => "an ordinary index had a hit within a partition key",
+        };
+        self.coverage.add(path, find.hits.len() as u64);
         self.ledger.check(&Observation::Found {
             find: &find,
             writes: &self.finds.writes,
@@ -413,7 +475,10 @@ impl Simulation {
         };
         for (kind, index) in Vec::from_iter(indexes().into_iter().filter(is_declared)) {
             let rounds = self.finds.rounds;
-            self.begin_find(kind, index, 0..VALUES);
+            match index.is_within_partition_key {
+                true => self.begin_find_within(kind, index, 0..VALUES),
+                false => self.begin_find(kind, index, 0..VALUES, None),
+            }
             self.run_until_done(GIVES_UP_AFTER, |simulation| {
                 simulation.finds.current.is_none()
             })?;
@@ -438,15 +503,23 @@ impl Simulation {
         (0..self.nodes.len()).filter(is_used).collect()
     }
 
-    fn owner_of_document(&mut self, key: &Key) -> usize {
+    /// Returns the owners in the clients' region, by the map of any node.
+    fn owners_of_document(&mut self, key: &Key) -> Vec<usize> {
         let used = self.nodes_for_documents();
         let mut owners = self.readable_owners(vnode_of(self.plan.bits, BUCKET, self.plan.n, key));
         owners.retain(|owner| used.contains(owner));
-        self.random.choice(owners).unwrap_or(used[0])
+        owners
+    }
+
+    fn owner_of_document(&mut self, key: &Key) -> usize {
+        let owners = self.owners_of_document(key);
+        let owner = self.random.choice(owners);
+        owner.unwrap_or_else(|| self.nodes_for_documents()[0])
     }
 }
 
 const FINDER: Caller = Caller::Finder { step: 0, node: 0 };
 const VALUES: u64 = 40;
+const PARTITION_KEYS: u64 = 5;
 const PATIENCE: Instant = 2 * SECOND;
 const GIVES_UP_AFTER: Instant = 10 * SECOND;

@@ -438,5 +438,6 @@ pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
         key_expiry: is_used_in_turns.then_some(wire::KeyExpiry::Fixed),
         indexes: Vec::new(),
         definitions: Vec::new(),
+        indexes_within: Vec::new(),
     })
 }

@@ -1,7 +1,8 @@
 //! The cursor of a find: a position in one index, and a direction.
 //!
-//! The position names its index, which the nodes check. So the [binding](crate::key_target::cursor)
-//! only tells the direction. Any other binding ascends, as in cursors that 0.5.0 gave to programs.
+//! The position names its index and its partition key, which the nodes check. So the
+//! [binding](crate::key_target::cursor) only tells the direction. Any other binding ascends, as in
+//! cursors that 0.5.0 gave to programs.
 
 use super::refusal;
 use crate::error::Error;

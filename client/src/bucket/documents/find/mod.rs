@@ -50,8 +50,9 @@ use wire::{
 /// A find selects the documents that the same comparison selects in Rust. If the index cannot do
 /// that for the field's type, the find fails with [`BadRequest`](ErrorKind::BadRequest).
 ///
-/// A page costs one request to each node of the region, and one read for each candidate. A find
-/// works neither in a session nor with [`Scope::Each`](crate::Scope::Each).
+/// A page costs one request to each node of the region, or to r owners [within a partition
+/// key](crate::Within::find), and one read for each candidate. A find works neither in a session
+/// nor with [`Scope::Each`](crate::Scope::Each).
 #[must_use = "nothing is read until `first`, `try_next` or `next_page` is called"]
 pub struct Find<T> {
     target: KeyTarget,
@@ -59,6 +60,8 @@ pub struct Find<T> {
     name: Result<FieldPath, Error>,
     criteria: Vec<Criterion>,
     is_descending: bool,
+    /// The only partition key to search.
+    within: Option<ByteBuf>,
     /// The name of the program's struct, and the types of its fields. `None` for raw maps.
     document_type: Option<(&'static str, FieldTyper)>,
     decode: fn(ReadAnswer) -> Result<T, Error>,
@@ -99,6 +102,7 @@ impl<T: 'static> Find<T> {
             name: name.parse().map_err(Error::of_field_path),
             criteria: Vec::new(),
             is_descending: false,
+            within: None,
             document_type: None,
             decode,
             timeout: None,
@@ -115,6 +119,11 @@ impl<T: 'static> Find<T> {
 
     pub(super) fn of_type(mut self, type_name: &'static str, typer: FieldTyper) -> Self {
         self.document_type = Some((type_name, typer));
+        self
+    }
+
+    pub(crate) fn within(mut self, partition_key: &[u8]) -> Self {
+        self.within = Some(ByteBuf::from(partition_key));
         self
     }
 
@@ -191,9 +200,9 @@ impl<T: 'static> Find<T> {
         self
     }
 
-    /// Continues from a [`cursor`](Self::cursor) of the same index and direction. The condition may
-    /// differ, and no cursor leads outside of it. An empty cursor stands for the beginning. The
-    /// first read reports an invalid cursor.
+    /// Continues from a [`cursor`](Self::cursor) of the same index, direction and partition key.
+    /// The condition may differ, and no cursor leads outside of it. An empty cursor stands for the
+    /// beginning. The first read reports an invalid cursor.
     pub fn resume(mut self, text: &str) -> Self {
         self.resumed = (!text.is_empty()).then(|| text.to_owned());
         self

@@ -136,12 +136,16 @@ impl<T: 'static> Find<T> {
             extension: Some(FindExtension {
                 leading: selection.leading.clone(),
                 is_descending: self.is_descending,
+                within: self.within.clone(),
             }),
         })
     }
 
     /// Replaces the refusal of a node where the client knows the cause better.
     fn explain(&self, error: Error) -> Error {
+        if self.within.is_some() && error.code() == Some(&FailureCode::UNKNOWN_REQUEST) {
+            return error.reworded_as(refusal(OLDER_OWNER));
+        }
         // Creating the missing index would not help if no index can hold the field.
         let problem = match (self.document_type, &self.name) {
             (Some((_, typer)), Ok(name)) if error.code() == Some(&FailureCode::UNKNOWN_INDEX) => {
@@ -225,7 +229,10 @@ async fn ask(
     request: &FindRequest,
     timeout: Duration,
 ) -> Result<FindResponse, Error> {
-    let options = CallOptions::read(Route::Any, Some(timeout));
+    let route = request
+        .partition_key()
+        .map_or(Route::Any, |_| Route::Owners);
+    let options = CallOptions::read(route, Some(timeout));
     let reply = target
         .client
         .call(options, Request::Find(Box::new(request.clone())))
@@ -269,6 +276,8 @@ fn timed_out(timeout: Duration, rejected: usize) -> Error {
     Error::local(ErrorKind::Timeout, message)
 }
 
+const OLDER_OWNER: &str = "an owner of the partition key runs 0.6.0, which cannot find within one; \
+    upgrade all nodes, and until then find in the whole bucket";
 const READS_AT_ONCE: usize = 32;
 /// A few stale candidates then cost no second request, and the last page is known as such.
 const SPARE_CANDIDATES: usize = 4;

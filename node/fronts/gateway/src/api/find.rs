@@ -41,14 +41,17 @@ pub(crate) struct FindOptions {
     pub(crate) from: Option<String>,
     /// The first value to exclude.
     pub(crate) to: Option<String>,
-    /// The encoding of `value`, `prefix`, `from` and `to`.
+    /// The only partition key to search. Equal values then come in the order of their sort keys.
+    /// Anything but equality needs an index with `within_partition_key`.
+    pub(crate) within: Option<String>,
+    /// The encoding of `value`, `prefix`, `from`, `to` and `within`.
     pub(crate) encoding: Option<Encoding>,
     /// Whether the greatest values come first.
     pub(crate) descending: Option<bool>,
     /// Returns only the number of matching documents, up to this limit.
     #[param(minimum = 0, maximum = 100_000)]
     pub(crate) count: Option<u32>,
-    /// `next` of the page before, which had the same index and direction.
+    /// `next` of the page before, which had the same index, direction and `within`.
     pub(crate) cursor: Option<String>,
     /// The most documents that the page may have; 100 by default.
     #[param(minimum = 1, maximum = 1_000)]
@@ -174,7 +177,13 @@ impl FindOptions {
             serde_json::from_str(self.members.as_deref().unwrap_or("[]")).map_err(|error| {
                 Problem::bad_request(format_args!("members is not a JSON array: {error}"))
             })?;
-        let mut find = (members.iter().fold(bucket.find(&self.field), Find::eq))
+        let find = match &self.within {
+            Some(key) => {
+                bucket.find_within(self.encoding.unwrap_or_default().decode(key)?, &self.field)
+            }
+            None => bucket.find(&self.field),
+        };
+        let mut find = (members.iter().fold(find, Find::eq))
             .matching(self.condition()?)
             .resume(self.cursor.as_deref().unwrap_or_default());
         if self.descending == Some(true) {

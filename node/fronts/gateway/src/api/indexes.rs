@@ -45,6 +45,9 @@ pub(super) struct NewIndex {
     order: Option<IndexOrder>,
     /// One to four members of a JSON object, for a compound index. It has no `order` of its own.
     members: Option<Vec<NewMember>>,
+    /// Whether to order the documents of each partition key separately. Such an index serves only
+    /// finds with `within`.
+    within_partition_key: Option<bool>,
 }
 
 /// A member of a new compound index. The default order is `text`.
@@ -66,6 +69,10 @@ pub(super) struct Index {
     order: &'static str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     members: Vec<CompoundMember>,
+    /// Present if the index serves only finds with `within`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    within_partition_key: Option<bool>,
 }
 
 /// A member of a compound index.
@@ -156,7 +163,9 @@ impl NewIndex {
             }
         };
         let field = parse(self.field.as_deref().unwrap_or(name))?;
-        Ok(IndexDefinition::new(Some(parse(name)?), field, value))
+        let mut index = IndexDefinition::new(Some(parse(name)?), field, value);
+        index.is_within_partition_key = self.within_partition_key == Some(true);
+        Ok(index)
     }
 }
 
@@ -174,6 +183,7 @@ impl Index {
                 IndexedValue::Members(_) => "members",
             },
             members: index.members().iter().map(member).collect(),
+            within_partition_key: index.is_within_partition_key.then_some(true),
         }
     }
 }

@@ -19,6 +19,7 @@ pub(super) struct Search {
     prefix: String,
     from: String,
     to: String,
+    within: String,
 }
 
 /// Returns the form, if the bucket has an index. The keys below the form report an outage.
@@ -39,7 +40,7 @@ pub(super) async fn form(gateway: &Gateway, bucket: &str, search: &Search) -> Op
                     @for index in &indexes {
                         @let field = index.name.to_string();
                         option value=(field) selected[field == search.field] {
-                            (field) " (" (index.value) ")"
+                            (field) " (" (index.ordering()) ")"
                         }
                     }
                 }
@@ -48,6 +49,7 @@ pub(super) async fn form(gateway: &Gateway, bucket: &str, search: &Search) -> Op
             label { "Or prefix" input name="prefix" size="12" value=(search.prefix); }
             label { "Or from" input name="from" size="12" value=(search.from); }
             label { "To (excluded)" input name="to" size="12" value=(search.to); }
+            label { "Within partition key" input name="within" size="12" value=(search.within); }
             button { "Find by field" }
         }
     })
@@ -67,6 +69,7 @@ pub(super) async fn hits(
         prefix: filled(&search.prefix),
         from: filled(&search.from),
         to: filled(&search.to),
+        within: filled(&search.within),
         cursor: cursor.map(str::to_owned),
         limit: Some(PAGE),
         ..FindOptions::default()

@@ -16,8 +16,8 @@ pub struct Dispatcher {
     shards: usize,
     /// The comparisons that several shards answer, by the peer's call.
     comparisons: BTreeMap<u64, Comparison>,
-    /// The finds by ticket, each with the pages of the shards that have answered.
-    finds: BTreeMap<u64, Vec<CandidatePage>>,
+    /// The finds by ticket, each with the number of its shards, and the pages that have arrived.
+    finds: BTreeMap<u64, (usize, Vec<CandidatePage>)>,
     /// The vnodes in which each peer lags behind each shard.
     behind: BTreeMap<(NodeId, usize), BTreeSet<VnodeId>>,
     /// The phase whose work each shard has done.
@@ -96,9 +96,16 @@ impl Dispatcher {
                 let part = Input::TransferLimit(part_of(limit, self.shards));
                 self.submit_to_all(&part, submit);
             }
-            Input::Find { ticket, .. } => {
-                self.finds.insert(ticket, Vec::new());
-                self.submit_to_all(&input, submit);
+            Input::Find {
+                ticket, ref search, ..
+            } => {
+                let shard = search.sole_vnode().map(of);
+                self.finds
+                    .insert(ticket, (shard.map_or(self.shards, |_| 1), Vec::new()));
+                match shard {
+                    Some(shard) => submit(shard, input),
+                    None => self.submit_to_all(&input, submit),
+                }
             }
             Input::Phase(_) => {
                 self.done.clear();
@@ -145,15 +152,13 @@ impl Dispatcher {
                 ticket,
                 result: Ok(mut page),
             } => {
-                let others = self.finds.get_mut(&ticket)?;
-                if others.len() + 1 < self.shards {
+                let (shards, others) = self.finds.get_mut(&ticket)?;
+                if others.len() + 1 < *shards {
                     others.push(page);
                     return None;
                 }
-                self.finds
-                    .remove(&ticket)?
-                    .into_iter()
-                    .for_each(|other| page.unite(other));
+                let (_, others) = self.finds.remove(&ticket)?;
+                others.into_iter().for_each(|other| page.unite(other));
                 Some(Output::Found {
                     ticket,
                     result: Ok(page),

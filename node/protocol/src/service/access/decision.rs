@@ -246,7 +246,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::CreateStrongBucket { name, .. } => ("create_bucket", manages(name)),
         Request::Strong(strong) => (strong.action.name(), need_of_strong(strong)),
         Request::ShowBucket { name } => ("show_bucket", Need::AnyRight(name)),
-        Request::Indexes { name } | Request::IndexDefinitions { name } => {
+        Request::Indexes { name } | Request::IndexDefinitions { name, .. } => {
             ("list_indexes", Need::AnyRight(name))
         }
         Request::ChangeBucket { name, change } => match change {

@@ -53,9 +53,10 @@ impl ClientApi {
                 let mut buckets = Vec::from_iter(cluster.buckets.iter().map(describe));
                 if request == BackupRequest::Buckets {
                     // An older client could not decode them.
-                    buckets
-                        .iter_mut()
-                        .for_each(|bucket| bucket.definitions.clear());
+                    for bucket in &mut buckets {
+                        bucket.definitions.clear();
+                        bucket.indexes_within.clear();
+                    }
                 }
                 Ok(reply(BackupResponse::Buckets(buckets)))
             }
@@ -184,6 +185,10 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         BucketSetting::Sloppy(bucket.sloppy),
         BucketSetting::Siblings(bucket.siblings),
     ];
+    let (indexes_within, definitions) = bucket
+        .index_definitions()
+        .filter(|index| index.to_plain().is_none())
+        .partition(|index| index.is_within_partition_key);
     BackupBucket {
         id: bucket.storage_id().0,
         name: bucket.name.clone(),
@@ -192,10 +197,8 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         is_strong: bucket.is_strong(),
         key_expiry: defaults.key_expiry,
         indexes: bucket.indexes().to_vec(),
-        definitions: bucket
-            .index_definitions()
-            .filter(|index| index.to_plain().is_none())
-            .collect(),
+        definitions,
+        indexes_within,
         settings: settings
             .into_iter()
             .filter(|_| !bucket.is_strong())

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use super::accepted::{Accepted, AcceptedFind};
 use super::client_api::ClientApi;
 use super::failure::{self, Work};
+use super::find_range::FindRange;
 use super::location::{deadline, quorum};
 use crate::base::field_index::{FieldIndex, IndexId, IndexSearch};
 use crate::coordinator::OperationError;
 use common::time::Moment;
 use ring::ReplicaCount;
 use wire::{
-    Failure, FindBasis, FindRequest, IndexBuild, IndexOrder, MAX_CANDIDATES, MAX_INDEX_MEMBERS,
-    MAX_KEY, Partitions,
+    Failure, FindBasis, FindRequest, IndexBuild, MAX_CANDIDATES, MAX_INDEX_MEMBERS, MAX_KEY,
+    Partitions,
 };
 
 impl ClientApi {
@@ -27,11 +28,9 @@ impl ClientApi {
             return Err(failure::index_of_later_release(&declared));
         }
         let index = FieldIndex::new(bucket.storage_id(), bucket.n, declared.clone()).id;
-        let is_suitable = index.order() == IndexOrder::Numbers || !find.needs_numbers;
-        let positions = find.positions(&declared).filter(|_| is_suitable);
-        let positions = positions.ok_or_else(|| failure::unsuitable_index(find, &declared))?;
+        let range = FindRange::of(find, cluster, bucket, &declared, index)?;
         if let Some(cursor) = &find.cursor
-            && (cursor.index != index.hash || cursor.from.len() > MAX_CURSOR)
+            && (cursor.index != range.hash || cursor.from.len() > MAX_CURSOR)
         {
             return Err(failure::bad_request(&FOREIGN_CURSOR));
         }
@@ -59,6 +58,7 @@ impl ClientApi {
             partitions.extend(
                 layout
                     .vnodes_of(self.node, &[bucket.n])
+                    .filter(|vnode| range.partition.is_none_or(|only| only == vnode.partition))
                     .map(|vnode| vnode.partition.0),
             );
         }
@@ -67,7 +67,7 @@ impl ClientApi {
                 layout: layout.id(),
                 partitions: layout.q_bits().partition_count(),
                 region: home.to_string(),
-                index: index.hash,
+                index: range.hash,
                 order: index.order(),
                 r,
                 definition: (!is_plain).then_some(declared),
@@ -75,7 +75,8 @@ impl ClientApi {
             search: IndexSearch {
                 index,
                 n: bucket.n,
-                positions,
+                prefix: range.prefix,
+                positions: range.positions,
                 is_descending: find.is_descending(),
                 limit: find.limit.clamp(1, MAX_CANDIDATES) as usize,
                 partitions,
@@ -125,5 +126,5 @@ impl ClientApi {
 
 /// More than the longest position. Escaping may double a sort key, and triple a member's 128 bytes.
 const MAX_CURSOR: usize = 3 * MAX_KEY + MAX_INDEX_MEMBERS * 512;
-const FOREIGN_CURSOR: &str = "the cursor belongs to another index, or the bucket was emptied; \
-    nothing was read: start the find again";
+const FOREIGN_CURSOR: &str = "the cursor belongs to another index or partition key, or the bucket \
+    was emptied; nothing was read: start the find again";

@@ -27,6 +27,7 @@ mod expiry;
 pub(crate) mod failure;
 mod fields;
 mod find;
+mod find_range;
 mod inspect;
 mod keys;
 mod kinds;

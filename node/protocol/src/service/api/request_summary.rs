@@ -61,7 +61,10 @@ impl RequestSummary {
                 restore.partition_key(),
                 b"",
             )),
-            Request::Find(find) => Some(Self::new("find", &find.bucket, b"", b"")),
+            Request::Find(find) => {
+                let partition_key = find.partition_key().unwrap_or_default();
+                Some(Self::new("find", &find.bucket, partition_key, b""))
+            }
             Request::Sample(sample) => Some(Self::new("sample", &sample.bucket, b"", b"")),
             Request::Inspect(inspect) => {
                 let key = &inspect.key;
@@ -178,7 +181,9 @@ pub fn describe_change(request: &Request) -> String {
             BucketChange::DefineIndex(index) => {
                 format!(
                     "{name} name={} field={} order={}",
-                    index.name, index.field, index.value
+                    index.name,
+                    index.field,
+                    index.ordering()
                 )
             }
             BucketChange::DropIndex(field) => format!("{name} field={field}"),

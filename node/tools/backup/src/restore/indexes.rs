@@ -87,13 +87,14 @@ impl Restore<'_> {
 }
 
 fn describe(bucket: &str, index: &IndexDefinition) -> String {
-    let IndexDefinition {
-        name, field, value, ..
-    } = index;
+    let IndexDefinition { name, field, .. } = index;
     let named = if name == field {
         String::new()
     } else {
         format!(" named {name}")
     };
-    format!("index of {value}{named} for field {field} of bucket {bucket}")
+    format!(
+        "index of {}{named} for field {field} of bucket {bucket}",
+        index.ordering()
+    )
 }

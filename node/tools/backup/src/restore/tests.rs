@@ -35,6 +35,7 @@ fn outcome(
         key_expiry: None,
         indexes: Vec::new(),
         definitions: Vec::new(),
+        indexes_within: Vec::new(),
     });
     let mut restore = KeyRestore::new(&bucket, saved, Vec::new(), rules, 0);
     loop {

@@ -30,7 +30,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
         value["bytes"] = json!(size.map(|size| size.bytes));
         value["exact"] = json!(size.is_some_and(|size| size.is_exact));
         let to_json = |index: IndexDefinition| {
-            let (field, order) = (index.field.to_string(), index.value.to_string());
+            let (field, order) = (index.field.to_string(), index.ordering());
             json!({ "name": index.name.to_string(), "field": field, "order": order })
         };
         value["indexes"] = indexes.into_iter().map(to_json).collect();
@@ -56,7 +56,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
             )
         });
         let index_line =
-            |index: IndexDefinition| ("index", format!("{} ({})", index.name, index.value));
+            |index: IndexDefinition| ("index", format!("{} ({})", index.name, index.ordering()));
         for (what, text) in HEADINGS
             .into_iter()
             .zip(cells(bucket))

@@ -35,6 +35,10 @@ pub struct FindOptions {
     /// The values of the first members of a compound index, such as '["billing", null]'.
     #[arg(long, value_name = "JSON", value_parser = parse_members)]
     members: Option<Members>,
+    /// Only maps with this partition key, from its owners. Equal values come in the order of their
+    /// sort keys. Anything but equality needs an index with --within-partition-key.
+    #[arg(long, value_name = "PARTITION")]
+    within: Option<String>,
     /// Return the greatest values first.
     #[arg(long)]
     descending: bool,
@@ -44,7 +48,7 @@ pub struct FindOptions {
     /// Stop after this many hits, and print a cursor.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Continue where an earlier find in the same index and direction stopped.
+    /// Continue where an earlier find in the same index, direction and partition key stopped.
     #[arg(long, value_name = "CURSOR")]
     cursor: Option<String>,
     /// Owners of each partition that must answer.
@@ -116,7 +120,11 @@ impl FindOptions {
     }
 
     fn find(&self, env: &CommandEnv) -> Find<Found<State>> {
-        let find = env.bucket(&self.bucket).find(&self.field.to_string());
+        let (bucket, field) = (env.bucket(&self.bucket), self.field.to_string());
+        let find = match &self.within {
+            Some(partition_key) => bucket.find_within(partition_key, &field),
+            None => bucket.find(&field),
+        };
         let find = self.members.iter().flatten().fold(find, Find::eq);
         let mut find = find.matching(self.condition());
         if self.descending {

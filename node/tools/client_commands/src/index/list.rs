@@ -104,7 +104,7 @@ impl IndexRow {
             bucket: declared.bucket,
             name: declared.index.name.to_string(),
             field: declared.index.field.to_string(),
-            order: declared.index.value.to_string(),
+            order: declared.index.ordering(),
             state: "unknown",
             builds: BTreeMap::new(),
             unconfirmed: Vec::new(),

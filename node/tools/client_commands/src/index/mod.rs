@@ -24,6 +24,10 @@ pub enum IndexCommand {
         /// The name by which `find` chooses the index; the path of the field if omitted.
         #[arg(long)]
         name: Option<FieldPath>,
+        /// Order the maps of each partition key separately, for ranges and prefixes in `find
+        /// --within`. The index refuses other finds.
+        #[arg(long)]
+        within_partition_key: bool,
         /// The order or the members of the index.
         #[command(flatten)]
         value: ValueOptions,
@@ -102,9 +106,11 @@ impl IndexCommand {
                 bucket,
                 field,
                 name,
+                within_partition_key,
                 value,
             } => {
-                let index = IndexDefinition::new(name, field, value.into());
+                let mut index = IndexDefinition::new(name, field, value.into());
+                index.is_within_partition_key = within_partition_key;
                 let what = format!("in bucket {bucket}, {index}");
                 let done = client.define_index(&bucket, index).await?;
                 report_change(client, &done, &what, output)?;

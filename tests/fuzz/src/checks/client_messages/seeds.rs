@@ -249,7 +249,10 @@ fn index_requests() -> [Request; 6] {
         field: index().field,
         condition: wire::Condition::equals(b"v".to_vec()),
         needs_numbers: false,
-        extension: Some(wire::FindExtension::default()),
+        extension: Some(wire::FindExtension {
+            within: Some(b"k".to_vec().into()),
+            ..wire::FindExtension::default()
+        }),
         cursor: None,
         limit: 1,
         r: None,
@@ -258,7 +261,10 @@ fn index_requests() -> [Request; 6] {
     [
         Request::Find(Box::new(find)),
         Request::Indexes { name: name() },
-        Request::IndexDefinitions { name: name() },
+        Request::IndexDefinitions {
+            name: name(),
+            includes_within: true,
+        },
         change(BucketChange::CreateIndex(index())),
         change(BucketChange::DefineIndex((&index()).into())),
         change(BucketChange::DropIndex(index().field)),

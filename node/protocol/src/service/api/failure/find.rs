@@ -25,6 +25,31 @@ pub(crate) fn index_of_later_release(index: &IndexDefinition) -> Failure {
     ))
 }
 
+pub(crate) fn index_needs_upgrade() -> Failure {
+    let message = "an index within partition keys needs a format that the cluster has not turned \
+                   on; no index was created: upgrade all nodes, and run `starling upgrade finish`";
+    with_code(FailureCode::UPGRADE_NOT_FINISHED, bad_request(&message))
+}
+
+pub(crate) fn partition_key_missing(index: &IndexDefinition) -> Failure {
+    bad_request(&format!(
+        "{index}, and the find names no partition key; nothing was read: name one with `within`, \
+         which clients of 0.6.0 lack, or create an ordinary index under another name"
+    ))
+}
+
+pub(crate) fn index_spans_partition_keys(index: &IndexDefinition) -> Failure {
+    let wanted = match index.members() {
+        [] => "one value",
+        _ => "one value for each member",
+    };
+    bad_request(&format!(
+        "{index}, which finds only equal values within a partition key; nothing was read: give \
+         {wanted}, or create another index with `--within-partition-key` (`within_partition_key` \
+         in a program)"
+    ))
+}
+
 pub(crate) fn unsuitable_index(find: &FindRequest, index: &IndexDefinition) -> Failure {
     let leading = find.leading();
     let conditions = leading.len() + usize::from(find.condition != Condition::ANY);

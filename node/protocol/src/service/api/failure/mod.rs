@@ -17,7 +17,10 @@ pub(crate) use access::{
     upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
-pub(crate) use find::{find_refused, index_of_later_release, unknown_index, unsuitable_index};
+pub(crate) use find::{
+    find_refused, index_needs_upgrade, index_of_later_release, index_spans_partition_keys,
+    partition_key_missing, unknown_index, unsuitable_index,
+};
 pub(super) use operations::{
     Work, in_region, of_operation, session_behind, too_many_bytes, unknown_archive,
 };

@@ -1,0 +1,68 @@
+//! The part of an index that a find searches: all of it, or that of one partition key.
+
+use std::ops::Range;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::client_api::ClusterView;
+use super::failure;
+use crate::base::field_index::IndexId;
+use crate::base::keys::KeyPrefix;
+use crate::service::cluster::BucketRecord;
+use ring::PartitionId;
+use wire::{Failure, FindRequest, IndexDefinition, IndexOrder, Key};
+
+/// The entries that a find reads.
+pub(super) struct FindRange {
+    /// See [`IndexDefinition::entry_prefix`].
+    pub(super) prefix: Vec<u8>,
+    pub(super) positions: Range<Vec<u8>>,
+    /// The ring partition of the find's partition key.
+    pub(super) partition: Option<PartitionId>,
+    /// Identifies the index and the partition key in cursors.
+    pub(super) hash: u64,
+}
+
+impl FindRange {
+    pub(super) fn of(
+        find: &FindRequest,
+        cluster: &ClusterView,
+        bucket: &BucketRecord,
+        declared: &IndexDefinition,
+        index: IndexId,
+    ) -> Result<Self, Failure> {
+        let is_suitable = index.order() == IndexOrder::Numbers || !find.needs_numbers;
+        let positions = find.positions(declared).filter(|_| is_suitable);
+        let mut positions = positions.ok_or_else(|| failure::unsuitable_index(find, declared))?;
+        let Some(key) = find.partition_key() else {
+            if declared.is_within_partition_key {
+                return Err(failure::partition_key_missing(declared));
+            }
+            return Ok(Self {
+                prefix: Vec::new(),
+                positions,
+                partition: None,
+                hash: index.hash,
+            });
+        };
+        Key::from(key)
+            .check()
+            .map_err(|error| failure::of_limit(&error))?;
+        let token = cluster.ring.token(bucket.id, key);
+        if !declared.is_within_partition_key {
+            // Between two terms lie the entries of all other partition keys.
+            let term = find.sole_term(declared);
+            let term = term.ok_or_else(|| failure::index_spans_partition_keys(declared))?;
+            let first = KeyPrefix::new(bucket.n.into(), token, bucket.storage_id(), key, b"");
+            let (from, to) = first.partition_range();
+            let [from, to] = [from, to].map(|row| [&term[..], &row].concat());
+            positions = positions.start.max(from)..positions.end.min(to);
+        }
+        Ok(Self {
+            prefix: declared.entry_prefix(key),
+            positions,
+            partition: Some(cluster.ring.partition(token)),
+            hash: xxh3_64_with_seed(key, index.hash),
+        })
+    }
+}
