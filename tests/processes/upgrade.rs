@@ -55,10 +55,15 @@ async fn nodes_that_start_together_on_a_retired_format_raise_it_although_a_membe
         .run_line("get commands key -r 3")
         .await?
         .expect(0, &["x"])?;
-    cluster
-        .run_line("upgrade finish")
-        .await?
-        .expect(0, &["is turned on"])?;
+    let index = "index create maps age --within-partition-key";
+    for (line, code, text) in [
+        ("bucket create maps --kind map", 0, ""),
+        (index, 1, "upgrade finish"),
+        ("upgrade finish", 0, "is turned on"),
+        (index, 0, "within a partition key"),
+    ] {
+        cluster.run_line(line).await?.expect(code, &[text])?;
+    }
     cluster.finish()
 }
 
@@ -284,6 +289,35 @@ async fn use_a_document(client: &starling::Client, key: &str) -> anyhow::Result<
         .create_index("accounts", "age")
         .named("years")
         .await?;
+    find_within_a_key(client, key).await
+}
+
+/// A find within a key is exact, or names the release that refuses it.
+async fn find_within_a_key(client: &starling::Client, key: &str) -> anyhow::Result<()> {
+    let (accounts, is_mixed) = (client.bucket("accounts"), key != "finished");
+    let find = accounts.find_within(key, "age").eq(37);
+    match find.timeout(Duration::from_secs(60)).count(9).await {
+        Ok(count) => ensure!(count == 1),
+        Err(refusal) => ensure!(
+            is_mixed && refusal.to_string().contains("runs 0.6.0"),
+            "{refusal}"
+        ),
+    }
+    let index = client
+        .create_index("accounts", "age")
+        .numbers()
+        .named("within");
+    match index.within_partition_key().await {
+        Ok(_) => ensure!(!is_mixed),
+        Err(refusal) => {
+            ensure!(
+                is_mixed && refusal.to_string().contains("upgrade finish"),
+                "{refusal}"
+            );
+        }
+    }
+    let listed = client.index_definitions("accounts").await?;
+    ensure!(listed.iter().any(|index| index.is_within_partition_key) != is_mixed);
     Ok(())
 }
 
@@ -312,6 +346,11 @@ async fn use_the_old_command(cluster: &Cluster, old: &Path, key: &str) -> anyhow
             "",
         ),
         (format!("get copy-{key} {key}"), "newsletter"),
+        ("index list | grep -c within; true".to_owned(), "0"),
+        (
+            "find accounts within 37 2>&1; true".to_owned(),
+            "nothing was read",
+        ),
     ] {
         let mut command = Command::new("sh");
         command.env("STARLING_URL", cluster.url());

@@ -445,7 +445,7 @@ pub(crate) fn failed(kind: FailureKind, outcome: Outcome) -> Action {
     Action::Reply(Response::Failed(failure(kind, outcome)))
 }
 
-fn failure(kind: FailureKind, outcome: Outcome) -> Failure {
+pub(crate) fn failure(kind: FailureKind, outcome: Outcome) -> Failure {
     Failure {
         kind,
         outcome,

@@ -7,6 +7,7 @@ mod call_limit;
 mod dead_nodes;
 mod errors;
 mod fake;
+mod finds;
 mod finished;
 mod idempotency;
 mod into_bytes;

@@ -3,6 +3,7 @@
 mod commands;
 mod screens;
 mod types;
+mod within;
 
 use std::time::{Duration, SystemTime};
 

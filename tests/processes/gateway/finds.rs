@@ -99,6 +99,31 @@ async fn a_compound_index_finds_and_counts_by_members() -> anyhow::Result<()> {
         .await?;
     api.send("PUT b/indexes/none", &[], r#"{"members": []}"#, 400)
         .await?;
+
+    let body = json!({ "field": "queue", "members": members, "within_partition_key": true });
+    ensure!(create_index(&api, "own", &body.to_string()).await?["within_partition_key"] == true);
+    ensure!(api.get("b/indexes").await?["indexes"][1]["within_partition_key"] == true);
+    for query in [
+        "field=inbox&within=bob&members=[%22a%22]&value=2027-01-05",
+        "field=own&within=bob&value=a",
+        "field=own&within=626f62&encoding=hex",
+    ] {
+        ensure!(
+            keys_in(&pages(&api, query).await?, "entries") == json!(["bob"]),
+            "{query}"
+        );
+    }
+    ensure!(api.get("b/find?field=own&within=ada&count=9").await?["count"] == 1);
+    for query in ["field=own", "field=inbox&within=bob", "field=own&within="] {
+        api.send(&format!("GET b/find?{query}"), &[], "", 400)
+            .await?;
+    }
+    let page = browse(&api, "keys?bucket=b&field=own&within=bob").await?;
+    ensure!(
+        page.contains("within a partition key") && page.contains("key=bob"),
+        "{page}"
+    );
+    ensure!(!page.contains("key=ada"), "{page}");
     cluster.finish()
 }
 
