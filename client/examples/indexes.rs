@@ -29,6 +29,13 @@ struct Ticket {
     queue: Option<Whole<Queue>>,
 }
 
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Message {
+    author: String,
+    likes: u32,
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
@@ -50,6 +57,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{id} is {}", hit.read.age);
     }
     assert_eq!(ada.map(|hit| hit.read.age), Some(36));
+    chat(&client).await?;
     Ok(help_desk(&client).await?)
 }
 
@@ -82,5 +90,26 @@ async fn help_desk(client: &Client) -> Result<(), Error> {
     let page = newest.next_page().await?;
     let unassigned = inbox(None).range(..yesterday).count(1000).await?;
     assert_eq!((page.len(), unassigned), (1, 1));
+    Ok(())
+}
+
+async fn chat(client: &Client) -> Result<(), Error> {
+    client.create_bucket("messages").kind(Kind::Map).await?;
+    client.create_index("messages", "author").await?;
+    let messages = client.documents::<Message>("messages");
+    for channel in ["acme/general", "acme/random"] {
+        let author = "ada".to_owned();
+        let message = Message { author, likes: 12 };
+        messages.replace((channel, "0001"), message).await?;
+    }
+
+    let channel = messages.within("acme/general");
+    let mut by_ada = channel.find("author").eq("ada").descending().page_size(20);
+    let newest = by_ada.next_page().await?;
+
+    let likes = client.create_index("messages", "likes").numbers();
+    likes.within_partition_key().await?;
+    let popular = channel.find("likes").range(10..).count(1000).await?;
+    assert_eq!((newest.len(), popular), (1, 1));
     Ok(())
 }
