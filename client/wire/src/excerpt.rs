@@ -17,7 +17,25 @@ pub enum Pick {
     /// entry only proves that the field has more contents: values are omitted, and a counter may be
     /// incomplete.
     AnyOther(Vec<ByteBuf>),
+    /// The first and the last entries of the field, which holds elements, items or registers. No
+    /// other pick may select a part of the field, and an excerpt has at most one such pick. Only
+    /// reads accept it, from format 9 on.
+    Ends {
+        /// The field.
+        path: Vec<ByteBuf>,
+        /// The number of entries at the beginning.
+        first: u32,
+        /// The number of entries at the end.
+        last: u32,
+    },
+    /// The number of the field's elements, items or names. Several such picks give one number, in
+    /// which equal names count once. The answer has it as the counter [`COUNT_FIELD`], and its
+    /// fingerprint is that of the whole key. Only reads accept it, from format 9 on.
+    Count(Vec<ByteBuf>),
 }
+
+/// The name of the field that answers [`Pick::Count`]. No stored field has an empty name.
+pub const COUNT_FIELD: &[u8] = b"";
 
 /// A precondition for writing a map or a value, checked against the coordinator's replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,8 +73,18 @@ impl Pick {
     #[must_use]
     pub fn path(&self) -> &[ByteBuf] {
         match self {
-            Self::Field(path) | Self::Element(path, _) | Self::AnyOther(path) => path,
+            Self::Field(path)
+            | Self::Element(path, _)
+            | Self::AnyOther(path)
+            | Self::Ends { path, .. }
+            | Self::Count(path) => path,
         }
+    }
+
+    /// Returns whether nodes refuse the pick until the upgrade from 0.6.0 is finished.
+    #[must_use]
+    pub fn needs_format_9(&self) -> bool {
+        matches!(self, Self::Ends { .. } | Self::Count(_))
     }
 }
 

@@ -84,7 +84,7 @@ pub use codec::{
 pub use contention::Contention;
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, format_duration, parse_duration};
-pub use excerpt::{Pick, Requirement, hash_of_value};
+pub use excerpt::{COUNT_FIELD, Pick, Requirement, hash_of_value};
 pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{Failure, FailureCode, FailureKind, Outcome};
 pub use field_path::{BadFieldPath, FieldPath};

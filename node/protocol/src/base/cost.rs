@@ -38,6 +38,7 @@ impl Cost {
             Selection::Keys { .. } | Selection::Sample(_) | Selection::Names { .. } => Self::PAGE,
             // The limit of a range says little, because most ranges end long before it.
             Selection::Range(_) => Self::of_rows(4),
+            Selection::Excerpt(excerpt) if excerpt.counted_at_ms().is_some() => Self::of_rows(4),
             Selection::Key(_) | Selection::Row(_) | Selection::Excerpt(_) => Self::of_rows(1),
         }
     }

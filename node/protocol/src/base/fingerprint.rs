@@ -25,8 +25,13 @@ pub(crate) fn with_row(fingerprint: u64, key: &RowKey, row: &Row) -> u64 {
     if key.leaf() == Leaf::Share && Share::of(row).is_ok_and(|share| share.is_reset()) {
         return fingerprint;
     }
+    with_versions(fingerprint, row)
+}
+
+/// Adds every version of `row` to a hash, in any order.
+pub(crate) fn with_versions(sum: u64, row: &Row) -> u64 {
     let hashes = row.versions().keys().map(|&dot| hash(dot));
-    hashes.fold(fingerprint, u64::wrapping_add)
+    hashes.fold(sum, u64::wrapping_add)
 }
 
 fn hash(Dot { actor, counter }: Dot) -> u64 {

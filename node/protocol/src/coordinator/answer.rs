@@ -31,6 +31,7 @@ pub(crate) fn answer(
         Selection::Names { depth, .. } => (false, false, Some(usize::from(*depth))),
     };
     let session = operation.session.take();
+    let is_in_session = session.is_some();
     let seen = session.map_or_else(DotSet::default, |seen| seen_after(seen, &replies));
     // Owners may end a page at different keys. The answer ends with the shortest page.
     let until = replies.values().filter_map(|reply| reply.until.clone());
@@ -38,12 +39,9 @@ pub(crate) fn answer(
     let sampled = replies.values().filter_map(|reply| reply.sampled).min();
     share_names(&mut replies, map_depth);
     let excerpt = operation.selection.excerpt();
-    let mut unread = Unread::default();
-    if let Some(excerpt) = excerpt {
-        replies
-            .values()
-            .for_each(|reply| unread.add_reply(excerpt, reply));
-    }
+    let mut unread = excerpt.map_or_else(Unread::default, |it| Unread::of(it, &replies));
+    // A session must remember the versions that it has seen, and a count does not name them.
+    unread.count.take_if(|_| is_in_session);
     let replies = replies.into_values();
     let JoinedRows {
         mut rows,
@@ -170,6 +168,7 @@ mod tests {
             left_out: DotSet::default(),
             archive: None,
             missing_causes: DotSet::default(),
+            count: None,
         };
         (NodeId(last), reply)
     }

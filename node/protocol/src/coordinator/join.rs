@@ -176,6 +176,7 @@ mod tests {
             left_out: DotSet::default(),
             archive: None,
             missing_causes: DotSet::default(),
+            count: None,
         }
     }
 

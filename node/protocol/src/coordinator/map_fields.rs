@@ -97,6 +97,7 @@ mod tests {
             left_out: DotSet::default(),
             archive: None,
             missing_causes: DotSet::default(),
+            count: None,
         }
     }
 

@@ -85,8 +85,11 @@ impl Confirmation {
             reachable,
             replies,
             refusing,
-            done,
+            mut done,
         } = answer;
+        // The owners that have counted hold the same versions, but they are the quorum of only one
+        // layout. A count does not name the versions that the others would have to pull.
+        done.unread.count.take_if(|_| owners.are_changing());
         let here = out.node();
         let mut clocks = DotSet::default();
         replies.values().for_each(|r| clocks.join(r.clock.dots()));

@@ -337,7 +337,9 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 7] {
     };
     let map = cluster.prefix("map");
     let elements = vec![map.leaf_range(&crdt::kinds::map::Path::root(), Leaf::Element)];
-    let excerpt = protocol::messages::Excerpt::new(map, elements.clone(), elements);
+    let items = map.leaf_range(&crdt::kinds::map::Path::root(), Leaf::Item);
+    let excerpt = protocol::messages::Excerpt::new(map, elements.clone(), elements.clone())
+        .and_then(|excerpt| excerpt.with_ends(items, 1, 2)?.with_count(elements, 1));
     let excerpt = excerpt.expect("ranges of the key");
     let selections = [
         Selection::Key(prefix.clone()),

@@ -45,7 +45,8 @@ use wire::{Durability, Finished};
 pub use comparison::{
     Difference, Differences, Fingerprint, Fitness, Holdings, Outlook, OwnFitness,
 };
-pub use excerpt::Excerpt;
+pub(crate) use excerpt::Ends;
+pub use excerpt::{EntryCount, Excerpt};
 pub use full_sync::{Cursor, Page, Run, Sync};
 pub use need::Need;
 pub use reading::{Range, ReadRows, RowsRead, Selection};

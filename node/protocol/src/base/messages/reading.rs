@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::base::keys::{KeyPrefix, RowKey, bucket_of, token_of};
-use crate::base::messages::{Excerpt, KeyedRow, encoded};
+use crate::base::messages::{EntryCount, Excerpt, KeyedRow, encoded};
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{BucketId, Token, VnodeId};
@@ -167,6 +167,9 @@ pub struct RowsRead {
     pub archive: Option<u64>,
     /// With the whole clock: the events that the clock lacks, although the rows may show their
     /// effects. A copy from another owner brings rows before their events.
-    #[serde(default, with = "encoded", skip_serializing_if = "DotSet::is_empty")]
+    #[serde(default, with = "encoded")]
     pub missing_causes: DotSet,
+    /// The count that an excerpt asks for. Nodes of 0.6.0 refuse this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<Box<EntryCount>>,
 }

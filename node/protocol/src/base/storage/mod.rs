@@ -135,8 +135,19 @@ pub trait Source {
         to: &[u8],
         visit: &mut TryVisit<'_>,
     ) -> Result<(), SourceError> {
+        let reverse = false;
+        self.try_scan_range(table, KeyRange { from, to, reverse }, visit)
+    }
+
+    /// Like [`Source::try_scan`], in either direction.
+    fn try_scan_range(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        visit: &mut TryVisit<'_>,
+    ) -> Result<(), SourceError> {
         let mut failed = None;
-        self.scan(table, from, to, &mut |key, value| {
+        self.scan_range(table, range, &mut |key, value| {
             visit(key, value).unwrap_or_else(|error| {
                 failed = Some(error);
                 ControlFlow::Break(())

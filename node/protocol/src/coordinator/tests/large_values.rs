@@ -77,6 +77,7 @@ fn whole(body: &'static str) -> RowsRead {
         left_out: DotSet::default(),
         archive: None,
         missing_causes: DotSet::default(),
+        count: None,
     }
 }
 

@@ -233,6 +233,7 @@ impl Harness {
             left_out: DotSet::default(),
             archive: None,
             missing_causes: DotSet::default(),
+            count: None,
         }
     }
 

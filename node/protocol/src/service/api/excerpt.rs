@@ -2,42 +2,84 @@
 
 use serde_bytes::ByteBuf;
 
+use super::client_api::ClientApi;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::kinds::{StateQuery, kind_entry, visible_rows};
 use super::location::{KeyLocation, path};
-use crate::base::excerpts::Shown;
+use crate::base::excerpts::{Shown, keep_ends};
 use crate::base::keys::{KeyPrefix, successor};
 use crate::base::messages::Excerpt;
 use crate::coordinator::{OperationError, ReadDone};
 use crate::vnode::core::Requirement;
+use common::time::Moment;
 use crdt::kinds::Leaf;
-use wire::{FINGERPRINTED, Failure, Kind, Pick, ReadResponse, Response, State, WriteItem};
+use wire::{
+    COUNT_FIELD, FINGERPRINTED, Failure, Field, Kind, Pick, ReadResponse, Response, State,
+    WriteItem,
+};
 
-/// Returns the rows that picks select of a key.
+impl ClientApi {
+    /// Returns the rows that the picks of a read select.
+    pub(super) fn excerpt_to_read(
+        &self,
+        now: Moment,
+        location: &KeyLocation<'_>,
+        picks: &[Pick],
+    ) -> Result<Box<Excerpt>, Failure> {
+        if picks.iter().any(Pick::needs_format_9) && self.cluster()?.format < 9 {
+            return Err(failure::pick_needs_upgrade());
+        }
+        select(location, &location.prefix, picks, now.wall_ms)
+    }
+}
+
+/// Returns the rows that the picks of a write select of a key.
 pub(super) fn excerpt_of(
     location: &KeyLocation<'_>,
     key: &KeyPrefix,
     picks: &[Pick],
 ) -> Result<Box<Excerpt>, Failure> {
+    if picks.iter().any(Pick::needs_format_9) {
+        return Err(failure::bad_request(
+            &"a write cannot pick the ends or the count of a field; nothing was written: require \
+              the fingerprint of the whole key",
+        ));
+    }
+    select(location, key, picks, 0)
+}
+
+fn select(
+    location: &KeyLocation<'_>,
+    key: &KeyPrefix,
+    picks: &[Pick],
+    now_ms: u64,
+) -> Result<Box<Excerpt>, Failure> {
     location.check_kind(&[], Kind::Map)?;
     wire::check_picks(picks).map_err(|error| failure::of_limit(&error))?;
     let (mut named, mut sampled) = (Vec::new(), Vec::new());
+    let (mut ends, mut counted) = (Vec::new(), Vec::new());
     for pick in picks {
         let path = path(pick.path())?;
         match pick {
             Pick::Field(_) => named.push(key.field_range(&path)),
             Pick::AnyOther(_) => sampled.push(key.field_range(&path)),
+            Pick::Ends { first, last, .. } => ends.push((key.field_range(&path), *first, *last)),
+            Pick::Count(_) => counted.push(key.field_range(&path)),
             Pick::Element(_, element) => {
                 let row = key.row_at(&path, Leaf::Element, element);
                 named.push((row.as_bytes().to_vec(), successor(row.as_bytes())));
             }
         }
     }
-    let excerpt = Excerpt::new(key.clone(), named, sampled).map(Box::new);
-    excerpt.ok_or_else(|| {
+    let mut excerpt = Excerpt::new(key.clone(), named, sampled);
+    for (range, first, last) in ends {
+        excerpt = excerpt.and_then(|excerpt| excerpt.with_ends(range, first, last));
+    }
+    let excerpt = excerpt.and_then(|excerpt| excerpt.with_count(counted, now_ms));
+    excerpt.map(Box::new).ok_or_else(|| {
         failure::bad_request(
-            &"one pick overlaps another of the same kind; nothing was done: remove one of them",
+            &"two picks overlap, or both are of ends; nothing was done: remove one of them",
         )
     })
 }
@@ -92,11 +134,20 @@ pub(super) fn excerpt_response(
         next: None,
         ttl_ms: None,
     };
-    if shown.is_certain(&done.unread) {
+    if shown.is_certain(&done.unread) && keep_ends(excerpt, &done.unread, &mut visible) {
         response.state = (kind_entry(Kind::Map).show)(query, &visible)?;
+        let mut fingerprint = shown.fingerprint();
+        if let (Some(count), State::Map(fields)) = (&done.unread.count, &mut response.state) {
+            let entries = State::Counter(count.entries.into());
+            fields.insert(
+                0,
+                Field::new(ByteBuf::from(COUNT_FIELD), Kind::Counter, entries),
+            );
+            fingerprint = count.fingerprint;
+        }
         // No write may take it for a context: that would cover rows which were not shown.
         response.context.push(FINGERPRINTED);
-        response.context.extend(shown.fingerprint().to_be_bytes());
+        response.context.extend(fingerprint.to_be_bytes());
         response.ttl_ms = ttl_ms;
     }
     Ok(Response::Read(response))

@@ -6,7 +6,6 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::ClientApi;
-use super::excerpt::excerpt_of;
 use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::fields::FieldPage;
@@ -40,7 +39,7 @@ impl ClientApi {
         };
         let selection = match &read.part {
             Part::Excerpt(picks) if read.path.is_empty() => {
-                Selection::Excerpt(excerpt_of(&location, &location.prefix, picks)?)
+                Selection::Excerpt(self.excerpt_to_read(now, &location, picks)?)
             }
             part => field.selection(&location.prefix, part)?,
         };

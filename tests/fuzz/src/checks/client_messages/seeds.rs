@@ -32,6 +32,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
             Part::Excerpt(vec![
                 wire::Pick::Field(vec![b"a".to_vec().into()]),
                 wire::Pick::AnyOther(vec![b"b".to_vec().into()]),
+                wire::Pick::Count(vec![b"b".to_vec().into()]),
+                wire::Pick::Ends {
+                    path: vec![b"c".to_vec().into()],
+                    first: 1,
+                    last: 2,
+                },
             ]),
         ];
         requests.extend(parts.map(|part| Request::Read(read(kind, part))));

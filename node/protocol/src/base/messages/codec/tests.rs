@@ -250,6 +250,7 @@ fn replies() -> Vec<PeerReply> {
         left_out: dots(),
         archive: None,
         missing_causes: dots(),
+        count: None,
     };
     let trimmed = dots();
     let pulled = Pulled {

@@ -192,6 +192,7 @@ fn shown(read: RowsRead) -> Option<OwnerRows> {
         left_out: _,
         archive: _,
         missing_causes: _,
+        count: _,
     } = read;
     (!catching_up).then_some(OwnerRows { clock, rows, until })
 }

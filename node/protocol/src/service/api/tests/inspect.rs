@@ -54,6 +54,7 @@ fn holding(rows: impl IntoIterator<Item = Row>, clock: &[(u64, u64)]) -> Reply {
         left_out: DotSet::default(),
         archive: None,
         missing_causes: DotSet::default(),
+        count: None,
     })
 }
 
@@ -164,6 +165,7 @@ fn a_counters_rows_are_shown_as_text() {
         left_out: DotSet::default(),
         archive: None,
         missing_causes: DotSet::default(),
+        count: None,
     };
     let answers = vec![(NodeId(1), Ok(read))];
     let Response::Inspection(inspection) =

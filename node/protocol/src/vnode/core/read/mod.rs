@@ -1,6 +1,7 @@
 //! Reads rows together with the matching clock.
 
 mod abridged;
+mod count;
 mod excerpt;
 mod keys;
 mod map_fields;
@@ -14,7 +15,7 @@ use serde_bytes::ByteBuf;
 use crate::base::bucket_index::BucketRows;
 use crate::base::keys::{RowKey, successor};
 use crate::base::lifetimes::lifetime_rows;
-use crate::base::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
+use crate::base::messages::{EntryCount, KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
 use crate::base::storage::{
     Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
 };
@@ -37,6 +38,8 @@ pub struct Selected {
     pub sampled: Option<u64>,
     /// The versions whose bodies were not read.
     pub left_out: DotSet,
+    /// The count that an excerpt asks for.
+    pub count: Option<Box<EntryCount>>,
 }
 
 impl Vnode {
@@ -94,6 +97,7 @@ impl Selected {
             left_out: self.left_out,
             archive: None,
             missing_causes: DotSet::default(),
+            count: self.count,
         };
         answer.shorten(read.archive);
         answer
