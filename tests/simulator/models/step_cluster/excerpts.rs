@@ -1,5 +1,7 @@
 //! Excerpts of a map agree with reads of all of it, also while its owners differ.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_bytes::ByteBuf;
 
 use protocol::cluster::{BucketProperties, BucketStamp};
@@ -218,6 +220,106 @@ fn an_excerpt_is_right_or_says_that_it_cannot_tell() {
     assert!(certain > 5 && uncertain > 0, "{certain} and {uncertain}");
 }
 
+fn ends(first: u32, last: u32) -> Pick {
+    let path = vec![name("h")];
+    Pick::Ends { path, first, last }
+}
+
+fn counts() -> [Pick; 2] {
+    ["h", "c"].map(|map| Pick::Count(vec![name(map)]))
+}
+
+fn field_of<'a>(read: &'a ReadResponse, wanted: &str) -> Option<&'a State> {
+    let State::Map(fields) = &read.state else {
+        panic!("{read:?}");
+    };
+    let field = fields.iter().find(|it| it.name == name(wanted));
+    field.map(|field| &field.state)
+}
+
+fn entries_of(read: &ReadResponse, map: &str) -> Vec<wire::Field> {
+    match field_of(read, map) {
+        Some(State::Map(entries)) => entries.clone(),
+        _ => Vec::new(),
+    }
+}
+
+/// Draws a change of the registers in `h`, or of the counters in `c`, which have the same names.
+fn draw_change(random: &mut fastrand::Rng) -> Edit {
+    let field = [random.u32(10..14), random.u32(26..34), random.u32(10..34)][random.usize(..3)];
+    let counter = |mutation| edit(&["c", &field.to_string()], Kind::Counter, mutation);
+    match random.u32(..24) {
+        0 => Edit::of_key(Kind::Map, Mutation::Delete),
+        1 => Edit::of_expiry(Expiry::After(random.u64(1..4) * 20_000)),
+        2..6 => counter(Mutation::Increment(1)),
+        6..9 => counter(Mutation::Delete),
+        9..14 => assign(field),
+        _ => remove(field),
+    }
+}
+
+#[test]
+fn ends_and_counts_are_right_or_say_that_they_cannot_tell() {
+    let mut outcomes = BTreeMap::<_, u32>::new();
+    for seed in 0..120 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut map = Map::new();
+        map.change((12..random.u32(13..32)).map(assign));
+        let changes = random.u32(..20);
+        let cut_at = random.u32(..changes + 6);
+        for number in 0..changes {
+            if number == cut_at {
+                map.cluster.cut(NodeId(3));
+            }
+            map.change([draw_change(&mut random)]);
+        }
+        map.cluster.reconnect(NodeId(3));
+        let (first, last, is_counted) = (random.u32(..4), random.u32(..4), random.bool());
+        let mut picks = vec![ends(first, last), Pick::AnyOther(vec![name("c")])];
+        picks.extend(counts().into_iter().filter(|_| is_counted));
+        let excerpt = map.read(3, Part::Excerpt(picks), random.bool());
+        let is_certain = !excerpt.context.is_empty();
+        *outcomes.entry((is_counted, is_certain)).or_default() += 1;
+        if !is_certain {
+            continue;
+        }
+        let whole = map.read(1, Part::Whole, false);
+        let mut expected = entries_of(&whole, "h");
+        let all = expected.iter().cloned().chain(entries_of(&whole, "c"));
+        let names = BTreeSet::from_iter(all.map(|entry| entry.name));
+        let end = expected.len().saturating_sub(last as usize);
+        expected.drain(end.min(first as usize)..end);
+        assert_eq!(entries_of(&excerpt, "h"), expected, "{seed}");
+        let count = State::Counter(names.len().try_into().unwrap());
+        let count = is_counted.then_some(&count);
+        assert_eq!(field_of(&excerpt, ""), count, "{seed}");
+        if is_counted {
+            let [own, expected] = [excerpt, whole].map(|read| fingerprint_in(&read.context));
+            assert_eq!(own, expected, "{seed}");
+        }
+    }
+    assert_eq!(outcomes.len(), 4, "{outcomes:?}");
+}
+
+#[test]
+fn a_count_leaves_out_expired_entries_and_no_write_may_pick_one() {
+    let mut map = Map::new();
+    let expiry = Edit::of_expiry(Expiry::After(2_000));
+    map.change((0..30).map(assign).chain([expiry]));
+    for expected in [30, 0] {
+        let read = map.read(1, Part::Excerpt(counts().into()), true);
+        assert_eq!(field_of(&read, ""), Some(&State::Counter(expected)));
+        map.cluster.advance(3);
+    }
+    for excerpt in [counts().into(), vec![ends(1, 1)]] {
+        let write = WriteItem {
+            excerpt,
+            ..map.conditional(1)
+        };
+        assert_eq!(map.write(1, write), Err(FailureKind::BadRequest));
+    }
+}
+
 #[test]
 fn a_condition_covers_its_field_the_end_of_the_key_and_whether_there_are_others() {
     let extend = Edit::of_expiry(Expiry::After(60_000));
@@ -245,9 +347,13 @@ fn an_excerpt_sends_as_little_of_a_large_map_as_of_a_small_one() {
         map.cluster.take_bytes();
         let read = map.read(1, Part::Excerpt(picks(5)), true);
         assert_eq!(summary(&read, 5), (true, true));
+        let picks = [ends(2, 1)].into_iter().chain(counts()).collect();
+        let read = map.read(1, Part::Excerpt(picks), true);
+        assert_eq!(entries_of(&read, "h").len(), 3);
+        assert_eq!(field_of(&read, ""), Some(&State::Counter(fields.into())));
         map.cluster.take_bytes()
     });
-    assert!(large < small + 100, "{small} and {large}");
+    assert!(large < small + 200, "{small} and {large}");
 }
 
 #[test]

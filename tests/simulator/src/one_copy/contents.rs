@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wire::{Edit, Kind, Mutation, State};
+use wire::{COUNT_FIELD, Edit, Field, Kind, Mutation, Pick, State};
 
 /// The fields of a key, by their kinds. A key that is no map has one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -96,8 +96,35 @@ impl Contents {
         }
     }
 
+    /// Returns whether a key shows this state in an excerpt with these picks, which may count the
+    /// items of the list and select its ends. Without picks, the state is that of the whole key.
+    pub(super) fn is_picked_as(&self, kind: Kind, picks: &[Pick], state: &State) -> bool {
+        let (mut picked, mut state) = (self.clone(), state.clone());
+        for pick in picks {
+            match (pick, picked.0.get_mut(&Kind::List), &mut state) {
+                (Pick::Ends { first, last, .. }, Some(Value::Items(items)), _) => {
+                    let end = items.len().saturating_sub(*last as usize);
+                    items.drain(end.min(*first as usize)..end);
+                }
+                (Pick::Count(_), _, State::Map(fields)) => {
+                    let length = match self.0.get(&Kind::List) {
+                        Some(Value::Items(items)) => i64::try_from(items.len()).unwrap_or(i64::MAX),
+                        _ => 0,
+                    };
+                    let name = COUNT_FIELD.to_vec().into();
+                    let count = Field::new(name, Kind::Counter, State::Counter(length));
+                    if fields.is_empty() || fields.remove(0) != count {
+                        return false;
+                    }
+                }
+                _ => {}
+            }
+        }
+        picked.is_shown_as(kind, &state)
+    }
+
     /// Returns whether a key or a field of this kind shows this state.
-    pub(super) fn is_shown_as(&self, kind: Kind, state: &State) -> bool {
+    fn is_shown_as(&self, kind: Kind, state: &State) -> bool {
         let value = self.0.get(&kind);
         let are_things = |mut shown: Vec<&[u8]>| {
             shown.sort_unstable();

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use contents::Contents;
 pub(crate) use contents::ListEnd;
-use wire::{Edit, Expiry, Kind, NO_TTL, State};
+use wire::{Edit, Expiry, Kind, NO_TTL, Pick, State};
 
 /// The states that one key may be in.
 #[derive(Debug, Clone)]
@@ -36,6 +36,8 @@ pub(crate) struct Turn {
     pub(crate) expiry: Expiry,
     /// The times of the request and of the answer, in milliseconds.
     pub(crate) during: RangeInclusive<u64>,
+    /// The picks, if the request reads an excerpt.
+    pub(crate) picks: Vec<Pick>,
     /// The state in the answer.
     pub(crate) state: Option<State>,
     /// The time to live in the answer: 0 without a key, and [`NO_TTL`] for none.
@@ -120,7 +122,7 @@ impl Possible {
     }
 
     fn has_state(&self, kind: Kind, turn: &Turn) -> bool {
-        let is_shown = |state: &State| self.contents.is_shown_as(kind, state);
+        let is_shown = |state: &State| self.contents.is_picked_as(kind, &turn.picks, state);
         turn.state.as_ref().is_none_or(is_shown)
     }
 
@@ -150,6 +152,7 @@ mod tests {
         Turn {
             edits: Vec::new(),
             list_end: None,
+            picks: Vec::new(),
             expiry: Expiry::Default,
             during: at_ms..=at_ms + 10,
             state: Some(State::Counter(value)),

@@ -89,6 +89,8 @@ struct Current {
     began: Instant,
     /// The context that the write passes.
     context: Vec<u8>,
+    /// The part of the key that a read asks for.
+    part: Part,
     guard: Guard,
     list_change: Option<ListChange>,
     may_be_applied: bool,
@@ -97,6 +99,18 @@ struct Current {
 impl Current {
     fn search(&mut self) -> Option<&mut ListChange> {
         self.list_change.as_mut().filter(|it| it.is_searching())
+    }
+
+    /// Returns whether the nodes have left an excerpt to a read of the whole key.
+    fn must_read_whole(&self, end: &CallEnd) -> bool {
+        let is_excerpt = self.wish.is_read() && self.part != Part::Whole;
+        match end.reply.as_ref().map(|reply| &reply.response) {
+            Some(Response::Read(read)) => is_excerpt && read.context.is_empty(),
+            Some(Response::Failed(failure)) => {
+                is_excerpt && failure.code == Some(FailureCode::UPGRADE_NOT_FINISHED)
+            }
+            _ => false,
+        }
     }
 }
 
@@ -243,15 +257,17 @@ impl Simulation {
     fn begin_turn(&mut self, index: usize, wish: Wish) {
         let context = self.turns.keys[index].read_context.take();
         let context = context.filter(|_| self.random.bool()).unwrap_or_default();
-        let kind = self.turns.keys[index].bucket.kind;
+        let bucket = self.turns.keys[index].bucket;
+        let sequence = self.next_number();
         self.turns.keys[index].current = Some(Current {
-            guard: Guard::draw(kind, &context, &mut self.random),
+            part: bucket.part_to_read(sequence),
+            guard: Guard::draw(bucket.kind, &context, &mut self.random),
             list_change: ListChange::draw(&wish, &mut self.random),
             wish,
             context,
             operation: OperationId {
                 client: (6, self.random.u64(..2)),
-                sequence: self.next_number(),
+                sequence,
             },
             began: self.queue.now(),
             may_be_applied: false,
@@ -277,7 +293,7 @@ impl Simulation {
                 key,
                 path: Vec::new(),
                 kind: bucket.kind,
-                part: bucket.part_to_read(current.operation.sequence),
+                part: current.part.clone(),
                 r: None,
                 local: false,
                 timeout_ms,
@@ -338,7 +354,7 @@ impl Simulation {
         }
     }
 
-    /// Handles a page of a list, a refusal or a withdrawal. Returns the end of any other call.
+    /// Handles a page, an inconclusive excerpt, a refusal or a withdrawal. Returns any other end.
     fn handle_step_of_turn(&mut self, index: usize, end: CallEnd) -> Option<CallEnd> {
         let key = &mut self.turns.keys[index];
         let Some(current) = &mut key.current else {
@@ -349,6 +365,8 @@ impl Simulation {
                 Some(Response::Read(page)) => search.handle_page(page.clone()),
                 _ => return Some(end),
             }
+        } else if current.must_read_whole(&end) {
+            current.part = Part::Whole;
         } else if current.handle_guarded_call(&end) {
             current.may_be_applied |= end.has_unknown_attempt;
             let (began, was_in_doubt) = (current.began, current.may_be_applied);
@@ -411,8 +429,8 @@ impl Simulation {
                 }
             }
             (Some(current), Some(Response::Read(read))) => {
-                let part = key.bucket.part_to_read(current.operation.sequence);
-                key.read_context = (part == Part::Whole).then(|| read.context.into_vec());
+                let is_whole = current.part == Part::Whole;
+                key.read_context = is_whole.then(|| read.context.into_vec());
                 key.read_at = now;
                 self.end_turn(index, current, Some(read.state), read.ttl_ms);
             }
@@ -471,6 +489,10 @@ impl Simulation {
             return;
         }
         let error = self.plan.clock_error();
+        let picks = match current.part {
+            Part::Excerpt(picks) if current.wish.is_read() => picks,
+            _ => Vec::new(),
+        };
         let mut edits = current.wish.edits;
         let list_change = current.list_change.as_ref();
         list_change.inspect(|change| change.aim(&mut edits, |item| &item.item));
@@ -480,6 +502,7 @@ impl Simulation {
             expiry: current.wish.expiry,
             during: current.began.saturating_sub(error) / MS
                 ..=(self.queue.now() + error).div_ceil(MS),
+            picks,
             state,
             ttl_ms,
         };

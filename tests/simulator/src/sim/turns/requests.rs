@@ -101,13 +101,23 @@ impl TurnBucket {
         !self.expires && matches!(self.kind, Kind::Register | Kind::Value)
     }
 
-    /// Returns the part of its key that a turn reads. Half of the reads of a map name every field.
+    /// Returns the part of its key that a turn reads. Half of the reads of a map pick every field.
+    /// Some of those pick only the ends of the list, and some count its items too.
     pub(super) fn part_to_read(self, number: u64) -> Part {
         if self.kind != Kind::Map || number.is_multiple_of(2) {
             return Part::Whole;
         }
-        let pick = |(_, name): (_, &str)| Pick::Field(vec![name.as_bytes().to_vec().into()]);
-        Part::Excerpt(Kind::ALL.map(pick).into())
+        let path = |kind: Kind| vec![kind.name().as_bytes().to_vec().into()];
+        let pick = |(kind, _)| match kind {
+            Kind::List if number % 4 == 3 => Pick::Ends {
+                path: path(kind),
+                first: u32::from(number % 3 != 1),
+                last: u32::from(number % 3 != 2),
+            },
+            _ => Pick::Field(path(kind)),
+        };
+        let count = (number % 8 == 7).then(|| Pick::Count(path(Kind::List)));
+        Part::Excerpt(Kind::ALL.map(pick).into_iter().chain(count).collect())
     }
 
     /// Draws a request. `number` is unique.
