@@ -3,6 +3,7 @@
 mod commands;
 mod connection;
 mod histories;
+mod large_keys;
 mod libraries;
 mod limits;
 mod move_faults;

@@ -19,22 +19,19 @@ pub(super) fn llen(entry: &mut Entry, _: &[Bytes]) -> Outcome {
 }
 
 pub(super) fn lindex(entry: &mut Entry, words: &[Bytes]) -> Outcome {
-    let list = entry.list()?;
-    if list.is_empty() {
+    let length = entry.list()?.len();
+    if length == 0 {
         return Ok(Reply::Nil);
     }
     let index = integer(&words[0])?;
-    let item = list.range(indexes(index, index, list.len())).next();
-    Ok(item.map(|item| item.bytes.clone()).into())
+    Ok(entry.items(indexes(index, index, length))?.pop().into())
 }
 
 pub(super) fn lrange(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     let (first, last) = (integer(&words[0])?, integer(&words[1])?);
-    let list = entry.list()?;
-    let items = list.range(indexes(first, last, list.len()));
-    Ok(Reply::Array(
-        items.map(|it| Reply::Bulk(it.bytes.clone())).collect(),
-    ))
+    let range = indexes(first, last, entry.list()?.len());
+    let items = entry.items(range)?.into_iter();
+    Ok(Reply::Array(items.map(Reply::Bulk).collect()))
 }
 
 pub(super) fn ltrim(entry: &mut Entry, words: &[Bytes]) -> Outcome {

@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 
-use crate::entry::Entry;
+use crate::entry::{Collection, Entry, integer};
 use crate::resp::Reply;
 pub(crate) use locks::{LockSign, NO_REDISSON, option_for_lock};
 pub(crate) use moves::decode;
@@ -54,6 +54,16 @@ pub(crate) enum Reads {
     Scores,
     /// Like `Scores`, but a score precedes each member, and options may come first.
     ScoredMembers,
+    /// The type, and the number of entries if the key is such a collection.
+    Length(Collection),
+    /// The type, and the items of a list between the indexes that the arguments give.
+    Items,
+    /// The type and length of a list, and the positions of its first and last item.
+    Ends,
+    /// Like `Ends`, and the items outside of the indexes that the arguments give.
+    OuterItems,
+    /// The type, and the [version](Entry::version).
+    Version,
     Everything,
 }
 
@@ -232,6 +242,13 @@ impl Call {
             _ => (0, 1),
         };
         self.words.iter().skip(first).step_by(step)
+    }
+
+    /// Returns the first and the last index that a call on a list gives. `None` if one is no
+    /// number, so that the call fails.
+    pub(crate) fn indexes(&self) -> Option<(i64, i64)> {
+        let index = |word: Option<&Bytes>| integer(word?).ok();
+        index(self.words.first()).zip(index(self.words.last()))
     }
 
     /// Estimates the memory that the pending call takes.

@@ -65,7 +65,7 @@ pub(super) fn zmscore(entry: &mut Entry, members: &[Bytes]) -> Outcome {
 }
 
 pub(super) fn zcard(entry: &mut Entry, _: &[Bytes]) -> Outcome {
-    Ok(Reply::count(entry.sorted_set()?.len()))
+    Ok(Reply::count(entry.sorted_set()?.len() + entry.unread()))
 }
 
 pub(super) fn zrank(entry: &mut Entry, words: &[Bytes]) -> Outcome {

@@ -1,11 +1,15 @@
 //! The closed list of commands.
 
-use super::Reads::{Everything, Fields, Members, Nothing, Pairs, ScoredMembers, Scores, Type};
+use super::Reads::{
+    Ends, Everything, Fields, Items, Length, Members, Nothing, OuterItems, Pairs, ScoredMembers,
+    Scores, Type,
+};
 use super::Writes::{Change, Conditional, Delete, Increment, Never, Overwrite, Trim};
 use super::expiry::{TimeUnit, expire, persist, ttl};
 use super::ranges::Order::{Ascending, Descending};
 use super::ranges::{self, By, range};
 use super::{Access, Combine, Function, collections, lists, moves, scans, sorted_sets, strings};
+use crate::entry::Collection::{Hash, List, Set, SortedSet};
 use crate::resp::Reply;
 
 #[derive(Debug)]
@@ -115,8 +119,8 @@ pub(super) const GROUPS: [(&str, &[Command]); 10] = [
             key("HEXISTS", 3, (Fields, Never), |entry, words| {
                 Ok(entry.hash()?.contains_key(&words[0]).into())
             }),
-            key("HLEN", 2, (Everything, Never), |entry, _| {
-                Ok(Reply::count(entry.hash()?.len()))
+            key("HLEN", 2, (Length(Hash), Never), |entry, _| {
+                Ok(Reply::count(entry.hash()?.len() + entry.unread()))
             }),
             key("HSTRLEN", 3, (Fields, Never), collections::hstrlen),
             key("HKEYS", 2, (Everything, Never), collections::hkeys),
@@ -135,8 +139,8 @@ pub(super) const GROUPS: [(&str, &[Command]); 10] = [
             }),
             key("SMISMEMBER", -3, (Members, Never), collections::smismember),
             key("SMEMBERS", 2, (Everything, Never), collections::smembers),
-            key("SCARD", 2, (Everything, Never), |entry, _| {
-                Ok(Reply::count(entry.members()?.len()))
+            key("SCARD", 2, (Length(Set), Never), |entry, _| {
+                Ok(Reply::count(entry.members()?.len() + entry.unread()))
             }),
             key("SSCAN", -3, (Everything, Never), scans::sscan),
         ],
@@ -148,7 +152,7 @@ pub(super) const GROUPS: [(&str, &[Command]); 10] = [
             key("ZREM", -3, (Scores, Change), sorted_sets::zrem),
             key("ZSCORE", 3, (Scores, Never), sorted_sets::zscore),
             key("ZMSCORE", -3, (Scores, Never), sorted_sets::zmscore),
-            key("ZCARD", 2, (Everything, Never), sorted_sets::zcard),
+            key("ZCARD", 2, (Length(SortedSet), Never), sorted_sets::zcard),
             key("ZCOUNT", 4, (Everything, Never), |entry, words| {
                 ranges::count(entry, words, By::Score)
             }),
@@ -193,13 +197,13 @@ pub(super) const GROUPS: [(&str, &[Command]); 10] = [
     (
         "lists",
         &[
-            key("LPUSH", -3, (Everything, Change), lists::lpush),
-            key("RPUSH", -3, (Everything, Change), lists::rpush),
-            key("LTRIM", 4, (Everything, Trim), lists::ltrim),
+            key("LPUSH", -3, (Ends, Change), lists::lpush),
+            key("RPUSH", -3, (Ends, Change), lists::rpush),
+            key("LTRIM", 4, (OuterItems, Trim), lists::ltrim),
             key("LREM", 4, (Everything, Change), lists::lrem),
-            key("LRANGE", 4, (Everything, Never), lists::lrange),
-            key("LINDEX", 3, (Everything, Never), lists::lindex),
-            key("LLEN", 2, (Everything, Never), lists::llen),
+            key("LRANGE", 4, (Items, Never), lists::lrange),
+            key("LINDEX", 3, (Items, Never), lists::lindex),
+            key("LLEN", 2, (Length(List), Never), lists::llen),
         ],
     ),
     (

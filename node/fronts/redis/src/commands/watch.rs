@@ -53,7 +53,7 @@ impl Watch {
     pub(crate) fn call(&self, look: Look) -> Call {
         Call {
             key: self.key.clone(),
-            reads: Reads::Everything,
+            reads: Reads::Version,
             writes: Writes::Never,
             is_slow: false,
             work: Work::Watch(self.clone(), look),

@@ -6,15 +6,17 @@
 //! | only overwrite | a missing key | without a condition |
 //! | only increment | a missing key | if the key has their type, which its node checks |
 //! | name what they read | an excerpt | if that is unchanged |
+//! | need a length or a version | an excerpt with a count | if the whole key is unchanged |
 //! | others | the whole key | if that is unchanged |
 //!
-//! If the cluster refuses one method, the commit falls back to the next row. Increments never
+//! If the cluster refuses one method, the commit falls back to a later row. Increments never
 //! depend on the number itself: fronts and regions that share a hot counter would starve each
 //! other. For the same reason, a lone DEL or trim depends only on what decides its reply.
 //!
 //! Concurrent writes can make a key too large for one read. Such a key is read in pages, and can
 //! only shrink.
 
+mod extent;
 mod removal;
 mod size;
 #[cfg(test)]
@@ -22,12 +24,10 @@ mod tests;
 
 use bytes::Bytes;
 
+use self::extent::Extent;
 use self::removal::Removal;
-use crate::commands::{Call, MAY_BE_APPLIED, Reads, Writes};
-use crate::entry::{
-    Entry, Fields, pick_of_member, pick_of_score, picks_of_field, picks_of_increments,
-    picks_of_type, requirements_of_increments,
-};
+use crate::commands::{Call, MAY_BE_APPLIED, Writes};
+use crate::entry::{Entry, Fields, picks_of_increments, requirements_of_increments};
 use crate::resp::Reply;
 pub(crate) use size::{Growth, MAX_BYTES, MAX_ENTRIES};
 use starling::wire::{Edit, Kind, MAX_EDITS, Mutation, Pick, Requirement, State};
@@ -107,7 +107,7 @@ enum Basis {
     /// The key was not read, and is assumed to be missing. The node checks the type.
     Assumption,
     /// Some parts of the key, with their fingerprint.
-    Excerpt(Vec<Pick>, u64),
+    Excerpt(Extent, u64),
     Whole(u64),
     /// The whole key, which has no fingerprint because it was read in pages.
     Pages,
@@ -140,8 +140,8 @@ impl<'a> Commit<'a> {
         (commit, step)
     }
 
-    /// Handles the result of a read. `stored` is `None` if the excerpt could not tell what else the
-    /// key holds, so that the whole key must be read.
+    /// Handles the result of a read. `stored` is `None` if the nodes could not give the
+    /// excerpt, so that the whole key must be read.
     pub(crate) fn handle_read(&mut self, stored: Option<Stored>, missing: Entry) -> Step {
         let Some(stored) = stored else {
             return self.read_whole();
@@ -157,6 +157,9 @@ impl<'a> Commit<'a> {
             Basis::Nothing | Basis::Assumption | Basis::Pages => {}
         }
         self.fields = Fields::of(stored.state);
+        if let Basis::Excerpt(extent, _) = &self.basis {
+            extent.complete(&mut self.fields);
+        }
         let missing = missing.with_version(stored.fingerprint);
         let entry = self.fields.show(missing, stored.ttl_ms);
         self.size = entry.size(self.key);
@@ -165,6 +168,9 @@ impl<'a> Commit<'a> {
 
     pub(crate) fn handle_run(&mut self, entry: &Entry, replies: Vec<Reply>) -> Step {
         debug_assert!(replies.len() == self.calls.len(), "each call has one reply");
+        if matches!(self.basis, Basis::Excerpt(..)) && self.fields.lacks_items_for(entry) {
+            return self.read_whole();
+        }
         if self.has_only(Writes::Never) {
             return Step::Finish(replies);
         }
@@ -216,8 +222,8 @@ impl<'a> Commit<'a> {
                 write.excerpt = picks_of_increments(edits);
                 write.requirements.extend(growth.requirement());
             }
-            Basis::Excerpt(picks, fingerprint) => {
-                write.excerpt.clone_from(picks);
+            Basis::Excerpt(extent, fingerprint) => {
+                write.excerpt = extent.condition();
                 write.fingerprint = Some(*fingerprint);
                 write.requirements.extend(growth.requirement());
             }
@@ -323,28 +329,20 @@ impl<'a> Commit<'a> {
     }
 
     fn read(&mut self) -> Step {
-        let reads_all = self.calls.iter().any(|it| it.reads == Reads::Everything);
-        if reads_all && !self.is_lone(Writes::Delete) {
+        let extent = match self.is_lone(Writes::Delete) {
+            true => Some(Extent::default()),
+            false => Extent::of(self.calls),
+        };
+        let Some(extent) = extent else {
             return self.read_whole();
-        }
-        let mut picks = picks_of_type();
-        for call in self.calls {
-            match call.reads {
-                Reads::Fields | Reads::Pairs => {
-                    picks.extend(call.names().flat_map(|name| picks_of_field(name)));
-                }
-                Reads::Members => picks.extend(call.names().map(|name| pick_of_member(name))),
-                Reads::Scores | Reads::ScoredMembers => {
-                    picks.extend(call.names().map(|name| pick_of_score(name)));
-                }
-                Reads::Nothing | Reads::Type | Reads::Everything => {}
-            }
-        }
-        self.basis = Basis::Excerpt(picks.clone(), 0);
+        };
+        let picks = extent.picks();
+        self.basis = Basis::Excerpt(extent, 0);
         Step::ReadExcerpt(picks)
     }
 
     fn read_whole(&mut self) -> Step {
+        self.trimmed.clear();
         self.basis = Basis::Whole(0);
         Step::ReadWhole
     }

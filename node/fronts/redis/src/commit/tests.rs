@@ -6,7 +6,7 @@ use super::{Commit, Refusal, Step, Stored, Write, batch_length};
 use crate::commands::{Call, Command, Look, Watch, run_all};
 use crate::entry::Entry;
 use crate::resp::Reply;
-use starling::wire::{Field, Kind, Requirement, State};
+use starling::wire::{Field, Kind, Pick, Requirement, State};
 
 static KEY: Bytes = Bytes::from_static(b"k");
 
@@ -87,7 +87,10 @@ fn commands_read_no_more_than_they_declare() {
         ("HGET k a; HSET k b 1; EXPIRE k 9", "excerpt"),
         ("SISMEMBER k a; TTL k; TYPE k; EXISTS k", "excerpt"),
         ("ZADD k NX 1 a; ZSCORE k a; ZREM k b", "excerpt"),
-        ("HGET k a; HLEN k", "whole"),
+        ("HGET k a; HLEN k", "excerpt"),
+        ("LPUSH k a; LTRIM k 0 99; LRANGE k -9 -1; LLEN k", "excerpt"),
+        ("SCARD k; HLEN k", "whole"),
+        ("LRANGE k 0 -1", "whole"),
         ("DEL k", "excerpt"),
     ] {
         assert_eq!(first(lines), step, "{lines}");
@@ -243,10 +246,10 @@ fn a_watched_increment_is_written_only_if_its_key_is_unchanged() {
     assert_eq!(batch_length([&others[..], &others, &calls].into_iter()), 2);
 }
 
-fn list(positions: std::ops::Range<u128>) -> Stored {
+fn list(positions: impl Iterator<Item = u128>) -> Stored {
     let item = |position: u128| Field {
         is_default: false,
-        name: position.to_be_bytes().to_vec().into(),
+        name: (1 << 127 | position).to_be_bytes().to_vec().into(),
         ..field("", Kind::Register, State::Register(Some(vec![1].into())))
     };
     let items = field("l", Kind::Map, State::Map(positions.map(item).collect()));
@@ -258,6 +261,7 @@ fn a_trim_beside_other_writes_depends_only_on_the_items_that_it_removes() {
     let calls = calls("LTRIM k 5 9");
     for (found, is_written) in [(0..2, true), (1..2, false)] {
         let (mut commit, _) = begin(&calls);
+        assert_eq!(read(&mut commit, list(0..2)), Step::ReadWhole);
         let whole = read(&mut commit, list(0..2));
         let next = commit.handle_refusal(whole, Refusal::Conflict);
         assert!(matches!(next, Some(Step::ReadExcerpt(picks)) if picks.len() == 2));
@@ -273,14 +277,54 @@ fn a_trim_beside_other_writes_depends_only_on_the_items_that_it_removes() {
 fn a_key_that_has_outgrown_a_read_is_counted_and_trimmed_but_does_not_grow() {
     let after_pages = |line| {
         let calls = calls(line);
-        let (mut commit, step) = begin(&calls);
-        assert_eq!(
-            commit.handle_refusal(step, Refusal::TooLarge),
-            Some(Step::ReadPages)
-        );
+        let (mut commit, mut step) = begin(&calls);
+        for _ in ["the excerpt", "the whole key"] {
+            step = commit.handle_refusal(step, Refusal::TooLarge).unwrap();
+        }
+        assert_eq!(step, Step::ReadPages);
         read(&mut commit, list(0..3))
     };
     assert_eq!(after_pages("LLEN k"), Step::Finish(vec![Reply::Integer(3)]));
     assert!(matches!(after_pages("LTRIM k 0 0"), Step::ReadExcerpt(_)));
     assert!(matches!(after_pages("RPUSH k a"), Step::Refuse(_)));
+}
+
+/// Returns the answer to the picks of a step, for a list of this length.
+fn excerpt_of_list(step: &Step, length: u32) -> Stored {
+    let Step::ReadExcerpt(picks) = step else {
+        panic!("{step:?}");
+    };
+    let mut ends = picks.iter().filter_map(|pick| match pick {
+        Pick::Ends { first, last, .. } => Some((*first, *last)),
+        _ => None,
+    });
+    let (first, last) = ends.next().unwrap();
+    let positions = (0..first).chain(length - last..length).map(u128::from);
+    let mut stored = list(positions);
+    if let (State::Map(fields), Some(Pick::Count(_))) = (&mut stored.state, picks.last()) {
+        fields.push(field("", Kind::Counter, State::Counter(length.into())));
+    }
+    stored
+}
+
+#[test]
+fn a_list_is_read_whole_only_for_the_items_between_its_ends() {
+    for (lines, edits) in [
+        ("RPUSH k a b", Some(2)),
+        ("LPUSH k a; LTRIM k 0 4999", Some(2)),
+        ("LTRIM k 100 -3", Some(102)),
+        ("LTRIM k -4990 -1; LINDEX k -1", Some(10)),
+        ("LTRIM k 0 99", None),
+        ("LTRIM k 5 -1; LRANGE k 0 9", None),
+    ] {
+        let calls = calls(lines);
+        let (mut commit, step) = begin(&calls);
+        match read(&mut commit, excerpt_of_list(&step, 5_000)) {
+            Step::Write(write) => {
+                assert_eq!(Some(write.edits.len()), edits, "{lines}");
+                assert!(write.fingerprint == Some(7) && write.excerpt.is_empty());
+            }
+            other => assert_eq!((other, edits), (Step::ReadWhole, None), "{lines}"),
+        }
+    }
 }

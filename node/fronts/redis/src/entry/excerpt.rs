@@ -3,12 +3,51 @@
 //! An excerpt has the entries that the commands name, and one other entry of each field that holds
 //! more. So it shows the type of the whole key, and a hash does not become empty in it unless it
 //! does in the bucket. Nothing may look at the values of those other entries.
+//!
+//! An excerpt may also have the ends of a list, and the length of one collection.
 
 use serde_bytes::ByteBuf;
 
 use super::fields::{COUNTER, HASH, HASH_COUNTERS, MEMBERS, STRING, TOUCHED};
 use super::ordered::{LIST, ORDERED, SORTED_SET, name_of};
 use starling::wire::{Edit, Pick, Requirement};
+
+/// A type with entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Collection {
+    Hash,
+    Set,
+    SortedSet,
+    List,
+}
+
+impl Collection {
+    /// Returns the picks that count the entries. They also give the version of the whole key.
+    pub(crate) fn picks_of_length(self) -> Vec<Pick> {
+        let paths: &[&[&[u8]]] = match self {
+            Self::Hash => &[&[HASH], &[HASH_COUNTERS]],
+            Self::Set => &[&[MEMBERS]],
+            Self::SortedSet => &[&[ORDERED, SORTED_SET]],
+            Self::List => &[&[ORDERED, LIST]],
+        };
+        paths.iter().map(|names| Pick::Count(path(names))).collect()
+    }
+}
+
+/// Returns the picks that give the version of the whole key, by the cheapest count.
+pub(crate) fn picks_of_version() -> Vec<Pick> {
+    vec![Pick::Count(path(&[TOUCHED]))]
+}
+
+/// Returns the picks that show a key's type, and the first and last items if it is a list. At least
+/// one item must be picked, to show that the list exists.
+pub(crate) fn picks_of_ends(first: u32, last: u32) -> Vec<Pick> {
+    let path = path(&[ORDERED, LIST]);
+    let mut picks = picks_of_type();
+    picks.retain(|pick| pick.path() != path);
+    picks.push(Pick::Ends { path, first, last });
+    picks
+}
 
 /// Returns the picks that show whether a key exists, and its type.
 pub(crate) fn picks_of_type() -> Vec<Pick> {

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::ordered::{LIST, ORDERED, Ordered, SORTED_SET};
-use super::{Cell, Entry, Origin, Value, integer};
-use starling::wire::{Edit, Expiry, Field, Kind, MAX_ELEMENTS, Mutation, State};
+use super::{Cell, Collection, Entry, List, Origin, Value, integer};
+use starling::wire::{COUNT_FIELD, Edit, Expiry, Field, Kind, MAX_ELEMENTS, Mutation, State};
 
 /// The stored fields of a key. After concurrent writes, values of several types may coexist.
 #[derive(Debug, Default)]
@@ -29,6 +29,10 @@ pub(crate) struct Fields {
     members: Vec<Bytes>,
     ordered: Ordered,
     is_touched: bool,
+    /// The number of entries that the nodes have counted for an excerpt.
+    count: usize,
+    /// The collection that was counted, unless it is a list.
+    counted: Option<Collection>,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +66,9 @@ impl Fields {
                     fields.members = members.into_iter().map(owned).collect();
                 }
                 (ORDERED, State::Map(both)) => fields.ordered = Ordered::of(both),
+                (COUNT_FIELD, State::Counter(count)) => {
+                    fields.count = usize::try_from(count).unwrap_or(0);
+                }
                 (TOUCHED, _) => fields.is_touched = true,
                 _ => {}
             }
@@ -80,8 +87,23 @@ impl Fields {
             hash: [(Bytes::new(), StoredCell::MISSING)].into(),
             members: vec![Bytes::new()],
             ordered: Ordered::unread(),
-            is_touched: false,
+            ..Self::default()
         }
+    }
+
+    /// Accounts for the entries of a collection that an excerpt has only counted. Those of a list
+    /// follow its `first` items.
+    pub(crate) fn add_unread(&mut self, counted: Collection, first: usize) {
+        match counted {
+            Collection::List => self.ordered.fill_list(first, self.count),
+            _ => self.counted = Some(counted),
+        }
+    }
+
+    /// Returns whether commands have shown or removed an item of a list that was not read.
+    pub(crate) fn lacks_items_for(&self, entry: &Entry) -> bool {
+        let unread = |list: &List| list.iter().filter(|item| item.is_unread()).count();
+        entry.has_shown_placeholder || unread(&self.ordered.list) != entry.list().map_or(0, unread)
     }
 
     /// Builds the entry that these fields represent, starting from `missing`, the entry of a
@@ -121,9 +143,16 @@ impl Fields {
                 ..missing
             };
         };
+        let read = match (&value, self.counted) {
+            (Value::Hash(hash), Some(Collection::Hash)) => hash.len(),
+            (Value::Set(members), Some(Collection::Set)) => members.len(),
+            (Value::SortedSet(members), Some(Collection::SortedSet)) => members.len(),
+            _ => self.count,
+        };
         Entry {
             value: Some(value),
             ttl_ms,
+            unread: self.count.saturating_sub(read),
             ..missing
         }
     }

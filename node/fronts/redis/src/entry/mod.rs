@@ -8,13 +8,14 @@ mod record;
 mod whole;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::resp::Reply;
 pub(crate) use excerpt::{
-    pick_of_member, pick_of_score, picks_of_field, picks_of_increments, picks_of_type,
-    requirements_of_increments,
+    Collection, pick_of_member, pick_of_score, picks_of_ends, picks_of_field, picks_of_increments,
+    picks_of_type, picks_of_version, requirements_of_increments,
 };
 pub(crate) use fields::{COUNTER, Fields, HASH, HASH_COUNTERS, MEMBERS, STRING};
 pub(crate) use ordered::{Item, LIST, List, MAX_MEMBER, ORDERED, SORTED_SET, Scored, SortedSet};
@@ -35,6 +36,11 @@ pub(crate) struct Entry {
     /// Since the Unix epoch.
     now_ms: i64,
     version: u64,
+    /// The number of entries of a hash, set or sorted set that were counted but not read. A list
+    /// has [placeholders](Item::is_unread) instead.
+    unread: usize,
+    /// A command has asked for the bytes of a placeholder.
+    has_shown_placeholder: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -83,7 +89,7 @@ impl Entry {
     }
 
     /// Returns the version of the key as it was read, which differs after every write. The version
-    /// is valid only if the whole key was read.
+    /// is valid only if the whole key was read or counted.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
@@ -140,6 +146,7 @@ impl Entry {
         self.ttl_ms = None;
         self.is_ttl_set = true;
         self.is_deleted = true;
+        self.unread = 0;
         self.value.take().is_some()
     }
 
@@ -187,9 +194,24 @@ impl Entry {
         }
     }
 
+    /// Returns the bytes of the list's items in a range, which must exist.
+    pub(crate) fn items(&mut self, range: Range<usize>) -> Result<Vec<Bytes>, Reply> {
+        let mut items = self.list()?.range(range);
+        let bytes = items.clone().map(|item| item.bytes.clone()).collect();
+        let has_placeholder = items.any(Item::is_unread);
+        self.has_shown_placeholder |= has_placeholder;
+        Ok(bytes)
+    }
+
+    /// Returns how many entries a hash, set or sorted set has beyond those of this copy.
+    pub(crate) fn unread(&self) -> usize {
+        self.unread
+    }
+
     /// Replaces a value of any type, and keeps its time to live.
     pub(crate) fn assign(&mut self, bytes: Bytes) {
         let cell = Cell::assigned(bytes);
+        self.unread = 0;
         *self.value_or(|| Value::Set(Members::new())) = Value::String(cell);
     }
 
@@ -256,6 +278,7 @@ impl Entry {
             }
             Some(Value::List(items)) => (items.len(), items.iter().map(|it| it.bytes.len()).sum()),
         };
+        let count = count + self.unread;
         (count, bytes + count * (key.len() + ROW_OVERHEAD))
     }
 

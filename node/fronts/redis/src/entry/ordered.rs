@@ -68,6 +68,11 @@ impl Item {
         }
     }
 
+    /// Returns whether the item is a placeholder for one that was counted but not read.
+    pub(super) fn is_unread(&self) -> bool {
+        self.position == Some(UNREAD)
+    }
+
     /// Returns the second half of a new item's position.
     fn tiebreak(&self) -> u64 {
         if self.is_copied {
@@ -119,6 +124,18 @@ impl Ordered {
         }
     }
 
+    /// Fills the gap after the `first` items with placeholders, until the list has this length.
+    pub(super) fn fill_list(&mut self, first: usize, length: usize) {
+        let placeholder = Item {
+            position: Some(UNREAD),
+            ..Item::pushed(Bytes::new())
+        };
+        let mut last = self.list.split_off(first.min(self.list.len()));
+        let before_last = length.saturating_sub(last.len()).max(self.list.len());
+        self.list.resize(before_last, placeholder);
+        self.list.append(&mut last);
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.sorted_set.is_empty() && self.list.is_empty()
     }
@@ -135,8 +152,8 @@ impl Ordered {
 
     pub(super) fn change_list(&self, new: &List, edits: &mut Vec<Edit>) {
         let edit = |position: u128, mutation| register(LIST, &position.to_be_bytes(), mutation);
-        let stored = || self.list.iter().filter_map(|item| item.position);
-        let kept = BTreeSet::from_iter(new.iter().filter_map(|item| item.position));
+        let stored = || positions(&self.list);
+        let kept = BTreeSet::from_iter(positions(new));
         let removed = stored().filter(|position| !kept.contains(position));
         edits.extend(removed.map(|position| edit(position, Mutation::Delete)));
 
@@ -156,6 +173,12 @@ impl Ordered {
             edit(position, Mutation::Put(item.bytes.to_vec().into()))
         }));
     }
+}
+
+/// Returns the positions of the items that were read.
+fn positions(list: &List) -> impl DoubleEndedIterator<Item = u128> {
+    let read = list.iter().filter(|item| !item.is_unread());
+    read.filter_map(|item| item.position)
 }
 
 /// Returns the name of a member's register. A member may be empty, or longer than a name.
@@ -189,3 +212,5 @@ pub(crate) const LIST: &[u8] = b"l";
 pub(crate) const MAX_MEMBER: usize = MAX_ELEMENT;
 /// The starting index of a new list, with room for pushes at both ends.
 const MIDDLE: u128 = 1 << 63;
+/// The position of placeholders, which no list reaches from [`MIDDLE`].
+const UNREAD: u128 = 0;

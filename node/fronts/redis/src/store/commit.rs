@@ -130,6 +130,9 @@ impl Batch<'_> {
                     let found = Box::pin(pages::read(bucket, key)).await?;
                     Ok(commit.handle_read(Some(found), self.missing()))
                 }
+                Step::ReadExcerpt(ref picks) if !bucket.can_pick(picks) => {
+                    Ok(commit.handle_read(None, self.missing()))
+                }
                 Step::ReadExcerpt(ref picks) => {
                     let found = self.read(|| bucket.excerpt(key, picks.clone())).await;
                     found.map(|found| commit.handle_read(found.map(stored), self.missing()))
