@@ -1,4 +1,4 @@
-//! The requests from which `starling backup` and `starling restore` are built.
+//! The requests from which `starling backup`, `restore` and `import` are built.
 
 use std::time::Duration;
 
@@ -72,13 +72,28 @@ impl Client {
         )
     }
 
+    /// Returns whether all nodes know [plain loads](LoadRequest::is_plain), and always will.
+    #[doc(hidden)]
+    pub fn takes_plain_loads(&self) -> bool {
+        self.core.has_format_9()
+    }
+
     /// Writes keys that lie in one partition of the ring, as one operation. The timeout of its
-    /// first write holds for the whole call; 0 stands for the default.
+    /// first write holds for the whole call; 0 stands for the default. A plain load takes the
+    /// defaults of the client's profile. Returns whether the cluster already had the load.
     ///
     /// # Errors
     /// As for a write.
     #[doc(hidden)]
-    pub async fn load(&self, load: LoadRequest) -> Result<(), Error> {
+    pub async fn load(&self, mut load: LoadRequest) -> Result<bool, Error> {
+        if load.is_plain {
+            let (write, profile) = (&mut load.first, self.core.profile());
+            write.w = write.w.or(profile.default_w());
+            write.durability = write.durability.or(profile.default_durability());
+            if write.scope.is_local() {
+                write.scope = profile.scope;
+            }
+        }
         let options = CallOptions {
             route: Route::Owners,
             access: Access::Write,
@@ -89,7 +104,7 @@ impl Client {
         };
         let reply = self.core.call(options, Request::Load(load)).await?;
         match reply.response {
-            Response::Written(_) => Ok(()),
+            Response::Written(written) => Ok(written.repeated),
             _ => Err(Error::unexpected(reply.node, Outcome::MaybeApplied)),
         }
     }

@@ -306,7 +306,8 @@ impl ClusterMap {
     }
 
     /// The partition of the ring in which the keys with this partition key lie.
-    pub(crate) fn ring_partition(&self, bucket: &str, partition_key: &[u8]) -> u32 {
+    #[doc(hidden)]
+    pub fn ring_partition(&self, bucket: &str, partition_key: &[u8]) -> u32 {
         let token = self.ring.token(BucketId::of_name(bucket), partition_key);
         self.ring.layout().q_bits().partition(token).0
     }

@@ -140,7 +140,7 @@ pub enum BackupChange {
 /// A bulk write: an ordinary write plus blind edits of other keys in the same ring partition.
 ///
 /// The load is a single operation, with the options and condition of `first`. A load never goes to
-/// a stand-in, and may exceed the bucket's limit on siblings.
+/// a stand-in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadRequest {
     /// The first write, whose options apply to the whole load.
@@ -151,6 +151,10 @@ pub struct LoadRequest {
     /// time to live. If empty, all keys use that of `first`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ttls_ms: Vec<u64>,
+    /// Whether each key is subject to the limits on siblings and to the quota of requests, like a
+    /// write of its own. A restore is not. Nodes know this field from format 9 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_plain: bool,
 }
 
 impl BackupEntry {

@@ -175,6 +175,7 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
             first,
             others,
             ttls_ms: Vec::new(),
+            is_plain: false,
         }));
     }
     all.extend(restore_requests(admin));

@@ -25,7 +25,7 @@ pub(super) fn name(request: &Request) -> &'static str {
         Request::Indexes { .. } | Request::IndexDefinitions { .. } => "`index list`: definitions",
         Request::Watch(_) => "watch",
         Request::Backup(_) => "`backup create`",
-        Request::Load(_) => "`restore`: many keys at once",
+        Request::Load(_) => "`restore`, `import`: many keys at once",
         Request::Contents(_) => "export",
         Request::Inspect(_) => "`inspect`",
         Request::Write(write) if write.return_value => "write that returns the value",

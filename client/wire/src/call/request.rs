@@ -39,8 +39,10 @@ pub(super) fn may_change_nothing(write: &WriteRequest) -> bool {
 pub(super) fn is_administrative(request: &Request) -> bool {
     matches!(
         request,
-        Request::Load(_)
-            | Request::Restore(_)
+        Request::Load(LoadRequest {
+            is_plain: false,
+            ..
+        }) | Request::Restore(_)
             | Request::CreateBucket(_)
             | Request::CreateStrongBucket { .. }
             | Request::ChangeBucket { .. }

@@ -101,8 +101,14 @@ impl Accounts {
         }
         let is_denied = matches!(decision.verdict, Verdict::Denied(_));
         if let Some(quota) = decision.quota.filter(|_| !is_denied) {
-            if let Err(wait) = lock(&self.shared.quotas).admit(now, who, quota, bytes) {
+            let mut quotas = lock(&self.shared.quotas);
+            if let Err(wait) = quotas.admit(now, who, quota, bytes) {
                 return (account, Err(failure::over_quota(who, quota, wait)));
+            }
+            if let Request::Load(load) = request
+                && load.is_plain
+            {
+                quotas.count_requests(now, who, quota, load.others.len());
             }
             account.quota = Some(quota);
         }

@@ -109,6 +109,7 @@ impl Job {
                 first: self.write(write, now, timeout),
                 others: Vec::new(),
                 ttls_ms: Vec::new(),
+                is_plain: false,
             }),
             RestoreStep::ReadContents | RestoreStep::Done(_) => {
                 contents_read(&bucket, &self.subject, self.read.1.clone())

@@ -52,6 +52,14 @@ impl Quotas {
         Ok(())
     }
 
+    /// Counts further requests that an admitted one stands for. The next requests wait for them.
+    pub fn count_requests(&mut self, now: Time, client: &Role, quota: Quota, count: usize) {
+        let usage = self.usage_of(now, client, quota);
+        usage
+            .requests
+            .charge(now, cost(count, quota.requests_per_second));
+    }
+
     /// Counts the bytes of a response to a request that was admitted with this quota.
     pub fn count_response(&mut self, now: Time, client: &Role, quota: Quota, bytes: usize) {
         let usage = self.usage_of(now, client, quota);

@@ -12,7 +12,7 @@ use super::expiry::Ttls;
 use super::failure;
 use super::write::{check_cost, digest_of, op_id};
 use crate::coordinator::ClientOperation;
-use crate::vnode::core::Target;
+use crate::vnode::core::{Command, Target};
 use common::time::Moment;
 use crdt::Context;
 use crdt::dots::DotSet;
@@ -26,6 +26,7 @@ impl ClientApi {
             mut first,
             others,
             ttls_ms,
+            is_plain,
         } = load;
         first.sloppy = Some(false);
         let bucket = first.bucket.clone();
@@ -93,14 +94,8 @@ impl ClientApi {
             });
         }
         check_cost(command)?;
-        command.is_restore = true;
-        for target in &mut command.targets {
-            // A restore has just deleted what it cannot lower, perhaps through another owner.
-            target.follows_removal = true;
-            // A backup may have more siblings than its bucket allows by now.
-            if let Siblings::Keep(at_most) = &mut target.siblings {
-                *at_most = NonZeroU8::MAX;
-            }
+        if !is_plain {
+            mark_as_restore(command);
         }
         let keys: BTreeSet<_> = command
             .targets
@@ -111,5 +106,17 @@ impl ClientApi {
             return Err(failure::of_limit(&LimitError::RepeatedKey));
         }
         Ok(accepted)
+    }
+}
+
+fn mark_as_restore(command: &mut Command) {
+    command.is_restore = true;
+    for target in &mut command.targets {
+        // A restore has just deleted what it cannot lower, perhaps through another owner.
+        target.follows_removal = true;
+        // A backup may have more siblings than its bucket allows by now.
+        if let Siblings::Keep(at_most) = &mut target.siblings {
+            *at_most = NonZeroU8::MAX;
+        }
     }
 }

@@ -182,6 +182,7 @@ impl Restore<'_> {
             first,
             others,
             ttls_ms: ttls_ms.collect(),
+            is_plain: false,
         };
         let is_retried = Cell::new(false);
         let written = persist(async |age| {
@@ -189,7 +190,8 @@ impl Restore<'_> {
             is_retried.set(!age.is_zero());
             let mut load = load.clone();
             load.first.age_ms = millis(age);
-            Ok::<_, Error>(self.client.load(load).await?)
+            self.client.load(load).await?;
+            Ok::<_, Error>(())
         })
         .await;
         // After a refusal, the keys are written by other operations. An earlier attempt of this one

@@ -235,6 +235,7 @@ fn feeds() -> Vec<Request> {
             first,
             others,
             ttls_ms: Vec::new(),
+            is_plain: false,
         }),
         Request::Sample(SampleRequest {
             bucket: "set".to_owned(),
