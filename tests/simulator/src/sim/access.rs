@@ -26,13 +26,17 @@ impl Simulation {
         }
         let name = match caller {
             _ if self.is_guest(caller) => GUEST,
-            Caller::Client(1) if self.plan.has(Feature::Quotas) => TENANT,
+            _ if self.is_tenant(caller) => TENANT,
             _ => SHOP,
         };
         Requester {
             role: Role::Client(name.to_owned()),
             key: None,
         }
+    }
+
+    pub(super) fn is_tenant(&self, caller: Caller) -> bool {
+        caller == Caller::Client(1) && self.plan.has(Feature::Quotas)
     }
 
     fn is_guest(&self, caller: Caller) -> bool {

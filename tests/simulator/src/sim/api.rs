@@ -9,8 +9,8 @@ use super::simulation::Simulation;
 use crdt::kinds::rules::Update;
 use protocol::vnode::{Action, FieldEdit};
 use wire::{
-    Edit, Failure, Kind, Mutation, OperationId, Part, ReadRequest, Request, Response, SessionDone,
-    SessionRequest, SessionWork, State, WriteItem, WriteRequest,
+    Edit, Failure, Kind, LoadRequest, Mutation, OperationId, Part, ReadRequest, Request, Response,
+    SessionDone, SessionRequest, SessionWork, State, WriteItem, WriteRequest,
 };
 
 /// The tokens in a response.
@@ -74,6 +74,7 @@ impl Simulation {
             })
         };
         match work {
+            SessionWork::Write(write) if asked.is_load => self.load_of(current, write),
             work if self.plan.has(Feature::Sessions) => {
                 let token = self.clients[client].session.token(subject.vnode);
                 let seen = token.map(Into::into).into_iter().collect();
@@ -83,6 +84,24 @@ impl Simulation {
             SessionWork::Scan(scan) => Request::Scan(scan),
             SessionWork::Write(write) => Request::Write(write),
         }
+    }
+
+    /// Turns the write of an operation's keys into a plain load.
+    fn load_of(&mut self, current: CurrentOperation, mut first: WriteRequest) -> Request {
+        self.coverage
+            .add("a load was retried", current.may_be_applied.into());
+        let changes = &self.ledger.operations[current.operation].changes;
+        let key_of = |change: &KeyChange| self.ledger.subjects[change.subject].key.clone();
+        let edits = first.items.drain(1..).map(|item| item.edits);
+        let others = changes[1..].iter().map(key_of).zip(edits).collect();
+        first.return_value = false;
+        first.finished = None;
+        Request::Load(LoadRequest {
+            first,
+            others,
+            ttls_ms: Vec::new(),
+            is_plain: true,
+        })
     }
 
     fn item(&self, change: &KeyChange) -> WriteItem {

@@ -334,7 +334,8 @@ impl Simulation {
         tokens: Tokens,
     ) {
         self.learn_written(client, current.operation, &done.seen, tokens.session);
-        if self.chance(0.8) {
+        // The response to a load has a token only for its first key.
+        if !self.ledger.operations[current.operation].is_load && self.chance(0.8) {
             let changes = self.ledger.operations[current.operation].changes.iter();
             let tokens = tokens.contexts.into_iter().chain(iter::repeat(Vec::new()));
             let learnt = changes

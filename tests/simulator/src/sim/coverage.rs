@@ -172,6 +172,8 @@ pub const SOMETIMES: &[&str] = &[
     "a lease was renewed",
     "a link was cut",
     "a link was cut for long",
+    "a load had several partition keys",
+    "a load was retried",
     "a lost version was restored",
     "a machine crashed",
     "a message was delivered twice",

@@ -39,6 +39,8 @@ features! {
     BoundedCounters 25 "stock was sold",
     /// Some writes change two keys atomically.
     Batches 40,
+    /// Some writes put all values of a partition with a plain load, as an import does.
+    Loads 15 "a load was retried",
     /// Most operations use the key of the one before, and follow it closely.
     HotKeys 45,
     /// Most writes pass no context.
@@ -174,6 +176,11 @@ pub(crate) const EXCLUSIONS: &[(Feature, Feature, &str)] = &[
         Feature::UnnoticedOldDisks,
         Feature::Leases,
         "such a voter can also give a lease to two holders",
+    ),
+    (
+        Feature::Loads,
+        Feature::Sessions,
+        "a load belongs to no session",
     ),
     (
         Feature::SizeLimits,

@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 use super::features::Feature;
 use super::ledger::{KeyChange, SimOperation, TestKey};
+use super::requests::Caller;
 use super::simulation::Simulation;
-use crdt::OpId;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};
+use crdt::{Context, OpId};
 use protocol::quorum::majority;
 use protocol::vnode::{Action, FieldEdit};
 use wire::{Durability, Kind, Mutation};
@@ -23,7 +24,10 @@ impl Simulation {
             sequence: self.clients[client].sequence,
         };
         let mut changes = Vec::new();
-        if !self.chance(reads) {
+        let is_load = self.begins_load(client, subject);
+        if is_load {
+            changes = self.load(subject, id);
+        } else if !self.chance(reads) {
             changes.extend(self.change(client, subject, id));
             if self.plan.has(Feature::Batches) && self.chance(0.2) {
                 changes.extend(self.change_other_key(client, subject, id));
@@ -42,6 +46,7 @@ impl Simulation {
         let scope = self.choose_scope();
         let may_be_sloppy = self.plan.has(Feature::SloppyWrites)
             && !changes.is_empty()
+            && !is_load
             && scope.is_local()
             && kind != Kind::BoundedCounter;
         let min_owners = (may_be_sloppy && self.chance(0.6)).then(|| self.random.u8(0..=1));
@@ -60,6 +65,7 @@ impl Simulation {
             min_owners,
             durability,
             is_monotonic,
+            is_load,
             invoked: self.queue.now(),
             ended: None,
         })
@@ -85,6 +91,36 @@ impl Simulation {
             0.4
         };
         Some((same.unwrap_or(any), reads))
+    }
+
+    /// Decides whether an operation is a load. The check of quotas counts requests and not keys, so
+    /// the tenant sends none.
+    fn begins_load(&mut self, client: usize, subject: usize) -> bool {
+        self.plan.has(Feature::Loads)
+            && self.ledger.subjects[subject].kind == Kind::Value
+            && !self.is_tenant(Caller::Client(client))
+            && self.chance(0.3)
+    }
+
+    /// Returns blind puts of a value, and of the other values in its partition of the ring.
+    fn load(&mut self, first: usize, id: OpId) -> Vec<KeyChange> {
+        let subjects = &self.ledger.subjects;
+        let place = |index: usize| (subjects[index].generation, subjects[index].vnode);
+        let others = (0..subjects.len()).filter(|&at| at != first && place(at) == place(first));
+        let is_apart = |at: usize| subjects[at].key.partition != subjects[first].key.partition;
+        let is_spread = others.clone().any(is_apart);
+        self.coverage
+            .add("a load had several partition keys", is_spread.into());
+        let put = |subject| KeyChange {
+            subject,
+            context: Context::default(),
+            token: Vec::new(),
+            edits: vec![FieldEdit {
+                path: Path::root(),
+                action: Action::Put(name_of(id)),
+            }],
+        };
+        [first].into_iter().chain(others).map(put).collect()
     }
 
     /// Returns whether all changes accept a time to live.
@@ -166,7 +202,7 @@ impl Simulation {
     /// Returns a change to a field, or to a key that is not a map. Returns `None` if a counter has
     /// no digits left.
     fn action(&mut self, subject: usize, at: &Path, kind: Kind, id: OpId) -> Option<Action> {
-        let name = Bytes::from(format!("{}.{}", id.client, id.sequence));
+        let name = name_of(id);
         let elements = |simulation: &mut Self| simulation.elements();
         Some(match kind {
             Kind::Value if self.chance(0.75) => Action::Put(self.padded(name)),
@@ -262,6 +298,11 @@ impl Simulation {
 pub(crate) fn kind_at(at: &Path) -> Option<Kind> {
     let field = FIELDS.iter().find(|(names, _)| path(names) == *at);
     field.map(|(_, kind)| *kind)
+}
+
+/// Returns the value that an operation writes.
+fn name_of(id: OpId) -> Bytes {
+    Bytes::from(format!("{}.{}", id.client, id.sequence))
 }
 
 fn path(names: &[&'static str]) -> Path {

@@ -162,6 +162,7 @@ const DUPLICATES: Shares = &[
     (Feature::OtherKinds, 30),
     (Feature::BoundedCounters, 10),
     (Feature::Batches, 30),
+    (Feature::Loads, 15),
     (Feature::HotKeys, 50),
     (Feature::BlindWrites, 30),
     (Feature::FinishedReports, 50),

@@ -142,6 +142,8 @@ pub(crate) struct SimOperation {
     pub(crate) min_owners: Option<u8>,
     pub(crate) durability: Durability,
     pub(crate) is_monotonic: bool,
+    /// Whether the changes are sent as a plain load.
+    pub(crate) is_load: bool,
     pub(crate) invoked: Instant,
     pub(crate) ended: Option<(Instant, ClientOutcome)>,
 }
