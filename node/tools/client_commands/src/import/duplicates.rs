@@ -45,8 +45,7 @@ impl Duplicates {
     }
 
     pub(super) fn handle_key(&mut self, record: u64, key: &Key) -> io::Result<()> {
-        let hash = xxh3_128_with_seed(&key.partition, xxh3_64(&key.sort));
-        self.insert(hash, record)
+        self.insert(hash_of(key), record)
     }
 
     fn insert(&mut self, hash: u128, record: u64) -> io::Result<()> {
@@ -100,6 +99,11 @@ impl Duplicates {
         }
         Ok(self.repeats)
     }
+}
+
+/// Returns the hash that stands for a key.
+pub(super) fn hash_of(key: &Key) -> u128 {
+    xxh3_128_with_seed(&key.partition, xxh3_64(&key.sort))
 }
 
 /// These take about 80 MB.

@@ -1,11 +1,11 @@
 //! `starling import`: imports the records of a file into a bucket.
 //!
-//! Each record becomes one write. Its operation id is made from a random number, which is drawn
-//! when the import starts, and the number of the record. The progress is saved in a file next to
-//! the input, and the same command continues an interrupted import with the same ids. So a record
-//! that is sent again counts once, for as long as the cluster remembers operation ids. The progress
-//! file is removed when all records are imported. If a repetition would count them again, a list of
-//! finished imports takes its place.
+//! Each record becomes one write, or a part of a load. The operation id is made from a random
+//! number, which is drawn when the import starts, and the number of the record. The progress is
+//! saved in a file next to the input, and the same command continues an interrupted import with the
+//! same ids. So a record that is sent again counts once, for as long as the cluster remembers
+//! operation ids. The progress file is removed when all records are imported. If a repetition would
+//! count them again, a list of finished imports takes its place.
 //!
 //! | files | job |
 //! |---|---|
@@ -15,6 +15,7 @@
 //! | `precheck`, `remarks`, `doubt` | the check before the first write |
 //! | `dialect`, `duplicates`, `notation`, `spellings`, `total` | what that check looks for |
 //! | `run`, `write` | the loop, and one write |
+//! | `windows`, `loading`, `load` | which values form loads, the loop for them, and one load |
 //! | `progress`, `finished`, `generation` | what is imported, and whether the bucket still has it |
 
 mod conversion;
@@ -30,6 +31,8 @@ pub mod fuzz;
 mod generation;
 mod header;
 mod json;
+mod load;
+mod loading;
 mod names;
 mod notation;
 mod number;
@@ -44,6 +47,7 @@ mod source;
 mod spellings;
 mod table;
 mod total;
+mod windows;
 mod write;
 
 use std::path::PathBuf;

@@ -15,6 +15,7 @@ use super::plan::ImportPlan;
 use super::remarks::{RemarkFinder, Remarks};
 use super::source::{NumberedRecord, SourceFile};
 use super::spellings::SpellingFinder;
+use super::windows::{WindowFinder, Windows};
 use crate::export::{COLUMNS, ExportRecord};
 use crate::format::Format;
 use starling::Kind;
@@ -25,6 +26,7 @@ pub(super) struct Checked {
     /// The number of records.
     pub(super) count: u64,
     pub(super) remarks: Remarks,
+    pub(super) windows: Windows,
 }
 
 /// Reads all records.
@@ -61,6 +63,7 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
     let mut first_error = None;
     let mut spellings = SpellingFinder::default();
     let mut remarks = RemarkFinder::new();
+    let mut windows = WindowFinder::default();
     let mut unseen: Vec<&str> = plan
         .document()
         .into_iter()
@@ -76,6 +79,7 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
         let record = match record {
             Ok(record) => record,
             Err(why) => {
+                windows.handle_record(Err(&why));
                 first_error.get_or_insert((line, why));
                 continue;
             }
@@ -87,12 +91,14 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
             ),
             Ok(write) => {
                 has_valid = true;
+                windows.handle_record(Ok(&write));
                 if !is_export {
                     spellings.handle_key(line, &write.key);
                 }
                 remarks.handle_write(number, &record, &write, plan)?;
             }
             Err(why) => {
+                windows.handle_record(Err(&why));
                 first_error.get_or_insert((line, why));
             }
         }
@@ -130,7 +136,15 @@ fn read_all(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<(Checked, 
              option that names this field"
         );
     }
-    Ok((Checked { count, remarks }, objections))
+    let windows = windows.finish();
+    Ok((
+        Checked {
+            count,
+            remarks,
+            windows,
+        },
+        objections,
+    ))
 }
 
 /// Objects to repeated keys. Only their hashes were kept, so the first one is read again.

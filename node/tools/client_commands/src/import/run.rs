@@ -10,12 +10,13 @@ use tokio::task::JoinSet;
 
 use super::finished::FinishedImport;
 use super::generation;
+use super::loading::{self, Finished};
 use super::plan::ImportPlan;
 use super::precheck::{self, Checked};
 use super::progress::{self, Progress, RecordEnding, RecordStatus};
 use super::remarks::Remarks;
 use super::source::{RecordReader, SourceFile};
-use super::write::{DocumentReads, RecordWrite, WriteFailure, WriteOutcome};
+use super::write::{DocumentReads, FinishedWrite, RecordWrite, WriteFailure, WriteOutcome};
 use crate::concurrency::ConcurrencyLimit;
 use crate::export::ExportRecord;
 use crate::output::Output;
@@ -67,22 +68,18 @@ pub struct ImportSummary {
     pub elapsed: Duration,
 }
 
-/// A write that has finished.
-struct FinishedWrite {
-    number: u64,
-    line: u64,
-    key: Key,
-    result: Result<WriteOutcome, WriteFailure>,
-}
-
 /// The state of a running import.
-struct ImportRun<'a> {
-    import: &'a Import,
-    client: &'a Client,
-    progress: Progress,
-    summary: ImportSummary,
-    limit: ConcurrencyLimit,
-    writes: JoinSet<FinishedWrite>,
+pub(super) struct ImportRun<'a> {
+    pub(super) import: &'a Import,
+    pub(super) client: &'a Client,
+    pub(super) progress: Progress,
+    pub(super) summary: ImportSummary,
+    pub(super) limit: ConcurrencyLimit,
+    pub(super) writes: JoinSet<Finished>,
+    /// How many records the loads in flight have.
+    pub(super) loading: usize,
+    /// Whether the last record was done before this run.
+    is_skipping: bool,
     /// Keys that are being written, if records of the same key must be written in order.
     keys: BTreeSet<Key>,
     /// Keys with a record that could not be written. Later records of these keys wait for the next
@@ -216,11 +213,12 @@ impl PreparedImport {
         self.note_generation(client).await?;
         let Self {
             import,
-            progress,
+            mut progress,
             mut records,
             checked,
             ..
         } = self;
+        loading::choose(client, &import.plan, &checked, &mut progress)?;
         let file = import.source.file.display();
         for note in &records.notes {
             output.note(format_args!("{file}: {note}"));
@@ -239,6 +237,8 @@ impl PreparedImport {
             summary: ImportSummary::default(),
             limit: ConcurrencyLimit::new(import.concurrency),
             writes: JoinSet::new(),
+            loading: 0,
+            is_skipping: false,
             keys: BTreeSet::new(),
             failed_keys: BTreeSet::new(),
             reads,
@@ -252,7 +252,7 @@ impl PreparedImport {
             max_errors,
         };
         let read = tokio::select! {
-            read = run.read_all(&mut records, checked.count) => read,
+            read = run.read_all(&mut records, &checked) => read,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         let finished = run.finish().await;
@@ -280,38 +280,16 @@ async fn document_reads(client: &Client, plan: &ImportPlan, remarks: &Remarks) -
 }
 
 impl ImportRun<'_> {
-    async fn read_all(&mut self, records: &mut RecordReader, count: u64) -> anyhow::Result<()> {
-        let mut is_skipping = false;
-        let mut number = 0;
-        while let Some(entry) = records.next()? {
-            number = entry.number;
-            let line = entry.line;
-            let status = self.progress.start(number, clock::wall());
-            self.bar.set_position(number);
-            if status == RecordStatus::Done {
-                self.summary.skipped += 1;
-                is_skipping = true;
-                continue;
-            }
-            if std::mem::take(&mut is_skipping) {
-                progress_bar::reset_estimate(&self.bar);
-            }
-            let record = entry.record.and_then(|record| {
-                self.limit.record_size(record.size());
-                self.import.plan.convert(&record)
-            });
-            match record {
-                Ok(record) => self.start(number, line, status, record).await?,
-                Err(why) => {
-                    self.summary.invalid += 1;
-                    self.record_error(number, line, RecordEnding::Failed, &why)?;
-                }
-            }
-            while self.writes.len() >= self.limit.current() {
-                self.finish_one().await?;
-            }
-            self.save_regularly()?;
-        }
+    async fn read_all(
+        &mut self,
+        records: &mut RecordReader,
+        checked: &Checked,
+    ) -> anyhow::Result<()> {
+        let count = checked.count;
+        let number = match self.progress.loads() {
+            Some(_) => self.read_windows(records, &checked.windows).await?,
+            None => self.read_records(records).await?,
+        };
         while !self.writes.is_empty() {
             self.finish_one().await?;
         }
@@ -325,6 +303,62 @@ impl ImportRun<'_> {
         Ok(())
     }
 
+    /// Writes each record alone. Returns the number of records.
+    async fn read_records(&mut self, records: &mut RecordReader) -> anyhow::Result<u64> {
+        let mut number = 0;
+        while let Some(entry) = records.next()? {
+            number = entry.number;
+            let status = self.begin(number);
+            if status != RecordStatus::Done {
+                let record = entry.record.and_then(|record| {
+                    self.limit.record_size(record.size());
+                    self.import.plan.convert(&record)
+                });
+                self.write_alone(number, entry.line, status, record).await?;
+            }
+        }
+        Ok(number)
+    }
+
+    /// Moves on to a record, and returns whether it must be written.
+    pub(super) fn begin(&mut self, number: u64) -> RecordStatus {
+        let status = self.progress.start(number, clock::wall());
+        self.bar.set_position(number);
+        if status == RecordStatus::Done {
+            self.summary.skipped += 1;
+            self.is_skipping = true;
+        } else if std::mem::take(&mut self.is_skipping) {
+            progress_bar::reset_estimate(&self.bar);
+        }
+        status
+    }
+
+    /// Starts the write of a record or reports its error, and waits for room for the next write.
+    pub(super) async fn write_alone(
+        &mut self,
+        number: u64,
+        line: u64,
+        status: RecordStatus,
+        record: Result<ExportRecord, String>,
+    ) -> anyhow::Result<()> {
+        match record {
+            Ok(record) => self.start(number, line, status, record).await?,
+            Err(why) => {
+                self.summary.invalid += 1;
+                self.record_error(number, line, RecordEnding::Failed, &why)?;
+            }
+        }
+        self.make_room().await
+    }
+
+    /// Waits until another write may start.
+    pub(super) async fn make_room(&mut self) -> anyhow::Result<()> {
+        while self.writes.len() >= self.limit.current() || self.loading >= MAX_LOADING {
+            self.finish_one().await?;
+        }
+        self.save_regularly()
+    }
+
     /// Starts the write of a record.
     async fn start(
         &mut self,
@@ -336,10 +370,7 @@ impl ImportRun<'_> {
         while self.keys.contains(&record.key) {
             self.finish_one().await?;
         }
-        let tried_before = match status {
-            RecordStatus::MaybeSent(ago) => Some(ago),
-            RecordStatus::Done | RecordStatus::New => None,
-        };
+        let tried_before = status.tried_before();
         if self.failed_keys.contains(&record.key) {
             let why = "not written, because an earlier line with the same key failed";
             let ending = tried_before.map_or(RecordEnding::Failed, |_| RecordEnding::Uncertain);
@@ -348,10 +379,24 @@ impl ImportRun<'_> {
         if self.progress.announce(number) {
             self.save(self.ahead())?;
         }
-        let key = record.key.clone();
         if self.import.plan.is_ordered() {
-            self.keys.insert(key.clone());
+            self.keys.insert(record.key.clone());
         }
+        let write = self.write_of(number, line, record, tried_before);
+        self.writes
+            .spawn(async move { Finished::Record(write.await) });
+        Ok(())
+    }
+
+    /// Returns the write of one record, which begins when it is awaited.
+    pub(super) fn write_of(
+        &self,
+        number: u64,
+        line: u64,
+        record: ExportRecord,
+        tried_before: Option<Duration>,
+    ) -> impl Future<Output = FinishedWrite> + use<> {
+        let key = record.key.clone();
         let write = RecordWrite {
             bucket: self.client.bucket(&self.import.plan.bucket),
             strong: self.client.strong(&self.import.plan.bucket),
@@ -365,23 +410,35 @@ impl ImportRun<'_> {
             tried_before: tried_before.unwrap_or_default(),
             all_owners: tried_before.map(|_| all_owners(self.client, &self.import.plan.bucket)),
         };
-        self.writes.spawn(async move {
+        async move {
             FinishedWrite {
                 number,
                 line,
                 key,
                 result: write.run().await,
             }
-        });
-        Ok(())
+        }
     }
 
-    /// Waits until a write has finished, and records its result.
+    /// Waits until a task has finished, and records its results.
     async fn finish_one(&mut self) -> anyhow::Result<()> {
         let Some(finished) = self.writes.join_next().await else {
             return Ok(());
         };
-        let finished = finished.context("a write task failed")?;
+        match finished.context("a write task failed")? {
+            Finished::Record(write) => self.finish_write(write),
+            Finished::Load { size, writes } => {
+                self.loading -= size;
+                // Every result is recorded, also after one that stops the import.
+                let results =
+                    Vec::from_iter(writes.into_iter().map(|write| self.finish_write(write)));
+                results.into_iter().collect()
+            }
+            Finished::Refused(load) => self.split(load),
+        }
+    }
+
+    pub(super) fn finish_write(&mut self, finished: FinishedWrite) -> anyhow::Result<()> {
         let number = finished.number;
         let line = finished.line;
         let is_ordered = self.keys.remove(&finished.key);
@@ -435,6 +492,8 @@ impl ImportRun<'_> {
         let mut ending = RecordEnding::Failed;
         match error.kind() {
             ErrorKind::NotCurrent if self.import.plan.is_strong => self.summary.conflicts += 1,
+            // A wrong option says nothing about the attempts of an earlier run.
+            ErrorKind::BadRequest if may_be_applied => ending = RecordEnding::Uncertain,
             ErrorKind::BadRequest | ErrorKind::TooLarge => self.summary.invalid += 1,
             _ if may_be_applied => ending = RecordEnding::Uncertain,
             _ => {}
@@ -495,7 +554,7 @@ impl ImportRun<'_> {
 
     /// Returns how many unread records to save as possibly sent. If their age does not matter, that
     /// is all of them, so only the first write waits for the disk.
-    fn ahead(&self) -> u64 {
+    pub(super) fn ahead(&self) -> u64 {
         if self.import.plan.is_additive() {
             AHEAD
         } else if self.import.plan.depends_on_age() {
@@ -505,7 +564,7 @@ impl ImportRun<'_> {
         }
     }
 
-    fn save(&mut self, ahead: u64) -> anyhow::Result<()> {
+    pub(super) fn save(&mut self, ahead: u64) -> anyhow::Result<()> {
         self.saved_at = self.watch.elapsed();
         match &self.import.progress {
             Some(path) => self.progress.save(path, clock::wall(), ahead),
@@ -520,4 +579,6 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 const AHEAD: u64 = 1_000;
 /// A value with an unknown outcome only costs a read, so its import waits for the disk less often.
 const VALUES_AHEAD: u64 = 20_000;
+/// No load starts while those in flight have this many records. Live writes may wait behind them.
+const MAX_LOADING: usize = 1_024;
 const MAX_SHOWN_ERRORS: u64 = 20;

@@ -7,7 +7,7 @@ use super::plan::{ImportPlan, ValueSpec};
 use crate::export::ExportRecord;
 use starling::wire::{Edit, Expiry, FailureCode, MAX_EDITS, Mutation, Outcome};
 use starling::{
-    Bucket, Error, ErrorKind, Found, Kind, MapState, OperationId, OuterRetries, Scope,
+    Bucket, Error, ErrorKind, Found, Key, Kind, MapState, OperationId, OuterRetries, Scope,
     StrongBucket, check_document_size,
 };
 use views::clock::wall;
@@ -40,13 +40,21 @@ pub(super) enum DocumentReads {
 }
 
 /// Why a record was not written.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct WriteFailure {
     pub(super) error: Error,
     /// Whether an attempt of this run or of an earlier one may have been applied.
     pub(super) may_be_applied: bool,
     /// Whether the write needed all owners, and has not reached them.
     pub(super) lacks_owner: bool,
+}
+
+/// A write that has finished.
+pub(super) struct FinishedWrite {
+    pub(super) number: u64,
+    pub(super) line: u64,
+    pub(super) key: Key,
+    pub(super) result: Result<WriteOutcome, WriteFailure>,
 }
 
 /// The parts that all attempts of one write share.
@@ -76,7 +84,7 @@ pub(super) enum WriteOutcome {
 }
 
 impl WriteOutcome {
-    fn of(is_repeated: bool) -> Self {
+    pub(super) fn of(is_repeated: bool) -> Self {
         if is_repeated {
             Self::Repeated
         } else {
@@ -201,11 +209,7 @@ impl RecordWrite {
         if self.plan.replaces && !self.record.is_sibling {
             return Ok(false);
         }
-        let stored = self.bucket.get(&self.record.key).await?;
-        Ok(self.record.edits.iter().any(|edit| {
-            matches!(&edit.mutation, Mutation::Put(value)
-                if stored.siblings().iter().any(|sibling| sibling[..] == value[..]))
-        }))
+        has_value(&self.bucket, &self.record).await
     }
 
     /// Whether the record is a document whose write has the condition that the key is unchanged.
@@ -357,6 +361,15 @@ impl Attempts {
     }
 }
 
+/// Whether the key of a record has the record's value among its siblings.
+pub(super) async fn has_value(bucket: &Bucket, record: &ExportRecord) -> Result<bool, Error> {
+    let stored = bucket.get(&record.key).await?;
+    Ok(record.edits.iter().any(|edit| {
+        matches!(&edit.mutation, Mutation::Put(value)
+            if stored.siblings().iter().any(|sibling| sibling[..] == value[..]))
+    }))
+}
+
 /// Reads the document of a record. One that is too large for that is written without the read if
 /// possible, because the new values may make it readable again.
 async fn read_document(
@@ -376,7 +389,7 @@ fn time_left(expires_ms: u64) -> Duration {
 }
 
 /// Whether the operation id was already used for a different change.
-fn is_reused(error: &Error) -> bool {
+pub(super) fn is_reused(error: &Error) -> bool {
     error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
 }
 

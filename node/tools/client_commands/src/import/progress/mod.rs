@@ -13,6 +13,10 @@
 //! The file also has the random part of the operation ids. It is saved before the first write, so
 //! every resumption sends a record with the same id, and no other import does. And it
 //! names the generation of the bucket, because a record is done only in that generation.
+//!
+//! An import that began with loads numbers its records in the order in which it sends them
+//! (`windows`). It keeps to loads, and an import that began with single writes keeps to those,
+//! because the cluster would not recognise a record that comes again in the other form.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -54,6 +58,13 @@ pub(super) struct Progress {
     /// The generation of the bucket that has the records. `None` until the import begins to write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) generation: Option<Generation>,
+    /// Identifies the members of all loads. `None` if each record is written alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    loads: Option<u64>,
+    /// The first and last record of each load that was refused, and whose records are written
+    /// alone. A load stays here until all of them are written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    split: BTreeMap<u64, u64>,
     /// When the first record was sent that has failed in this run, but may have been written.
     #[serde(skip)]
     uncertain_since_ms: Option<u64>,
@@ -99,12 +110,22 @@ pub(super) enum RecordEnding {
     Uncertain,
 }
 
+impl RecordStatus {
+    /// Returns how long ago an earlier run may have sent the record.
+    pub(super) fn tried_before(self) -> Option<Duration> {
+        match self {
+            Self::MaybeSent(ago) => Some(ago),
+            Self::Done | Self::New => None,
+        }
+    }
+}
+
 impl Progress {
     /// Creates the progress of an import that has not started.
     pub(super) fn new(id: (u64, u64)) -> anyhow::Result<Self> {
         let random = || getrandom::u64().map_err(randomness_error);
         Ok(Self {
-            v: VERSION,
+            v: VERSION_WITHOUT_LOADS,
             id,
             run: (random()?, random()?),
             through: 0,
@@ -114,6 +135,8 @@ impl Progress {
             begun: 0,
             since_ms: 0,
             generation: None,
+            loads: None,
+            split: BTreeMap::new(),
             uncertain_since_ms: None,
             in_flight: BTreeMap::new(),
             read: 0,
@@ -148,7 +171,7 @@ impl Progress {
                 "{name} is not a progress file; nothing was imported: remove it or use --restart"
             )
         })?;
-        if progress.v != VERSION || progress.id != id {
+        if !(VERSION_WITHOUT_LOADS..=VERSION).contains(&progress.v) || progress.id != id {
             bail!(
                 "{name} belongs to an import of another file, or into another cluster, bucket or \
                  key, or with other options for fields; nothing was imported. A changed file \
@@ -168,6 +191,28 @@ impl Progress {
     /// Returns the client part of the operation ids.
     pub(super) fn operation_client(&self) -> (u64, u64) {
         self.run
+    }
+
+    /// Returns what identifies the loads of the import, if it began with loads.
+    pub(super) fn loads(&self) -> Option<u64> {
+        self.loads
+    }
+
+    /// Lets an import that has sent nothing write the loads that `digest` identifies.
+    pub(super) fn begin_loads(&mut self, digest: u64) {
+        self.v = VERSION;
+        self.loads = Some(digest);
+    }
+
+    /// Notes that the records of a load are written alone. This must be saved before the first of
+    /// them is sent, or the next run could send the load as well.
+    pub(super) fn split(&mut self, first: u64, last: u64) {
+        self.split.insert(first, last);
+    }
+
+    /// Whether the records of the load that begins with `first` are written alone.
+    pub(super) fn is_split(&self, first: u64) -> bool {
+        self.split.contains_key(&first)
     }
 
     /// Whether it is certain that no record was written.
@@ -262,6 +307,9 @@ impl Progress {
         let keeps_age = (is_open || has_unread_retry) && !ignores_age;
         let started = started.chain(keeps_age.then_some(since_ms));
         self.since_ms = started.min().unwrap_or_else(|| millis(now));
+        self.split.retain(|&first, &mut last| {
+            last > self.through || self.failed.range(first..=last).next().is_some()
+        });
         replace_file(path, &serde_json::to_vec(self)?, FileAccess::Everyone).context(
             "the progress could not be saved; the records imported so far are kept. Use \
              --progress-file to save it elsewhere",
@@ -336,7 +384,9 @@ fn millis(time: Duration) -> u64 {
 
 /// Version of the file format. Version 1 numbered records by line feeds. In version 2, the
 /// operation ids depended only on plan, file and cluster.
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
+/// An import without loads keeps the format of 0.6.0, so that release can continue the import.
+const VERSION_WITHOUT_LOADS: u8 = 3;
 
 #[cfg(test)]
 mod tests;

@@ -160,3 +160,19 @@ fn a_failed_record_that_was_sent_again_keeps_its_age() {
     let status = saved(&mut third, 0).start(2, NOW * 2);
     assert_eq!(status, RecordStatus::MaybeSent(NOW));
 }
+
+#[test]
+fn a_split_load_is_remembered_until_all_of_its_records_are_written() {
+    let mut progress = Progress::new((1, 2)).unwrap();
+    progress.begin_loads(7);
+    start_all(&mut progress, 2);
+    progress.split(1, 2);
+    assert!(saved(&mut progress, 0).is_split(1));
+    progress.finish(1, RecordEnding::Failed);
+    progress.finish(2, RecordEnding::Written);
+    let mut next = saved(&mut progress, 0);
+    assert!(next.is_split(1) && next.loads() == Some(7));
+    assert_eq!(start_all(&mut next, 2), [1]);
+    next.finish(1, RecordEnding::Written);
+    assert!(!saved(&mut next, 0).is_split(1));
+}
