@@ -322,7 +322,7 @@ impl BlockedImport {
     }
 }
 
-fn command(cluster: &Cluster, line: &str) -> anyhow::Result<Command> {
+pub(super) fn command(cluster: &Cluster, line: &str) -> anyhow::Result<Command> {
     let mut command = Command::new(starling()?);
     command
         .args(line.split(' '))
@@ -345,17 +345,17 @@ async fn interrupted_export() -> anyhow::Result<Cluster> {
 }
 
 /// Returns the progress of an import that was killed before it heard of any write.
-fn unanswered() -> Value {
+pub(super) fn unanswered() -> Value {
     json!({ "through": 0, "failed": [], "begun": 9 })
 }
 
 /// Returns other operation ids, which stand for those that the cluster has forgotten.
-fn forgotten() -> Value {
+pub(super) fn forgotten() -> Value {
     json!({ "run": [1, 2] })
 }
 
 /// Sets fields of a file's progress, and removes those that are null.
-fn edit_progress(cluster: &Cluster, name: &str, changes: Value) -> anyhow::Result<()> {
+pub(super) fn edit_progress(cluster: &Cluster, name: &str, changes: Value) -> anyhow::Result<()> {
     let path = cluster
         .directory()
         .join(format!("{name}.starling-progress"));

@@ -6,6 +6,7 @@ mod documents;
 mod exports;
 mod formulas;
 mod inputs;
+mod loads;
 mod losses;
 mod mishaps;
 mod other_files;
