@@ -16,6 +16,7 @@ use serde::de::{
 
 use super::Path;
 use super::aliases::Names;
+use super::decode::is_always_text;
 use super::encode::{Field, Fields, is_indivisible};
 use super::mismatch::{Mismatch, NEEDS_WHOLE, NO_DEFAULT, dotted};
 use super::reading::read;
@@ -156,7 +157,8 @@ impl<'de> Deserializer<'de> for &mut Probe {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Probed<V::Value> {
-        self.end_with(!self.is_in_register, NEEDS_WHOLE)
+        let is_problem = !self.is_in_register && !is_always_text::<V::Value>();
+        self.end_with(is_problem, NEEDS_WHOLE)
     }
 
     /// Only a struct with `flatten` takes the keys of a map for names.

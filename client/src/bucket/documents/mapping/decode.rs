@@ -114,6 +114,12 @@ pub(super) fn check_flattened(flattened: &BTreeSet<Path>, fields: &Fields) -> Re
     }
 }
 
+/// Returns whether a type is stored as a text whenever the type asks for any kind of value. The
+/// crate `time` asks like that in `rfc3339::option`, and with its feature `serde-human-readable`.
+pub(super) fn is_always_text<T>() -> bool {
+    type_name::<T>().starts_with("time::")
+}
+
 impl Pass {
     fn path_to(&self, name: &[u8]) -> Path {
         [&self.path.borrow()[..], &[name.to_vec().into()]].concat()
@@ -252,6 +258,9 @@ impl<'de> Deserializer<'de> for Source<'de> {
 
     /// The stored text `36` could be a string or a number, so the type must say which.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        if is_always_text::<V::Value>() {
+            return self.deserialize_str(visitor);
+        }
         let pass = self.pass();
         // Only `flatten` reads names from a map, and the next pass leaves this field out of that
         // map. A plain struct gets the field again, and fails then.
