@@ -229,7 +229,8 @@ impl IndexDefinition {
     }
 
     /// Splits a stored value. `None` if a compound index meets anything but a JSON object.
-    fn parts(&self, stored: &[u8]) -> Option<Vec<Part>> {
+    #[must_use]
+    pub fn parts(&self, stored: &[u8]) -> Option<Vec<Part>> {
         match &self.value {
             IndexedValue::Whole(order) => Some(vec![(*order, Some(stored.to_vec()))]),
             IndexedValue::Members(members) => {

@@ -155,7 +155,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Documents<T> {
     /// index, which by default is the path of its field.
     pub fn find(&self, field: &str) -> Find<Document<T>> {
         Find::new(self.bucket.target(""), field, Document::new)
-            .of_type(std::any::type_name::<T>(), mapping::field_type::<T>)
+            .of_type(mapping::DocumentType::of::<T>())
     }
 
     /// Returns the handle for the documents with this partition key.

@@ -44,18 +44,3 @@ pub(super) fn check_edits<T>(client: &ClientCore, difference: &Difference, edits
         client.listener.report(&Notice::Document(problem));
     }
 }
-
-/// Reports a find by a field that the type does not have. Each index can cause that once.
-pub(super) fn report_unknown_field(client: &ClientCore, type_name: &'static str, path: String) {
-    let problem = DocumentProblem::new(type_name, path, UNKNOWN_FIELD);
-    let mut types = lock(&client.document_types);
-    let reported = types.entry(type_name).or_default();
-    if !reported.contains(&problem) {
-        reported.push(problem.clone());
-        drop(types);
-        client.listener.report(&Notice::Document(problem));
-    }
-}
-
-const UNKNOWN_FIELD: &str = "a find uses this field, which the type does not have, so every \
-    document may lack it; index the name under which serde stores the field";

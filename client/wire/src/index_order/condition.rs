@@ -59,7 +59,9 @@ impl Condition {
         Some(start..end_of_prefix(end))
     }
 
-    pub(crate) fn matches(&self, order: ValueOrder, value: &[u8]) -> bool {
+    /// Returns whether a stored value meets the condition.
+    #[must_use]
+    pub fn matches(&self, order: ValueOrder, value: &[u8]) -> bool {
         let is_within = |bound: &Bound<ByteBuf>, inside: Ordering| match bound {
             Bound::Included(bound) => order
                 .compare(value, bound)

@@ -30,7 +30,8 @@ impl ValueOrder {
     }
 
     /// Compares two values exactly. Returns `None` if one of them has no term.
-    pub(crate) fn compare(self, one: &[u8], other: &[u8]) -> Option<Ordering> {
+    #[must_use]
+    pub fn compare(self, one: &[u8], other: &[u8]) -> Option<Ordering> {
         match self {
             Self::Text => Some(one.cmp(other)),
             Self::Numbers | Self::Decimals => numbers::compare(self.bare(one)?, self.bare(other)?),

@@ -12,7 +12,7 @@ use futures_util::stream::{self, BoxStream};
 use serde::Serialize;
 use serde_bytes::ByteBuf;
 
-use super::mapping::{Criterion, FieldTyper, SearchValue};
+use super::mapping::{Criterion, DocumentType, SearchValue};
 use crate::answers::ReadAnswer;
 use crate::error::{Error, ErrorKind};
 use crate::key_target::KeyTarget;
@@ -47,8 +47,9 @@ use wire::{
 /// unchanged. A find is not a snapshot: a document whose value changes may appear twice, or not at
 /// all. A range can return a document once for each matching element of a set.
 ///
-/// A find selects the documents that the same comparison selects in Rust. If the index cannot do
-/// that for the field's type, the find fails with [`BadRequest`](ErrorKind::BadRequest).
+/// A find selects the documents that the same comparison selects in Rust. Unless the index is
+/// known to do that for the field's type, the find fails with
+/// [`BadRequest`](ErrorKind::BadRequest).
 ///
 /// A page costs one request to each node of the region, or to r owners [within a partition
 /// key](crate::Within::find), and one read for each candidate. A find works neither in a session
@@ -62,8 +63,9 @@ pub struct Find<T> {
     is_descending: bool,
     /// The only partition key to search.
     within: Option<ByteBuf>,
-    /// The name of the program's struct, and the types of its fields. `None` for raw maps.
-    document_type: Option<(&'static str, FieldTyper)>,
+    compares_digits_as_text: bool,
+    /// `None` for raw maps.
+    document_type: Option<DocumentType>,
     decode: fn(ReadAnswer) -> Result<T, Error>,
     r: Option<u8>,
     timeout: Option<Duration>,
@@ -103,6 +105,7 @@ impl<T: 'static> Find<T> {
             criteria: Vec::new(),
             is_descending: false,
             within: None,
+            compares_digits_as_text: false,
             document_type: None,
             decode,
             timeout: None,
@@ -117,8 +120,8 @@ impl<T: 'static> Find<T> {
         }
     }
 
-    pub(super) fn of_type(mut self, type_name: &'static str, typer: FieldTyper) -> Self {
-        self.document_type = Some((type_name, typer));
+    pub(super) fn of_type(mut self, document_type: DocumentType) -> Self {
+        self.document_type = Some(document_type);
         self
     }
 
@@ -158,12 +161,19 @@ impl<T: 'static> Find<T> {
         self.matching(Condition::Prefix(ByteBuf::from(prefix.as_ref())))
     }
 
-    /// Sets a condition on the stored bytes, for tools that do not know the field's type.
+    /// Sets a condition on the stored bytes, for tools that do not know the field's type. A range
+    /// is refused if it runs backwards, or has only numbers as its bounds in an index of text.
     pub fn matching(self, condition: Condition) -> Self {
         if condition == Condition::ANY {
             return self;
         }
         self.and(Criterion::Stored(condition))
+    }
+
+    /// Lets [`matching`](Self::matching) compare numbers as text, as for postal codes.
+    pub fn as_text(mut self) -> Self {
+        self.compares_digits_as_text = true;
+        self
     }
 
     /// Returns the greatest values first.

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use serde_bytes::ByteBuf;
 
-use super::super::mapping::{Selection, select};
-use super::super::warnings::report_unknown_field;
+use super::super::mapping::{Selection, Settings, select};
 use super::{Find, Search, cursors, refusal};
 use crate::admission::with_queue_wait;
 use crate::call::{CallOptions, Route};
@@ -86,13 +86,8 @@ impl<T: 'static> Find<T> {
             .is_none_or(|search| search.index != index)
         {
             let selection = self.select(Some(&index))?;
-            if selection.needs_short_years {
-                check_years(&self.target, &request, &index, timeout).await?;
-            }
-            if let Some(((type_name, _), path)) =
-                self.document_type.zip(selection.unknown_field.clone())
-            {
-                report_unknown_field(&self.target.client, type_name, path);
+            if let Some(leading) = &selection.needs_short_years {
+                check_years(&self.target, &request, leading, &index, timeout).await?;
             }
             let is_as_sent =
                 selection.condition == request.condition && selection.leading == request.leading();
@@ -119,8 +114,13 @@ impl<T: 'static> Find<T> {
     }
 
     fn select(&self, index: Option<&IndexDefinition>) -> Result<Selection, Error> {
-        let typer = self.document_type.map(|(_, typer)| typer);
-        select(&self.criteria, index, typer).map_err(refusal)
+        let settings = Settings {
+            document_type: self.document_type,
+            is_descending: self.is_descending,
+            is_count: self.counted.is_some(),
+            compares_digits_as_text: self.compares_digits_as_text,
+        };
+        select(&self.criteria, index, settings).map_err(refusal)
     }
 
     fn request_for(&self, selection: &Selection) -> Result<FindRequest, Error> {
@@ -148,8 +148,8 @@ impl<T: 'static> Find<T> {
         }
         // Creating the missing index would not help if no index can hold the field.
         let problem = match (self.document_type, &self.name) {
-            (Some((_, typer)), Ok(name)) if error.code() == Some(&FailureCode::UNKNOWN_INDEX) => {
-                typer(name.names(), &[]).err()
+            (Some(document), Ok(name)) if error.code() == Some(&FailureCode::UNKNOWN_INDEX) => {
+                document.problem_of(name.names())
             }
             _ => None,
         };
@@ -247,15 +247,17 @@ async fn ask(
 async fn check_years(
     target: &KeyTarget,
     request: &FindRequest,
+    leading: &[Option<ByteBuf>],
     index: &IndexDefinition,
     timeout: Duration,
 ) -> Result<(), Error> {
-    let signed = FindRequest {
+    let mut signed = FindRequest {
         condition: Condition::Prefix(b"+".to_vec().into()),
         cursor: None,
         limit: 1,
         ..request.clone()
     };
+    signed.extension.get_or_insert_default().leading = leading.to_vec();
     match ask(target, &signed, timeout).await?.page.candidates.first() {
         Some(Candidate { key, .. }) => Err(refusal(format_args!(
             "field `{}` of document {key} has a year above 9999, which is sorted wrongly in an \

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_bytes::ByteBuf;
-use serde_content::{Data, Number, Serializer, Struct, Value};
+use serde_content::{Data, Number, Struct, Value};
 
-use super::hash_sets::SortHashSets;
+use super::content::content;
 use super::mismatch::{Mismatch, NEEDS_WHOLE};
 use crate::canonical::{Sort, sort};
 use crate::field::{WHOLE, kind_named};
@@ -80,11 +80,7 @@ pub(super) fn field_at<'a>(fields: &'a Fields, path: &[ByteBuf]) -> Option<&'a F
 pub(crate) struct Leaf(Value<'static>);
 
 pub(crate) fn encode<T: Serialize>(document: &T) -> Result<Fields, Mismatch> {
-    let value = Serializer::new()
-        .human_readable()
-        .serialize(SortHashSets(document))
-        .map_err(Mismatch::new)?;
-    match field(value)? {
+    match field(content(document, None)?)? {
         Some(Field::Map(fields, _)) => Ok(fields),
         _ => Err(Mismatch::new(
             "a document must be a struct with named fields, or a map",

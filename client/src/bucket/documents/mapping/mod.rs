@@ -10,13 +10,13 @@
 mod aliases;
 mod changes;
 mod check;
+mod content;
 mod decode;
 mod defaults;
 mod difference;
 mod edit_list;
 mod encode;
 mod guards;
-mod hash_sets;
 mod mismatch;
 mod reading;
 mod replacement;
@@ -34,7 +34,7 @@ pub(super) use encode::{Fields, encode};
 pub(super) use mismatch::{Mismatch, dotted};
 pub(super) use reading::{Reader, Reading, decode, read, reader};
 pub(super) use replacement::replacement;
-pub(super) use search::{Criterion, FieldTyper, SearchValue, Selection, field_type, select};
+pub(super) use search::{Criterion, DocumentType, SearchValue, Selection, Settings, select};
 pub use size::check_document_size;
 pub(super) use size::check_size;
 

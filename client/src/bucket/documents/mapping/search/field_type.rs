@@ -1,322 +1,237 @@
-//! Finds the type of one field of a document, without needing a value.
-//!
-//! As in [`check`](super::super::check), a deserialiser enters the type, notes what the type asks
-//! for, and fails. This one follows a given path.
+//! Learns what a field stores: decodes a value into the document's struct, and encodes it again.
 
-use std::any::type_name;
+use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use serde::de::value::BytesDeserializer;
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_bytes::ByteBuf;
 
-use super::super::aliases::Names;
-use super::super::encode::is_indivisible;
-use super::super::mismatch::{Mismatch, dotted};
-use super::class::Class;
-use crate::field::{WHOLE, kind_named};
-use wire::Kind;
+use super::super::content::content;
+use super::super::encode::{Field, Fields, field_at};
+use super::super::reading::read;
+use super::class::{Class, KNOWN, NO_TIME, TIMES, has};
+use super::probe::Probe;
+use super::value::{SearchValue, unquoted};
+use crate::answers::MapState;
+use wire::{Edit, IndexDefinition, Kind, Mutation};
 
-/// The type of an indexed value, as the document's struct declares it.
-#[derive(Debug, Default)]
-pub(crate) struct FieldType {
-    /// `None` if the type does not reveal it.
-    pub(super) class: Option<Class>,
-    /// The value is within JSON, where a text has quotes.
-    pub(super) is_json: bool,
-    /// The value is a string, or may be one.
-    pub(super) is_text: bool,
-    /// The name of the declared type, with its options and wrappers.
-    pub(super) declared: &'static str,
-    /// The field has `serde(with)`, and reads no time in the form of RFC 3339.
-    pub(super) has_own_format: bool,
-    /// A struct on the path has no field of that name.
-    pub(super) is_unknown: bool,
+/// The type of a program's documents.
+#[derive(Clone, Copy)]
+pub(crate) struct DocumentType {
+    probe: for<'a> fn(&'a [ByteBuf], usize, Option<&'a str>) -> Probe<'a>,
+    /// Decodes a map, and encodes it again. Notes the names of its fields and their types.
+    rewrite: fn(&MapState, &RefCell<Vec<&'static str>>) -> Option<Fields>,
 }
 
-/// [`field_type`] for the type of a document.
-pub(crate) type FieldTyper = fn(&[ByteBuf], &[ByteBuf]) -> Result<FieldType, String>;
+/// The type of one part of an index.
+pub(super) struct FieldType<'a> {
+    document: DocumentType,
+    index: &'a IndexDefinition,
+    part: usize,
+    pub(super) shape: Probe<'a>,
+}
 
-/// Returns the type of a field, or of a member within the field. Fails if no index can hold it.
-pub(crate) fn field_type<T: DeserializeOwned>(
-    field: &[ByteBuf],
-    member: &[ByteBuf],
-) -> Result<FieldType, String> {
-    let path = [field, member].concat();
-    let run = |sample| {
-        let mut probe = Probe {
-            path: &path,
-            field_length: field.len(),
-            sample,
-            ..Probe::default()
+/// A value as a field stores it.
+pub(super) struct Stored {
+    pub(super) bytes: Vec<u8>,
+    /// The bytes without the quotes of a `Whole`.
+    pub(super) text: Vec<u8>,
+    /// A `with` module converts both ways, so the value in the struct may be any other one.
+    pub(super) is_hidden: bool,
+}
+
+impl DocumentType {
+    pub(crate) fn of<T: Serialize + DeserializeOwned>() -> Self {
+        Self {
+            probe: |path, field_length, offered| Probe::run::<T>(path, field_length, offered),
+            rewrite: |map, names| {
+                let (value, reading) = read::<T>(map).ok()?;
+                content(&value, Some(names)).ok().and(Some(reading.fields))
+            },
+        }
+    }
+
+    /// Returns why no index can hold a field. A name that is no field may be that of an index.
+    pub(crate) fn problem_of(self, name: &[ByteBuf]) -> Option<String> {
+        let Probe {
+            problem,
+            is_unknown,
+            ..
+        } = (self.probe)(name, name.len(), None);
+        problem.filter(|_| !is_unknown)
+    }
+
+    /// Returns `None` for a member that no type declares. Fails if no index can hold the field.
+    pub(super) fn field<'a>(
+        self,
+        index: &'a IndexDefinition,
+        part: usize,
+        path: &'a [ByteBuf],
+    ) -> Result<Option<FieldType<'a>>, String> {
+        let mut shape = (self.probe)(path, index.field.names().len(), None);
+        shape.problem.take().map_or(Ok(()), Err)?;
+        let document = self;
+        Ok((shape.depth == path.len()).then_some(FieldType {
+            document,
+            index,
+            part,
+            shape,
+        }))
+    }
+}
+
+impl FieldType<'_> {
+    /// Returns the class, and the stored forms of the class's samples.
+    pub(super) fn class(&self) -> (Class, Vec<Vec<u8>>) {
+        let keeps = |class: Class, sample: &str| {
+            let stored = self.stored(sample).ok()??;
+            let is_same = class
+                .order()
+                .compare(&unquoted(sample), &stored.text)?
+                .is_eq();
+            (is_same && (class == Class::Time || !stored.is_hidden)).then_some(stored.bytes)
         };
-        // A deserialiser of the program may unwrap the error that ends the probe.
-        drop(catch_unwind(AssertUnwindSafe(|| {
-            drop(T::deserialize(&mut probe));
-        })));
-        probe
-    };
-    let Probe {
-        mut found,
-        problem,
-        depth,
-        ..
-    } = run(None);
-    if let Some(problem) = problem {
-        return Err(format!("field `{}` {problem}", dotted(&path[..depth])));
-    }
-    found.has_own_format = found.has_with()
-        && found.is_text
-        && !TIMES
-            .into_iter()
-            .any(|time| run(Some(time)).has_read_sample);
-    Ok(found)
-}
-
-impl FieldType {
-    /// Returns whether the field has `serde(with)`, so that its type does not decide its form.
-    pub(super) fn has_with(&self) -> bool {
-        self.declared.contains("__DeserializeWith")
-    }
-}
-
-#[derive(Default)]
-struct Probe<'a> {
-    /// The path of the field, followed by that of the member.
-    path: &'a [ByteBuf],
-    field_length: usize,
-    /// How many names of the path were entered.
-    depth: usize,
-    /// Counts options and newtypes, so that a recursive type ends the probe.
-    wrappers: usize,
-    /// The next sequence holds the elements of a set.
-    is_at_set: bool,
-    is_element: bool,
-    /// A text to offer to the field.
-    sample: Option<&'static str>,
-    has_read_sample: bool,
-    found: FieldType,
-    problem: Option<String>,
-}
-
-type Probed<T> = Result<T, Mismatch>;
-
-fn end<T>() -> Probed<T> {
-    Err(Mismatch::new("the check of a find provides no values"))
-}
-
-impl Probe<'_> {
-    fn refuse<T>(&mut self, problem: impl Into<String>) -> Probed<T> {
-        self.problem = Some(problem.into());
-        end()
-    }
-
-    fn wrap(&mut self) -> Probed<()> {
-        self.wrappers += 1;
-        if self.wrappers > MAX_WRAPPERS {
-            end()
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Ends the probe at a value that has no named parts.
-    fn leaf<T>(&mut self, class: Option<Class>) -> Probed<T> {
-        if self.depth < self.field_length {
-            return self.refuse(NOT_A_MAP);
-        }
-        if self.depth < self.path.len() && class.is_some() {
-            return self.refuse("has no members; index the field itself");
-        }
-        self.found.class = class;
-        end()
-    }
-
-    fn text<'de, V: Visitor<'de>>(&mut self, class: Option<Class>, visitor: V) -> Probed<V::Value> {
-        self.found.is_text = true;
-        match self.sample {
-            Some(sample) => visitor.visit_str(sample),
-            None => self.leaf(Class::of_type(type_name::<V::Value>()).or(class)),
-        }
-    }
-
-    /// Enters a struct with these fields, or a map.
-    fn enter<'de, V: Visitor<'de>>(
-        &mut self,
-        fields: Option<Names>,
-        visitor: V,
-    ) -> Probed<V::Value> {
-        let is_one_value = self.found.is_json || self.is_element;
-        if is_one_value && self.depth < self.field_length {
-            return self.refuse(NOT_A_MAP);
-        }
-        if !is_one_value && self.depth == self.field_length {
-            return self.refuse("is a map; index one of its fields, or wrap it in `Whole<T>`");
-        }
-        let Some(name) = self.path.get(self.depth) else {
-            return self.leaf(Class::of_type(type_name::<V::Value>()).or(Some(Class::Composite)));
-        };
-        self.depth += 1;
-        if let Some(fields) = fields
-            && !fields.iter().any(|field| field.as_bytes() == &name[..])
-        {
-            let is_renamed = |field: &&&str| without_case(field.as_bytes()) == without_case(name);
-            if let Some(stored) = fields.iter().find(is_renamed) {
-                return self.refuse(format!("is stored as `{stored}`; index that name"));
+        let known = KNOWN.iter().filter(|row| has(row.1, self.shape.read_as));
+        for (class, _, samples) in known.copied().chain([(Class::Time, &[][..], TIMES)]) {
+            let forms = Vec::from_iter(samples.iter().filter_map(|sample| keeps(class, sample)));
+            let is_any_text =
+                || matches!(self.stored(NO_TIME), Ok(Some(it)) if it.text == unquoted(NO_TIME));
+            if !(forms.is_empty() || class == Class::Time && is_any_text()) {
+                return (class, forms);
             }
-            self.found.is_unknown = true;
-            return end();
         }
-        self.found.is_json = is_one_value;
-        visitor.visit_map(self)
+        (Class::Unordered, Vec::new())
     }
 
-    fn part<'de, S: DeserializeSeed<'de>, T>(&mut self, seed: S) -> Probed<T> {
-        self.found.declared = type_name::<S::Value>();
-        let is_read = seed.deserialize(&mut *self).is_ok();
-        self.has_read_sample |= is_read;
-        end()
+    /// Returns what a save stores for a value, or `None` if the save leaves the field out. Fails if
+    /// the field cannot hold the value.
+    pub(super) fn stored(&self, json: &str) -> Result<Option<Stored>, String> {
+        self.offer(self.shape.path, json)?;
+        let names = RefCell::default();
+        let rewrite = || (self.document.rewrite)(&self.document_with(json)?, &names);
+        let fields = catch_unwind(AssertUnwindSafe(rewrite)).ok().flatten();
+        let has_quotes = self.shape.is_json && self.index.members().is_empty();
+        let bytes = match fields
+            .as_ref()
+            .map(|it| field_at(it, self.index.field.names()))
+        {
+            // No document can be made up, so the field is taken to write the form that it reads.
+            None => Some(if has_quotes {
+                json.into()
+            } else {
+                unquoted(json)
+            }),
+            Some(Some(Field::Register(leaf))) => {
+                leaf.to_bytes().ok().and_then(|it| self.part_of(&it))
+            }
+            Some(Some(Field::Set(all))) => all.keys().next().and_then(|it| self.part_of(it)),
+            Some(_) => None,
+        };
+        let is_own = |name: &str| {
+            self.shape
+                .path
+                .last()
+                .is_some_and(|it| it == name.as_bytes())
+        };
+        let writes = |pair: &[&str]| is_own(pair[0]) && pair[1].contains("__SerializeWith");
+        let read_as = Class::of_type(self.shape.read_as);
+        let is_hidden = self.has_with()
+            && matches!(read_as, Class::Text | Class::Number)
+            && (fields.is_none() || names.take().windows(2).any(writes));
+        Ok(bytes.map(|bytes| {
+            let text = if has_quotes {
+                unquoted(&bytes)
+            } else {
+                bytes.clone()
+            };
+            Stored {
+                bytes,
+                text,
+                is_hidden,
+            }
+        }))
     }
-}
 
-/// Returns the part of a name that `rename_all` keeps.
-fn without_case(name: &[u8]) -> Vec<u8> {
-    let letters = name.iter().filter(|byte| !matches!(byte, b'_' | b'-'));
-    letters.map(u8::to_ascii_lowercase).collect()
-}
+    pub(super) fn has_with(&self) -> bool {
+        self.shape.declared.contains("__DeserializeWith")
+    }
 
-macro_rules! leaves {
-    ($class:expr; $($method:ident($($type:ty),*))*) => {$(
-        fn $method<V: Visitor<'de>>(self, $(_: $type,)* _: V) -> Probed<V::Value> {
-            self.leaf($class)
+    /// Returns whether a value has a type of the program or of a library that the field declares.
+    pub(super) fn declares(&self, value: &SearchValue) -> bool {
+        value.has_type(|name| name.contains("::") && self.shape.declared.contains(name))
+    }
+
+    /// Returns whether every readable register has this member.
+    pub(super) fn is_required(&self) -> bool {
+        let least = self.object(self.index.field.names(), Vec::new());
+        least.is_some_and(|least| self.part_of(least.as_bytes()).is_some())
+    }
+
+    fn part_of(&self, register: &[u8]) -> Option<Vec<u8>> {
+        self.index.parts(register)?.into_iter().nth(self.part)?.1
+    }
+
+    fn offer(&self, path: &[ByteBuf], json: &str) -> Result<(), String> {
+        let field = self.index.field.names();
+        let set = (self.shape.is_element && path == field).then(|| format!("[{json}]"));
+        let probe = (self.document.probe)(path, field.len(), set.as_deref().or(Some(json)));
+        probe.problem.map_or(Ok(()), Err)
+    }
+
+    /// Returns the least document in which this part has the value.
+    fn document_with(&self, json: &str) -> Option<MapState> {
+        let (path, field) = (self.shape.path, self.index.field.names());
+        let mut json = json.to_owned();
+        for depth in (field.len()..path.len()).rev() {
+            let name = quoted(str::from_utf8(&path[depth]).ok()?);
+            json = self.object(&path[..depth], vec![format!("{name}:{json}")])?;
         }
-    )*};
-}
+        let bytes = if self.shape.is_json {
+            json.into()
+        } else {
+            unquoted(json)
+        };
+        let (kind, mutation) = match self.shape.is_element {
+            true => (Kind::Set, Mutation::Add(vec![bytes.into()])),
+            false => (Kind::Register, Mutation::Put(bytes.into())),
+        };
+        let (mut map, path) = (MapState::default(), field.to_vec());
+        map.apply(&[Edit {
+            path,
+            kind,
+            mutation,
+        }]);
+        Some(map)
+    }
 
-macro_rules! texts {
-    ($class:expr; $($method:ident)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Probed<V::Value> {
-            self.text($class, visitor)
+    /// Makes up the members that the struct at a path needs besides the given ones.
+    fn object(&self, path: &[ByteBuf], mut members: Vec<String>) -> Option<String> {
+        while members.len().max(path.len()) < MAX_MEMBERS {
+            let json = format!("{{{}}}", members.join(","));
+            let Err(problem) = self.offer(path, &json) else {
+                return Some(json);
+            };
+            let (name, _) = problem.strip_prefix("missing field `")?.split_once('`')?;
+            let path = [path, &[ByteBuf::from(name)]].concat();
+            let shape = (self.document.probe)(&path, self.index.field.names().len(), None);
+            let known = KNOWN.iter().filter(|row| has(row.1, shape.read_as));
+            let samples = known.flat_map(|row| row.2).chain(FILLERS).chain(TIMES);
+            let variants = shape.variants.iter().map(|variant| quoted(variant));
+            let mut values = variants.chain(samples.map(|&json| json.to_owned()));
+            let value = values.find(|json| self.offer(&path, json).is_ok());
+            let value = value.or_else(|| self.object(&path, Vec::new()))?;
+            members.push(format!("{}:{value}", quoted(name)));
         }
-    )*};
-}
-
-impl<'de> Deserializer<'de> for &mut Probe<'_> {
-    type Error = Mismatch;
-
-    leaves! { Some(Class::Integer);
-        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
-        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
-    }
-    leaves! { Some(Class::Float32); deserialize_f32() }
-    leaves! { Some(Class::Float64); deserialize_f64() }
-    leaves! { Some(Class::Unordered);
-        deserialize_bool() deserialize_unit() deserialize_unit_struct(&str)
-    }
-    leaves! { Some(Class::Composite);
-        deserialize_bytes() deserialize_byte_buf() deserialize_tuple_struct(&str, usize)
-    }
-    leaves! { None; deserialize_ignored_any() }
-    texts! { Some(Class::Text);
-        deserialize_str deserialize_string deserialize_char deserialize_identifier
-    }
-    texts! { None; deserialize_any }
-
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: Names, _: V) -> Probed<V::Value> {
-        self.found.is_text = true;
-        // A variant with data is an object, into which a member may lead.
-        let has_member = self.depth < self.path.len();
-        self.leaf((!has_member).then_some(Class::Unordered))
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Probed<V::Value> {
-        self.wrap()?;
-        self.found.is_json |= self.is_element;
-        visitor.visit_some(self)
-    }
-
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        visitor: V,
-    ) -> Probed<V::Value> {
-        self.wrap()?;
-        match kind_named(name).filter(|_| !self.found.is_json && !self.is_element) {
-            Some(Kind::Set) => self.is_at_set = true,
-            Some(kind) => return self.refuse(format!("is a {kind}; index a register or a set")),
-            None => self.found.is_json |= name == WHOLE,
-        }
-        visitor.visit_newtype_struct(self)
-    }
-
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Probed<V::Value> {
-        if !std::mem::take(&mut self.is_at_set) {
-            return self.leaf(Some(Class::Composite));
-        }
-        self.is_element = true;
-        visitor.visit_seq(self)
-    }
-
-    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, _: V) -> Probed<V::Value> {
-        self.leaf(Class::of_type(type_name::<V::Value>()).or(Some(Class::Composite)))
-    }
-
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Probed<V::Value> {
-        self.enter(None, visitor)
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        fields: Names,
-        visitor: V,
-    ) -> Probed<V::Value> {
-        self.found.is_json |= is_indivisible(name);
-        // The visitor of a `SystemTime` reads a `Duration`, so only the name tells them apart.
-        if is_indivisible(name) && self.depth == self.path.len() {
-            return self.leaf(Class::of_type(name).or(Some(Class::Composite)));
-        }
-        self.enter(Some(fields), visitor)
+        None
     }
 }
 
-impl<'de> MapAccess<'de> for Probe<'_> {
-    type Error = Mismatch;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Probed<Option<K::Value>> {
-        let name = &self.path[self.depth - 1];
-        seed.deserialize(BytesDeserializer::new(name)).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Probed<V::Value> {
-        self.part(seed)
-    }
-
-    /// Maps ask for whole entries, so the probe reaches the value without a key.
-    fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
-        &mut self,
-        _: K,
-        seed: V,
-    ) -> Probed<Option<(K::Value, V::Value)>> {
-        self.part(seed)
-    }
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
 }
 
-impl<'de> SeqAccess<'de> for Probe<'_> {
-    type Error = Mismatch;
-
-    fn next_element_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Probed<Option<V::Value>> {
-        self.part(seed)
-    }
-}
-
-const MAX_WRAPPERS: usize = 256;
-/// A field with `serde(with)` that reads one of these stores times that an index can order.
-const TIMES: [&str; 4] = [
-    "2027-01-04T09:30:00Z",
-    "2027-01-04T09:30:00",
-    "2027-01-04 09:30:00",
-    "2027-01-04",
-];
-const NOT_A_MAP: &str = "is not stored field by field; index a field outside of it, or name its \
-    members in a compound index";
+/// Values for the members of a type that is not [known](KNOWN). The last is a URL and an address.
+#[rustfmt::skip]
+const FILLERS: &[&str] = &["null", "[]", "1", r#""1.0.0""#, r#""10.0.0.1""#, r#""a:a@a.org""#];
+const MAX_MEMBERS: usize = 64;

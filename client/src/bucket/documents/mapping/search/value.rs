@@ -1,67 +1,67 @@
 //! A value that a program has given to a find.
 
-use serde::Serialize;
-use serde_content::{Data, Serializer, Value};
+use std::cell::RefCell;
 
-use super::super::encode::Leaf;
-use super::super::hash_sets::SortHashSets;
+use serde::Serialize;
+use serde_content::{Data, Value};
+
+use super::super::content::content;
 use super::super::mismatch::Mismatch;
 use super::class::Class;
-use super::type_names::type_names;
+use crate::canonical::{Sort, sort};
+use crate::field::WHOLE;
 
 /// A value without its options and wrappers.
 #[derive(Debug, Clone)]
 pub(crate) struct SearchValue {
-    /// The value as a register stores it.
-    pub(super) bytes: Vec<u8>,
-    /// The bytes are a text, which has quotes within JSON.
-    pub(super) is_text: bool,
+    pub(super) json: String,
     pub(super) class: Class,
+    /// The value is a string, and not the name of a variant.
+    pub(super) is_string: bool,
+    pub(super) is_whole: bool,
     /// The names of the value's type and of its parts' types, outermost first.
     pub(super) types: Vec<&'static str>,
-    /// The value is an enum or a composite, and equal values can have different encodings.
-    pub(super) has_ambiguous_part: bool,
 }
 
 impl SearchValue {
     /// Returns `None` for `None` and `null`.
     pub(crate) fn new(given: &impl Serialize) -> Result<Option<Self>, Mismatch> {
-        let serialized = Serializer::new()
-            .human_readable()
-            .serialize(SortHashSets(given));
-        let mut value = serialized.map_err(Mismatch::new)?;
-        let mut wrappers = 0;
+        let types = RefCell::default();
+        let mut wrapped = content(given, Some(&types))?;
+        sort(&mut wrapped, Sort::StructFields);
+        let (mut value, mut wrappers, mut is_whole) = (&wrapped, 0, false);
         loop {
             value = match value {
                 Value::Option(None) | Value::Unit => return Ok(None),
-                Value::Option(Some(inner)) => *inner,
-                Value::Struct(outer) if matches!(outer.data, Data::NewType { .. }) => {
-                    let Data::NewType { value } = outer.data else {
-                        return Ok(None);
-                    };
+                Value::Option(Some(inner)) => inner,
+                Value::Struct(outer) if let Data::NewType { value } = &outer.data => {
+                    is_whole |= outer.name == WHOLE;
                     value
                 }
                 _ => break,
             };
             wrappers += 1;
         }
-        let (is_text, encoded_as) = match &value {
-            Value::String(_) | Value::Char(_) => (true, Class::Text),
-            Value::Enum(inner) => (inner.data == Data::Unit, Class::Unordered),
-            Value::Bool(_) => (false, Class::Unordered),
-            Value::Number(_) => (false, Class::Integer),
-            _ => (false, Class::Composite),
-        };
-        let has_own_class = matches!(encoded_as, Class::Text | Class::Composite);
-        let types = type_names(given);
-        let mut classes = types.iter().skip(wrappers).map(|name| Class::of_type(name));
-        let named = classes.next().flatten().filter(|_| has_own_class);
+        let types = types.take();
         Ok(Some(Self {
-            bytes: Leaf::new(value).to_bytes()?,
-            is_text,
-            class: named.unwrap_or(encoded_as),
-            has_ambiguous_part: classes.flatten().any(Class::has_several_forms),
+            json: serde_json::to_string(value)?,
+            class: match value {
+                Value::Number(_) => Class::Number,
+                _ => Class::of_type(types.get(wrappers).unwrap_or(&"")),
+            },
+            is_string: matches!(value, Value::String(_)),
+            is_whole,
             types,
         }))
     }
+
+    pub(super) fn has_type(&self, is_sought: impl Fn(&str) -> bool) -> bool {
+        self.types.iter().any(|name| is_sought(name))
+    }
+}
+
+/// Returns JSON as a register or a member holds it: a string without its quotes.
+pub(super) fn unquoted(json: impl AsRef<[u8]>) -> Vec<u8> {
+    let json = json.as_ref();
+    serde_json::from_slice(json).map_or_else(|_| json.to_vec(), String::into_bytes)
 }

@@ -1,21 +1,47 @@
-//! Serialises each `HashSet` in a fixed order.
+//! Converts a value to serde's data model, with two things that need the Rust types on the way.
 //!
-//! A form that comes back from a browser has its hash sets in another order. That must neither
-//! count as a change, nor alter the bytes of a repeated write. But a reordered `Vec` is a change,
-//! and serde presents both as sequences. Only `collect_seq` still sees the collection's type.
+//! Each `HashSet` gets a fixed order. A form that comes back from a browser has its hash sets in
+//! another order. That must neither count as a change, nor alter the bytes of a repeated write. But
+//! a reordered `Vec` is a change, and serde presents both as sequences.
+//!
+//! A find also learns the names of the types. A date and a `String` have the same encoding, but not
+//! the same order.
 
 use std::any::type_name;
+use std::cell::RefCell;
 
 use serde::ser::{self, Serialize, Serializer};
+use serde_content::Value;
 
+use super::mismatch::Mismatch;
 use crate::canonical::{Sort, rank, sort};
 
 /// Wraps a value, a serialiser, or a serialiser of compound values, and passes everything on.
-pub(super) struct SortHashSets<T>(pub(super) T);
+struct Relay<'a, T>(T, Notes<'a>);
 
-impl<T: Serialize> Serialize for SortHashSets<T> {
+/// Collects the names of all types, outermost first. The name of a field precedes that of its type.
+type Notes<'a> = Option<&'a RefCell<Vec<Name>>>;
+
+pub(super) fn content(
+    value: &impl Serialize,
+    notes: Notes<'_>,
+) -> Result<Value<'static>, Mismatch> {
+    let serializer = serde_content::Serializer::new().human_readable();
+    serializer
+        .serialize(Relay(value, notes))
+        .map_err(Mismatch::new)
+}
+
+fn note(notes: Notes<'_>, name: Name) {
+    if let Some(notes) = notes {
+        notes.borrow_mut().push(name);
+    }
+}
+
+impl<T: Serialize> Serialize for Relay<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(SortHashSets(serializer))
+        note(self.1, type_name::<T>().trim_start_matches('&'));
+        self.0.serialize(Relay(serializer, self.1))
     }
 }
 
@@ -36,34 +62,31 @@ macro_rules! with_value {
             $($argument: $type,)*
             value: &T,
         ) -> Result<S::Ok, S::Error> {
-            self.0.$method($($argument,)* &SortHashSets(value))
+            self.0.$method($($argument,)* &Relay(value, self.1))
         }
     )*};
 }
 
 macro_rules! compound {
     ($($method:ident($($argument:ident: $type:ty),*) -> $output:ident)*) => {$(
-        type $output = SortHashSets<S::$output>;
+        type $output = Relay<'a, S::$output>;
 
         fn $method(self, $($argument: $type),*) -> Result<Self::$output, S::Error> {
-            self.0.$method($($argument),*).map(SortHashSets)
+            self.0.$method($($argument),*).map(|parts| Relay(parts, self.1))
         }
     )*};
 }
 
-impl<S: Serializer> Serializer for SortHashSets<S> {
+impl<'a, S: Serializer> Serializer for Relay<'a, S> {
     type Ok = S::Ok;
     type Error = S::Error;
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<S::Ok, S::Error> {
-        let mut items = Vec::from_iter(items.into_iter().map(SortHashSets));
+        let mut items = Vec::from_iter(items.into_iter().map(|item| Relay(item, self.1)));
         let collection = type_name::<I>().split('<').next().unwrap_or_default();
         if collection.ends_with("::HashSet") {
             items.sort_by_cached_key(|item| {
-                let mut value = serde_content::Serializer::new()
-                    .human_readable()
-                    .serialize(item)
-                    .ok()?;
+                let mut value = content(&item.0, None).ok()?;
                 sort(&mut value, Sort::StructFields);
                 Some(rank(&value))
             });
@@ -102,7 +125,7 @@ impl<S: Serializer> Serializer for SortHashSets<S> {
 
 macro_rules! parts {
     ($($trait:ident { $($method:ident($($name:ident)?))* })*) => {$(
-        impl<S: ser::$trait> ser::$trait for SortHashSets<S> {
+        impl<S: ser::$trait> ser::$trait for Relay<'_, S> {
             type Ok = S::Ok;
             type Error = S::Error;
 
@@ -111,7 +134,8 @@ macro_rules! parts {
                 $($name: Name,)?
                 value: &T,
             ) -> Result<(), S::Error> {
-                self.0.$method($($name,)? &SortHashSets(value))
+                $(note(self.1, $name);)?
+                self.0.$method($($name,)? &Relay(value, self.1))
             })*
 
             fn end(self) -> Result<S::Ok, S::Error> {
